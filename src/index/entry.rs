@@ -106,7 +106,8 @@ impl Entry {
         #[cfg(test)]
         LOOKS.set(LOOKS.get() + 1);
         let name = self.name.as_str();
-        name.split_at(name.rfind('/').map_or(0, |slash| slash + 1))
+        let slash = name.bytes().rposition(|byte| byte == b'/');
+        name.split_at(slash.map_or(0, |slash| slash + 1))
     }
 
     /// What was last read of its versions, if anything was.

@@ -41,11 +41,11 @@ fn a_page_of_many_secrets_is_quick() {
         let made_ms = number * 7_919 % SECRETS;
         Entry::new(secret, store.clone(), name.expect("it is one"), made_ms, said)
     });
-    let names = Names::of(entries.collect());
+    let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
+    let paths = names.store(&store).expect("it has secrets").present.paths();
     let each = (resident_bytes() - before_bytes) / SECRETS;
     println!("{each} bytes for each secret with a tag, its name included");
 
-    let shelf = &names.store(&store).expect("it has secrets").present;
     let take = |what: &str, selection: Selection| {
         let mut took: Vec<Duration> = (0..100)
             .map(|_| {
@@ -54,7 +54,7 @@ fn a_page_of_many_secrets_is_quick() {
                     reach: Reach::All,
                     is_shown: &mut |_| true,
                 };
-                assert!(!shelf.select(&selection, &mut sight).0.is_empty());
+                assert!(!paths.select(&selection, &mut sight).0.is_empty());
                 begun.elapsed()
             })
             .collect();

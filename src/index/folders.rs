@@ -1,11 +1,11 @@
 //! Folders and tags of a store: what secrets are found by.
 
-use super::{entry::Entry, selection::Sight, shelf::Shelf, sorted::behind};
+use super::{entry::Entry, paths::Paths, selection::Sight, sorted::behind};
 
 /// So many secrets of a folder are passed one by one before it is looked for the next one.
 const STEPS: usize = 16;
 
-impl Shelf {
+impl Paths {
     /// The folders directly in a folder, which is empty or ends in `/`, in byte order: those in which a wanted secret lies,
     /// however far down.
     pub fn folders(&self, folder: &str, mut is_wanted: impl FnMut(&Entry) -> bool) -> Vec<String> {
@@ -71,14 +71,14 @@ mod tests {
                 let store = StorePath::setec().into();
                 Arc::new(Entry::new(SecretId([number; 16]), store, name, 0, Said::default()))
             });
-            let shelf = Shelf::of(&entries.collect::<Vec<_>>());
+            let paths = Paths::of(&entries.collect::<Vec<_>>());
             let is_wanted = |name: &str| !name.ends_with(&unwanted);
             let expected: BTreeSet<&str> = names
                 .iter()
                 .filter(|name| is_wanted(name))
                 .filter_map(|name| Some(name.strip_prefix(folder)?.split_once('/')?.0))
                 .collect();
-            let found = shelf.folders(folder, |entry| is_wanted(entry.name.as_str()));
+            let found = paths.folders(folder, |entry| is_wanted(entry.name.as_str()));
             prop_assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
         }
     }
@@ -97,9 +97,9 @@ mod tests {
                 Said::default(),
             ))
         });
-        let shelf = Shelf::of(&entries.collect::<Vec<_>>());
+        let paths = Paths::of(&entries.collect::<Vec<_>>());
         let mut looked = 0;
-        let folders = shelf.folders("", |_| {
+        let folders = paths.folders("", |_| {
             looked += 1;
             true
         });

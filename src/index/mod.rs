@@ -6,7 +6,8 @@
 //! | `names`     | all secrets that have a name, by store and by id                           |
 //! | `entry`     | one of them, and what listings show of it                                  |
 //! | `held`      | which versions it has                                                      |
-//! | `shelf`     | the secrets of one store, in every order and by what is said of them       |
+//! | `shelf`     | the secrets of one store, by their names                                   |
+//! | `paths`     | the same in every other order, and by what is said of them                 |
 //! | `sorted`    | one such order                                                             |
 //! | `below`     | names below a folder, from one on                                          |
 //! | `selection` | secrets by what is said of them, a page at a time                          |
@@ -29,6 +30,7 @@ mod figures;
 mod folders;
 mod held;
 mod names;
+mod paths;
 mod selected;
 mod selection;
 mod shelf;

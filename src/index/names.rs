@@ -36,23 +36,22 @@ impl Order for BySecret {
 
 impl Names {
     /// All of these.
-    pub fn of(entries: Vec<Entry>) -> Self {
-        let entries: Vec<Arc<Entry>> = entries.into_iter().map(Arc::new).collect();
-        let mut stores: BTreeMap<Arc<StorePath>, [Vec<Arc<Entry>>; 2]> = BTreeMap::new();
-        for entry in &entries {
+    pub fn of(entries: &[Arc<Entry>]) -> Self {
+        let mut stores: BTreeMap<Arc<StorePath>, [Vec<&Arc<Entry>>; 2]> = BTreeMap::new();
+        for entry in entries {
             let shelves = stores.entry(entry.store.clone()).or_default();
-            shelves[usize::from(entry.deletion().is_some())].push(entry.clone());
+            shelves[usize::from(entry.deletion().is_some())].push(entry);
         }
         let stores = stores.into_iter().map(|(path, [present, deleted])| {
             let store = Store {
-                present: Shelf::of(&present),
-                deleted: Shelf::of(&deleted),
+                present: Shelf::of(present),
+                deleted: Shelf::of(deleted),
             };
             (path, store)
         });
         Self {
             stores: stores.collect(),
-            by_secret: Sorted::of(&entries),
+            by_secret: Sorted::of(entries),
         }
     }
 

@@ -67,7 +67,7 @@ impl NameIndex {
         let (mut left_out, mut total) = (0, 0);
         let (found, is_complete) = self.look(store, selection.is_deleted, grants, |shelf, sight| {
             left_out = shelf.left_out();
-            let (found, all) = shelf.select(selection, sight);
+            let (found, all) = shelf.paths().select(selection, sight);
             total = all;
             found
         })?;
@@ -96,7 +96,9 @@ impl NameIndex {
         let (found, is_complete) = self.look(store, selection.is_deleted, grants, |shelf, sight| {
             left_out = shelf.left_out();
             let is_asked = selection.filter();
-            folders = shelf.folders(folder.prefix(), |entry| is_asked(entry) && sight.shows(entry));
+            folders = shelf
+                .paths()
+                .folders(folder.prefix(), |entry| is_asked(entry) && sight.shows(entry));
             total = folders.len();
             let part = selection.part;
             if part.is_descending && part.order == OrderBy::Name {
@@ -114,7 +116,7 @@ impl NameIndex {
                 },
                 ..selection.clone()
             };
-            let (found, secrets) = shelf.select(&in_folder, sight);
+            let (found, secrets) = shelf.paths().select(&in_folder, sight);
             total += secrets;
             found
         })?;
@@ -134,7 +136,9 @@ impl NameIndex {
     /// Brings the index up to what this node has applied, and returns the tags of the secrets that are there, in byte order,
     /// as far as these rights let their holder see them. May read the whole state when it is first asked.
     pub fn tags(&self, store: &StorePath, grants: &Grants) -> Result<Found<Vec<String>>, IndexError> {
-        let (found, is_complete) = self.look(store, false, grants, |shelf, sight| shelf.tags_seen(sight))?;
+        let (found, is_complete) = self.look(store, false, grants, |shelf, sight| {
+            shelf.paths().tags_seen(sight)
+        })?;
         Ok(Found { found, is_complete })
     }
 

@@ -6,7 +6,7 @@
 
 use super::{
     entry::Entry,
-    shelf::{Entries, Mark, Shelf, compare},
+    paths::{Entries, Mark, Paths, compare},
     sorted::Sorted,
 };
 use crate::{
@@ -86,7 +86,7 @@ enum Set {
     Marked(Mark),
 }
 
-impl Shelf {
+impl Paths {
     /// A page of the secrets that are asked for, and how many there are in all.
     pub fn select(&self, selection: &Selection, sight: &mut Sight<'_>) -> (Vec<Arc<Entry>>, usize) {
         let part = &selection.part;
@@ -201,20 +201,20 @@ impl Sight<'_> {
 }
 
 impl Set {
-    fn count(&self, shelf: &Shelf) -> usize {
+    fn count(&self, paths: &Paths) -> usize {
         match self {
-            Self::Marked(mark) => shelf.marked(mark).map_or(0, Sorted::len),
+            Self::Marked(mark) => paths.marked(mark).map_or(0, Sorted::len),
             // No secret is looked at for that.
-            Self::Named(_) | Self::In(_) | Self::Below(_) => self.entries(shelf).count(),
+            Self::Named(_) | Self::In(_) | Self::Below(_) => self.entries(paths).count(),
         }
     }
 
-    fn entries<'s>(&self, shelf: &'s Shelf) -> Entries<'s> {
+    fn entries<'s>(&self, paths: &'s Paths) -> Entries<'s> {
         match self {
-            Self::Named(name) => Box::new(shelf.by_last.at(name)),
-            Self::In(folder) => Box::new(shelf.by_folder.at(folder)),
-            Self::Below(folder) => Box::new(shelf.by_folder.below(folder)),
-            Self::Marked(mark) => match shelf.marked(mark) {
+            Self::Named(name) => Box::new(paths.by_last.at(name)),
+            Self::In(folder) => Box::new(paths.by_folder.at(folder)),
+            Self::Below(folder) => Box::new(paths.by_folder.below(folder)),
+            Self::Marked(mark) => match paths.marked(mark) {
                 Some(entries) => Box::new(entries.entries()),
                 None => Box::new(std::iter::empty()),
             },
@@ -426,7 +426,7 @@ mod tests {
         } else {
             &found.present
         };
-        let (entries, total) = shelf.select(selection, &mut sight);
+        let (entries, total) = shelf.paths().select(selection, &mut sight);
         (entries.iter().map(|entry| entry.secret).collect(), total)
     }
 
@@ -459,7 +459,9 @@ mod tests {
             }
             let entries = secrets.iter().enumerate();
             let entries = entries.filter_map(|(number, known)| Some(known.as_ref()?.entry(id(number))));
-            let mut names = Names::of(entries.collect());
+            let mut names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
+            // From now on the orders follow each change.
+            selected(&names, &Selection::default(), &seeing(&["*"]));
             for (number, known) in later {
                 if number >= secrets.len() {
                     continue;
@@ -523,13 +525,15 @@ mod tests {
             };
             known.entry(id(number))
         });
-        let names = Names::of(entries.collect());
+        let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
         let looks = |selection: &Selection, grants: &Grants| {
             let before = LOOKS.get();
             let (found, total) = selected(&names, selection, grants);
             (found.len(), total, LOOKS.get() - before)
         };
         let everything = seeing(&["*"]);
+        // The first to ask has them ordered.
+        looks(&Selection::default(), &everything);
         let part = Part {
             limit: 100,
             ..Part::default()
@@ -593,12 +597,10 @@ mod tests {
             deleted_ms: None,
         };
         let names = ["b/x", "a", "c/x"];
-        let names = Names::of(
-            (0..)
-                .zip(names)
-                .map(|(number, name)| known(name).entry(id(number)))
-                .collect(),
-        );
+        let entries = (0..)
+            .zip(names)
+            .map(|(number, name)| known(name).entry(id(number)));
+        let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
         let mut selection = Selection {
             part: Part {
                 order: OrderBy::Made,

@@ -1,112 +1,44 @@
-//! The secrets of one store, in every order in which they are listed and by what is said of them.
+//! The secrets of one store, by their names.
 
 use super::{
     entry::Entry,
-    selection::OrderBy,
-    sorted::{ByFolder, ByLast, ByMade, ByName, ByUpdated, Order, Sorted},
+    paths::Paths,
+    sorted::{ByName, Sorted},
 };
-use crate::name::Folder;
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::{Arc, OnceLock};
 
 /// Secrets of a store: those that are there, or those that are deleted recoverably.
 #[derive(Default)]
 pub struct Shelf {
     /// All of them.
     pub by_name: Sorted<ByName>,
-    /// Here and below those whose names are paths, which APIs with folders can say.
-    pub by_last: Sorted<ByLast>,
-    /// By the folders that they lie in.
-    pub by_folder: Sorted<ByFolder>,
-    by_made: Sorted<ByMade>,
-    by_updated: Sorted<ByUpdated>,
-    marked: BTreeMap<Mark, Sorted<ByLast>>,
-}
-
-/// What is said of some secrets, so that they are found by it.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mark {
-    /// Their versions end by themselves.
-    Ephemeral,
-    /// They are of this kind.
-    Kind(Box<str>),
-    /// They have this tag.
-    Tag(Box<str>),
-}
-
-/// Secrets in some order.
-pub type Entries<'s> = Box<dyn DoubleEndedIterator<Item = &'s Arc<Entry>> + 's>;
-
-impl Mark {
-    /// Whether it is on a secret.
-    pub fn is_on(&self, entry: &Entry) -> bool {
-        entry.said().is_some_and(|said| match self {
-            Self::Ephemeral => said.is_ephemeral(),
-            Self::Kind(kind) => said.kind == *kind,
-            Self::Tag(tag) => said.tags.contains(tag),
-        })
-    }
-
-    /// All that are on a secret.
-    fn of(entry: &Entry) -> impl Iterator<Item = Self> {
-        entry.said().into_iter().flat_map(|said| {
-            let ephemeral = said.is_ephemeral().then_some(Self::Ephemeral);
-            let kind = (!said.kind.is_empty()).then(|| Self::Kind(said.kind.clone()));
-            let tags = said.tags.iter().cloned().map(Self::Tag);
-            ephemeral.into_iter().chain(kind).chain(tags)
-        })
-    }
+    /// From when somebody first asks. Most stores are never listed so, and these orders take a quarter of the index's memory
+    /// and most of its time.
+    paths: OnceLock<Paths>,
 }
 
 impl Shelf {
     /// All of these.
-    pub fn of(entries: &[Arc<Entry>]) -> Self {
-        let paths: Vec<&Arc<Entry>> = entries.iter().filter(|entry| is_path(entry)).collect();
-        let mut marked: BTreeMap<Mark, Vec<&Arc<Entry>>> = BTreeMap::new();
-        for entry in &paths {
-            Mark::of(entry).for_each(|mark| marked.entry(mark).or_default().push(entry));
-        }
+    pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
         Self {
             by_name: Sorted::of(entries),
-            by_last: Sorted::of(paths.iter().copied()),
-            by_folder: Sorted::of(paths.iter().copied()),
-            by_made: Sorted::of(paths.iter().copied()),
-            by_updated: Sorted::of(paths.iter().copied()),
-            marked: marked
-                .into_iter()
-                .map(|(mark, entries)| (mark, Sorted::of(entries)))
-                .collect(),
+            paths: OnceLock::new(),
         }
     }
 
     /// Adds a secret.
     pub fn insert(&mut self, entry: &Arc<Entry>) {
         self.by_name.insert(entry);
-        if !is_path(entry) {
-            return;
-        }
-        self.by_last.insert(entry);
-        self.by_folder.insert(entry);
-        self.by_made.insert(entry);
-        self.by_updated.insert(entry);
-        for mark in Mark::of(entry) {
-            self.marked.entry(mark).or_default().insert(entry);
+        if let Some(paths) = self.paths.get_mut() {
+            paths.insert(entry);
         }
     }
 
     /// Takes a secret out.
     pub fn remove(&mut self, entry: &Entry) {
         self.by_name.remove(entry);
-        self.by_last.remove(entry);
-        self.by_folder.remove(entry);
-        self.by_made.remove(entry);
-        self.by_updated.remove(entry);
-        for mark in Mark::of(entry) {
-            if let Some(marked) = self.marked.get_mut(&mark) {
-                marked.remove(entry);
-                if marked.is_empty() {
-                    self.marked.remove(&mark);
-                }
-            }
+        if let Some(paths) = self.paths.get_mut() {
+            paths.remove(entry);
         }
     }
 
@@ -115,46 +47,95 @@ impl Shelf {
         self.by_name.is_empty()
     }
 
+    /// Those whose names are paths. Whoever asks first waits until all are ordered.
+    pub fn paths(&self) -> &Paths {
+        self.paths.get_or_init(|| Paths::of(self.by_name.entries()))
+    }
+
     /// How many names are no paths.
     pub fn left_out(&self) -> usize {
-        self.by_name.len() - self.by_last.len()
+        self.by_name.len() - self.paths().by_last.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        index::{
+            OrderBy,
+            entry::{LOOKS, Said},
+        },
+        name::{SecretName, StorePath},
+    };
+    use conclave_cluster::model::SecretId;
+    use proptest::prelude::*;
+
+    fn entry(number: u16, name: &str) -> Arc<Entry> {
+        let secret = SecretId(u128::from(number).to_be_bytes());
+        let said = Said {
+            tags: vec![Box::from(["even", "odd"][usize::from(number % 2)])].into(),
+            changed_ms: u64::from(number % 5),
+            ..Said::default()
+        };
+        let (store, name) = (StorePath::setec().into(), SecretName::new(name).unwrap());
+        Arc::new(Entry::new(secret, store, name, u64::from(number % 3), said))
     }
 
-    /// Secrets that have a mark.
-    pub fn marked(&self, mark: &Mark) -> Option<&Sorted<ByLast>> {
-        self.marked.get(mark)
+    fn all_orders(shelf: &Shelf) -> Vec<Vec<SecretId>> {
+        let paths = shelf.paths();
+        let id = |entry: &Arc<Entry>| entry.secret;
+        let orders = [OrderBy::Name, OrderBy::Made, OrderBy::Updated];
+        let mut all: Vec<Vec<SecretId>> = orders.map(|by| paths.ordered(by).map(id).collect()).into();
+        all.push(paths.by_folder.entries().map(id).collect());
+        all.extend(paths.tags().map(|(_, tagged)| tagged.entries().map(id).collect()));
+        all
     }
 
-    /// All tags, in byte order, each with its secrets.
-    pub fn tags(&self) -> impl Iterator<Item = (&str, &Sorted<ByLast>)> {
-        let first = Mark::Tag(Box::default());
-        self.marked
-            .range(first..)
-            .filter_map(|(mark, entries)| match mark {
-                Mark::Tag(tag) => Some((&**tag, entries)),
-                Mark::Ephemeral | Mark::Kind(_) => None,
-            })
-    }
-
-    /// All secrets whose names are paths, in an order.
-    pub fn ordered(&self, by: OrderBy) -> Entries<'_> {
-        match by {
-            OrderBy::Name => Box::new(self.by_last.entries()),
-            OrderBy::Made => Box::new(self.by_made.entries()),
-            OrderBy::Updated => Box::new(self.by_updated.entries()),
+    proptest! {
+        #[test]
+        fn paths_are_the_same_whenever_they_were_first_asked_for(
+            steps in prop::collection::vec(("[ab]{1,2}(/[ab]{0,1}){0,2}", any::<bool>()), 1..40),
+            asked_at in any::<prop::sample::Index>(),
+        ) {
+            let (mut early, mut late) = (Shelf::default(), Shelf::default());
+            let mut there = Vec::new();
+            for (number, (name, takes_one_out)) in (0_u16..).zip(&steps) {
+                if usize::from(number) == asked_at.index(steps.len()) {
+                    early.paths();
+                }
+                let gone = (*takes_one_out && !there.is_empty()).then(|| there.swap_remove(0));
+                let new = entry(number, name);
+                for shelf in [&mut early, &mut late] {
+                    gone.iter().for_each(|gone: &Arc<Entry>| shelf.remove(gone));
+                    shelf.insert(&new);
+                }
+                there.push(new);
+            }
+            prop_assert_eq!(all_orders(&early), all_orders(&late));
+            prop_assert_eq!(early.left_out(), late.left_out());
         }
     }
-}
 
-/// Compares two secrets by their places in an order.
-pub fn compare(by: OrderBy, a: &Entry, b: &Entry) -> std::cmp::Ordering {
-    match by {
-        OrderBy::Name => ByLast::key(a).cmp(&ByLast::key(b)),
-        OrderBy::Made => ByMade::key(a).cmp(&ByMade::key(b)),
-        OrderBy::Updated => ByUpdated::key(a).cmp(&ByUpdated::key(b)),
+    /// Each look is one into memory that no cache has, where there are a million.
+    #[test]
+    fn ordering_looks_at_each_secret_a_few_times_and_only_when_asked() {
+        const SECRETS: u16 = 10_007;
+        let scattered = |number| {
+            format!(
+                "{}/secret-{}",
+                number % 7,
+                u32::from(number) * 7_919 % u32::from(SECRETS)
+            )
+        };
+        let entries: Vec<_> = (0..SECRETS)
+            .map(|number| entry(number, &scattered(number)))
+            .collect();
+        let before = LOOKS.get();
+        let shelf = Shelf::of(&entries);
+        assert_eq!(LOOKS.get(), before);
+        shelf.paths();
+        let each = (LOOKS.get() - before) / usize::from(SECRETS);
+        assert!(each <= 32, "{each} looks at each");
     }
-}
-
-fn is_path(entry: &Entry) -> bool {
-    Folder::of(&entry.name).is_some()
 }

@@ -105,6 +105,9 @@ impl Order for ByUpdated {
 impl<O: Order> Sorted<O> {
     /// All of these.
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
+        let mut entries: Vec<&Arc<Entry>> = entries.into_iter().collect();
+        // The set would sort them too, but find both keys anew for each comparison.
+        entries.sort_by_cached_key(|&entry| O::key(entry));
         // Put together at once it takes less time and memory than one by one.
         Self(entries.into_iter().cloned().map(At::new).collect())
     }

@@ -125,11 +125,11 @@ impl State {
                     shared
                 };
                 let read = read(keyring, secret, &record, shared);
-                entries.extend(read.entry);
+                entries.extend(read.entry.map(Arc::new));
                 self.unopened.extend(read.is_unopened.then_some(secret));
             }
         }
-        self.names = Names::of(entries);
+        self.names = Names::of(&entries);
         Ok(())
     }
 

@@ -44,6 +44,11 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
             written.push(list(&cluster, node, &secrets).await?);
         }
         let mut lister = ScalewayLister::make(&cluster, cluster.target(node)).await?;
+        let started = Instant::now();
+        lister.count_page("page=1").await?;
+        let first_page = Spread::of([started.elapsed().as_secs_f64() * 1_000.0]);
+        let what = "Scaleway's API, a page, the first time".to_owned();
+        table.row([what, at.name().to_owned(), first_page.to_string()]);
         for (what, query, expected) in asked_of_scaleway(&secrets) {
             let times = options.rounds * LISTINGS;
             let spread = scaleway_page(&mut lister, &query, expected, times).await?;
@@ -117,7 +122,6 @@ async fn scaleway_page(
     expected: usize,
     times: u32,
 ) -> Result<Spread, Failure> {
-    lister.count_page(query).await?;
     let mut elapsed_ms = Vec::new();
     for _ in 0..times {
         let started = Instant::now();
