@@ -6,11 +6,8 @@
 //!
 //! Every error names the directory and the column family; RocksDB's own message names the file.
 
-use super::{rows::Row, table::Table};
-use conclave_raft::{
-    codec,
-    storage::{background_writes::write_in_background, database_figures::DatabaseFigures},
-};
+use super::{background_writes::write_in_background, rows::Row, table::Table};
+use conclave_raft::{codec, storage::database_figures::DatabaseFigures};
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRawIterator,
     FlushOptions, Options, ReadOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint,
@@ -37,8 +34,25 @@ const WRITE_BUFFER_BYTES: usize = 24 * 1024 * 1024;
 const WRITE_BUFFERS: i32 = 5;
 /// New table files of a column family that gather before they are merged with the older ones. All column
 /// families are written out together, and twice more for a snapshot, so that few would mean rewriting every
-/// table several times a minute, on all nodes at once.
+/// table several times a minute, on all nodes at once. Half as many cost the read of a row some 2 µs.
 const NEW_FILES: i32 = 12;
+/// The same of [`Table::ChangedPlace`]: it is small, most of its rows are deleted soon, and where many secrets are in use
+/// each entry seeks in all of its files.
+const NEW_FILES_OF_CHANGED_PLACES: i32 = 3;
+/// Tables of which apply looks up rows by the thousand that nobody wrote lately. Their memtables have a filter. For
+/// each RocksDB counts a whole block of 1 MiB against [`WRITE_BUFFERS_BYTES`], also while it is empty: with one for every
+/// table it writes out without an end.
+const LOOKED_UP: [Table; 7] = [
+    Table::Place,
+    Table::Secret,
+    Table::Version,
+    Table::Value,
+    Table::ChangedPlace,
+    Table::PlaceTree,
+    Table::Lease,
+];
+/// Bytes of such a filter: ten bits for each of 100,000 rows.
+const MEMTABLE_FILTER_BYTES: u32 = 125_000;
 /// File descriptors for table files.
 const OPEN_FILES: i32 = 512;
 /// RocksDB's own message log: it names files and timings, never keys.
@@ -207,8 +221,13 @@ impl Database {
             let found = self.rocks.property_int_value_cf(self.family(table), name);
             found.ok().flatten().unwrap_or(0)
         };
+        let filter_bytes = if LOOKED_UP.contains(&table) {
+            MEMTABLE_FILTER_BYTES
+        } else {
+            0
+        };
         figure(rocksdb::properties::ESTIMATE_LIVE_DATA_SIZE)
-            + figure(rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES)
+            + figure(rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES).saturating_sub(filter_bytes.into())
     }
 
     /// RocksDB itself, for snapshots.
@@ -331,7 +350,6 @@ fn database_options() -> Options {
     options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
     write_in_background(&mut options);
     options.set_max_open_files(OPEN_FILES);
-    options.set_max_background_jobs(2);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(MESSAGE_LOG_BYTES);
     options
@@ -368,16 +386,18 @@ fn check_tables(rocks: &DB, directory: &Path) -> io::Result<()> {
 
 fn descriptors(families: BTreeSet<String>) -> Vec<ColumnFamilyDescriptor> {
     let cache = Cache::new_lru_cache(BLOCK_CACHE_BYTES);
-    let described = |name| ColumnFamilyDescriptor::new(name, table_options(&cache));
+    let described = |name: String| {
+        let table = Table::ALL.into_iter().find(|table| table.name() == name);
+        ColumnFamilyDescriptor::new(name, table_options(table, &cache))
+    };
     families.into_iter().map(described).collect()
 }
 
-fn table_options(cache: &Cache) -> Options {
+/// `None`: one of a later version.
+fn table_options(table: Option<Table>, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
-    // Each write reads the row that it replaces (for the digest); the filter answers for new ones. None for
-    // memtables (`memtable_whole_key_filtering`): RocksDB counts it for all column families, and writes out without
-    // an end.
+    // Each write reads the row that it replaces (for the digest); the filter answers for new ones.
     blocks.set_bloom_filter(10.0, false);
     // Readers' snapshots come and go all the time: RocksDB would write every new table a second time, on all
     // nodes at once, as soon as those were gone that were there when it was written.
@@ -389,7 +409,14 @@ fn table_options(cache: &Cache) -> Options {
     options.set_compression_type(DBCompressionType::None);
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
-    options.set_level_zero_file_num_compaction_trigger(NEW_FILES);
+    if table.is_some_and(|table| LOOKED_UP.contains(&table)) {
+        options.set_memtable_whole_key_filtering(true);
+        options.set_memtable_prefix_bloom_ratio(f64::from(MEMTABLE_FILTER_BYTES) / WRITE_BUFFER_BYTES as f64);
+    }
+    options.set_level_zero_file_num_compaction_trigger(match table {
+        Some(Table::ChangedPlace) => NEW_FILES_OF_CHANGED_PLACES,
+        _ => NEW_FILES,
+    });
     options.set_level_zero_slowdown_writes_trigger(4 * NEW_FILES);
     options.set_level_zero_stop_writes_trigger(8 * NEW_FILES);
     options

@@ -186,6 +186,7 @@ fn a_scan_can_be_paced_and_stopped() {
 #[test]
 fn a_scan_tells_how_far_it_is() {
     let mut bench = Bench::new();
+    assert!(bench.store.view().approximate_bytes() < 256 * 1024);
     let mut large = put(1, 1);
     large.value.ciphertext = vec![1; 256 * 1024].into();
     bench.put(large);
