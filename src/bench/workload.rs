@@ -55,8 +55,7 @@ impl Secrets {
         self.value_bytes
     }
 
-    /// Which secret the operation with this number is about: consecutive numbers are spread over all, the
-    /// same way in each run.
+    /// Which secret the operation with this number is about: consecutive numbers are spread over all.
     pub fn scattered(&self, number: u64) -> usize {
         scattered(number, self.count() as u64) as usize
     }
@@ -91,7 +90,7 @@ pub struct Caller {
     connection: Connection,
     secrets: Secrets,
     task: Task,
-    /// Part of each value that it puts, so that two runs put different ones.
+    /// So that two runs put different values, and begin with different secrets.
     run: u64,
 }
 
@@ -156,7 +155,7 @@ struct Answer {
 
 impl Driver for Caller {
     async fn perform(&mut self, number: u64) -> Result<(), String> {
-        let index = self.secrets.scattered(number);
+        let index = self.secrets.scattered(drawn(self.run, number));
         let count = self.secrets.count() as u64;
         match self.task {
             Task::Fill => self.put((number % count) as usize, None).await,
@@ -170,6 +169,11 @@ impl Driver for Caller {
             },
         }
     }
+}
+
+/// Each run begins elsewhere: else a second one would find in the nodes' caches all that it asks for.
+fn drawn(run: u64, number: u64) -> u64 {
+    number ^ run.rotate_left(32)
 }
 
 fn scattered(number: u64, count: u64) -> u64 {
@@ -196,6 +200,20 @@ mod tests {
         let reached: BTreeSet<u64> = (0..1000).map(|number| scattered(number, 64)).collect();
         assert_eq!(reached, (0..64).collect());
         assert_eq!(scattered(12345, 1), 0);
+    }
+
+    #[test]
+    fn another_run_asks_for_other_secrets_of_many() {
+        let asked = |run| -> BTreeSet<u64> {
+            let numbers = (0..10_000).map(|number| drawn(run, number));
+            numbers.map(|number| scattered(number, 1_000_000)).collect()
+        };
+        let first = asked(1_800_000_000_000_000_000);
+        let shared = (1..=20).map(|later_s| {
+            let later = asked(1_800_000_000_000_000_000 + later_s * 1_000_000_007);
+            later.intersection(&first).count()
+        });
+        assert!(shared.sum::<usize>() < 20 * 1_000);
     }
 
     #[test]
