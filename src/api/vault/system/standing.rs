@@ -242,11 +242,16 @@ impl Wanted {
 }
 
 async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
-    let status = edge.cluster.present_status();
-    let raft = status.raft;
+    // Anybody may ask this: what a present status costs is spent only where its indexes are told.
+    let (is_dev, role) = {
+        let status = edge.cluster.status();
+        let status = status.borrow();
+        (status.dev, status.raft.role)
+    };
+    let raft = is_dev.then(|| edge.cluster.present_status().raft);
     let mut body = json!({
         "ha_enabled": true,
-        "is_self": raft.role == Role::Leader,
+        "is_self": raft.as_ref().map_or(role, |raft| raft.role) == Role::Leader,
         // Nodes do not know by which addresses clients reach the others.
         "leader_address": "",
         "leader_cluster_address": "",
@@ -254,7 +259,7 @@ async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
         "performance_standby_last_remote_wal": 0,
     });
     // Elsewhere `sys/ha-status` tells it to whoever has a token.
-    if status.dev {
+    if let Some(raft) = raft {
         let leader = raft.leader.and_then(|id| raft.members.get(&id));
         if let Some(leader) = leader {
             body["leader_cluster_address"] = format!("https://{}", leader.record.address).into();
