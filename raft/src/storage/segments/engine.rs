@@ -41,7 +41,8 @@ impl SegmentDisk {
         }
     }
 
-    /// Opens the log for reading alone. One of an earlier version is not taken over: that version still starts on it.
+    /// Opens the log for whoever writes nothing to it. A torn tail is cut off, as at a start, but the log of an earlier version
+    /// is not taken over: that version still starts on it.
     ///
     /// # Errors
     /// As [`SegmentEngine::open`].
