@@ -365,10 +365,10 @@ fn stored_families(directory: &Path) -> BTreeSet<String> {
 /// Refuses a database of whose tables one is lost or was cut short. RocksDB itself looks at a few of them when it
 /// opens, and at the others when somebody reads them.
 fn check_tables(rocks: &DB, directory: &Path) -> io::Result<()> {
-    let tables = rocks
-        .live_files()
-        .map_err(|error| rocks_error(directory, None, &error))?;
-    for table in tables {
+    let failed = |error| rocks_error(directory, None, &error);
+    // Merging begins with the opening: the files that it replaces meanwhile are not lost.
+    rocks.disable_file_deletions().map_err(failed)?;
+    for table in rocks.live_files().map_err(failed)? {
         let path = directory.join(table.name.trim_start_matches('/'));
         let found = fs::metadata(&path).map(|metadata| metadata.len());
         if found.as_ref().ok() != Some(&(table.size as u64)) {
@@ -381,7 +381,7 @@ fn check_tables(rocks: &DB, directory: &Path) -> io::Result<()> {
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
     }
-    Ok(())
+    rocks.enable_file_deletions().map_err(failed)
 }
 
 fn descriptors(families: BTreeSet<String>) -> Vec<ColumnFamilyDescriptor> {
