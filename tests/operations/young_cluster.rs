@@ -1,4 +1,4 @@
-//! What a cluster cannot do yet, because one of its nodes has not started or runs an older build.
+//! What a cluster cannot do yet, because one of its nodes was not heard yet or runs an older build.
 
 use super::fixture::{Edge, OneNode, deadline, full_name, root};
 use crate::support::lone_node::Three;
@@ -9,9 +9,17 @@ use conclave::{
 use conclave_cluster::{
     command::Precondition,
     model::{Place, Token},
+    node::{Cluster, ClusterParts},
 };
+use conclave_raft::transport::network::{Network, NetworkFault, Proven};
 use futures::future::{BoxFuture, join_all};
-use std::{sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 use tokio::time::Instant;
 
 /// Allows everything as long as nothing lies at a place where nothing ever does.
@@ -51,40 +59,80 @@ async fn put(edge: &Edge, deadline: Instant) -> Result<(), OperationError> {
     put.await.map(|_| ())
 }
 
-/// Two nodes of a cluster, whose third one went as soon as there was a cluster.
-async fn without_the_last(three: &Three<'_>) -> Vec<OneNode> {
-    let mut nodes = join_all((0..3).map(|which| three.start(which))).await;
-    let last = nodes.pop().expect("three of them");
-    let mut status = last.status();
-    let formed = status.wait_for(|status| !status.raft.members.is_empty()).await;
-    drop(formed.expect("it runs"));
-    last.shutdown(Duration::ZERO).await;
-    nodes.into_iter().map(OneNode::of).collect()
+/// Keeps the last of three nodes from the others, so that none of them hears which rules it knows. Only the first one
+/// reaches it, and only until there is a cluster: founding one takes all three.
+#[derive(Default)]
+struct Partition {
+    first: OnceLock<Cluster>,
+    is_healed: AtomicBool,
+}
+
+const FIRST: usize = 0;
+const LAST: usize = 2;
+
+impl Partition {
+    async fn start(self: &Arc<Self>, three: &Three<'_>, which: usize) -> Cluster {
+        let behind_it = |parts: &mut ClusterParts| {
+            parts.raft.network = Arc::new(PartitionedNetwork {
+                whole: parts.raft.network.clone(),
+                partition: Arc::downgrade(self),
+                own: which,
+                last_address: three.address(LAST).to_string(),
+            });
+        };
+        let cluster = three.start(which, behind_it).await;
+        if which == FIRST {
+            self.first.get_or_init(|| cluster.clone());
+        }
+        cluster
+    }
+
+    fn is_crossed_by(&self, which: usize) -> bool {
+        let founds = |first: &Cluster| first.present_status().raft.members.is_empty();
+        self.is_healed.load(Ordering::Acquire) || which == FIRST && self.first.get().is_some_and(founds)
+    }
+}
+
+struct PartitionedNetwork {
+    whole: Arc<dyn Network>,
+    partition: Weak<Partition>,
+    own: usize,
+    last_address: String,
+}
+
+impl Network for PartitionedNetwork {
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>> {
+        let is_near = self.own != LAST && address != self.last_address;
+        let partition = self.partition.upgrade();
+        if is_near || partition.is_some_and(|partition| partition.is_crossed_by(self.own)) {
+            return self.whole.dial(address);
+        }
+        Box::pin(async { Err(io::Error::from(io::ErrorKind::ConnectionRefused).into()) })
+    }
 }
 
 /// By the rules that all know, a command with such conditions would be none.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_with_conditions_waits_until_every_node_knows_them() {
-    for _ in 0..10 {
-        let folder = tempfile::tempdir().unwrap();
-        let three = Three::within(folder.path());
-        let two = without_the_last(&three).await;
-        let edge = two[0].edge(&two[0].key_file("seal.key"));
-        edge.wait(|status| status.sealed.is_none()).await;
-        match put(&edge, Instant::now() + Duration::from_secs(2)).await {
-            // The last one had said already which rules it knows.
-            Ok(()) => {}
-            Err(OperationError::NeedsUpgrade) => return done_once_it_is_back(&edge, &three).await,
-            Err(error) => panic!("{error}"),
-        }
-    }
-    panic!("the last node never went in time");
-}
+    let folder = tempfile::tempdir().unwrap();
+    let three = Three::within(folder.path());
+    let partition = Arc::new(Partition::default());
+    let nodes = join_all((FIRST..=LAST).map(|which| partition.start(&three, which))).await;
+    let first = OneNode::of(nodes[FIRST].clone());
+    let edge = first.edge(&first.key_file("seal.key"));
+    edge.wait(|status| status.sealed.is_none()).await;
 
-async fn done_once_it_is_back(edge: &Edge, three: &Three<'_>) {
-    let _last = three.start(2).await;
+    let refused = put(&edge, deadline()).await;
+    assert!(
+        matches!(refused, Err(OperationError::NeedsUpgrade)),
+        "{refused:?}"
+    );
+
+    partition.is_healed.store(true, Ordering::Release);
     // It may have to wait longer than one call does.
-    while let Err(error) = put(edge, deadline()).await {
+    let until = deadline();
+    while let Err(error) = put(&edge, deadline()).await {
         assert!(matches!(error, OperationError::NeedsUpgrade), "{error}");
+        assert!(Instant::now() < until, "the rules were never raised");
     }
 }

@@ -23,10 +23,10 @@ pub async fn start_with(folder: &Path, change: impl FnOnce(&mut ClusterParts)) -
 /// Starts a cluster of three nodes, each with its files in a folder of its own in this one.
 pub async fn start_three(folder: &Path) -> Vec<Cluster> {
     let three = Three::within(folder);
-    join_all((0..3).map(|which| three.start(which))).await
+    join_all((0..3).map(|which| three.start(which, |_| {}))).await
 }
 
-/// Three nodes of one cluster, each of which can be started again.
+/// Three nodes of one cluster, each of which is started by itself.
 pub struct Three<'a> {
     folder: &'a Path,
     authority: Authority,
@@ -42,9 +42,14 @@ impl<'a> Three<'a> {
         }
     }
 
-    pub async fn start(&self, which: usize) -> Cluster {
+    pub async fn start(&self, which: usize, change: impl FnOnce(&mut ClusterParts)) -> Cluster {
         let folder = self.folder.join(&self.nodes[which].0);
-        start_one(&folder, &self.authority, &self.nodes, which, |_| {}).await
+        start_one(&folder, &self.authority, &self.nodes, which, change).await
+    }
+
+    /// Where the others reach one.
+    pub fn address(&self, which: usize) -> SocketAddr {
+        self.nodes[which].1
     }
 }
 
