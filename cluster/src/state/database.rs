@@ -435,3 +435,37 @@ fn rocks_error(directory: &Path, table: Option<Table>, error: &rocksdb::Error) -
         format!("state database {}{table}: {error}", directory.display()),
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::thread;
+
+    #[test]
+    fn a_file_that_a_merge_replaces_during_the_check_is_not_lost() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut options = Options::default();
+        options.create_if_missing(true);
+        options.set_disable_auto_compactions(true);
+        let rocks = DB::open(&options, folder.path()).unwrap();
+        let merge = || {
+            for _ in 0..10 {
+                rocks.put(b"key", b"value").unwrap();
+                rocks.flush().unwrap();
+            }
+            rocks.compact_range(None::<&[u8]>, None::<&[u8]>);
+        };
+        thread::scope(|scope| {
+            let merging = scope.spawn(|| (0..30).for_each(|_| merge()));
+            while !merging.is_finished() {
+                check_tables(&rocks, folder.path()).unwrap();
+            }
+        });
+        // After the checks, what is replaced goes again.
+        merge();
+        drop(rocks);
+        let files = fs::read_dir(folder.path()).unwrap();
+        let tables = files.filter(|file| file.as_ref().unwrap().path().extension() == Some("sst".as_ref()));
+        assert_eq!(tables.count(), 1);
+    }
+}
