@@ -13,6 +13,7 @@ use conclave_raft::{
     identity::RaftId,
     node::{MembershipChange, MembershipError, RaftStatus},
 };
+use futures::FutureExt;
 use std::{io, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -34,8 +35,10 @@ const CHECKPOINT_RECORDS: u64 = 100_000;
 /// Works for as long as the node runs.
 pub(super) async fn run(node: Arc<Inner>) {
     let mut leadership = node.leadership.subscribe();
+    let mut clock_report = node.clock_report.subscribe();
     let mut founds = None;
     loop {
+        let rules_known = clock_report.borrow().rules_known_by_all;
         let seen = leadership.borrow_and_update().clone();
         let status = node.raft.status().borrow().clone();
         founds = node.founds(founds, &status);
@@ -52,6 +55,7 @@ pub(super) async fn run(node: Arc<Inner>) {
         tokio::select! {
             biased;
             () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = clock_report.wait_for(|report| report.rules_known_by_all > rules_known).map(drop) => {}
             _ = leadership.changed() => leadership.mark_changed(),
         }
     }

@@ -99,6 +99,7 @@ impl ClockWatcher {
                 // Another term's anchor is worth nothing, and a follower's clock stamps nothing.
                 self.clock.unset();
             }
+            let was_waited_for = self.is_waited_for(&seen);
             let compared_in_time = tokio::select! {
                 biased;
                 () = self.compare_once(&seen) => true,
@@ -109,6 +110,12 @@ impl ClockWatcher {
                 leadership.mark_changed();
                 continue;
             }
+            // That comparison may have ended before all had said which rules they know. A new cluster serves meanwhile, and
+            // its audit's tree takes in only so much of what was recorded before it began.
+            let may_raise_rules = self.store.view().meta().rules_version < self.rules_known;
+            if was_waited_for && !self.is_waited_for(&seen) && may_raise_rules {
+                continue;
+            }
             let urgent = seen.leads_here() || self.report.borrow().refuses_lead;
             let pause = if urgent { COMPARE_EVERY } else { COMPARE_EVERY * 2 };
             tokio::select! {
@@ -117,6 +124,11 @@ impl ClockWatcher {
                 _ = leadership.changed() => leadership.mark_changed(),
             }
         }
+    }
+
+    /// Whether entries wait for a first stamp.
+    fn is_waited_for(&self, seen: &Leadership) -> bool {
+        seen.leads_here() && self.clock.agreed(seen.term).is_none()
     }
 
     async fn compare_once(&self, seen: &Leadership) {
@@ -167,7 +179,7 @@ impl ClockWatcher {
             .map(|(&member, record)| async move { (member, record.voter, self.ask(member).await) })
             .collect();
         let mut agreement = compare(&readings.distances, voters, bound_ms);
-        let waited_for = seen.leads_here() && self.clock.agreed(seen.term).is_none();
+        let waited_for = self.is_waited_for(seen);
         while !(waited_for
             && matches!(
                 agreement,

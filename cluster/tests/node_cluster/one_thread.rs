@@ -6,6 +6,7 @@ use super::{
     test_cluster::{TestCluster, soon},
 };
 use conclave_cluster::{
+    apply::NEWEST_RULES,
     command::Outcome,
     node::{Cluster, ClusterOptions, ClusterParts},
     time::Clocks,
@@ -14,8 +15,9 @@ use conclave_raft::{
     node::NodeParts,
     runtime::Runtime,
     storage::{fatal::OnFatal, simulated_engine::SimulatedDisk, space::SpaceProbe},
+    transport::network::{Network, NetworkFault, Proven},
 };
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use std::{io, path::Path, sync::Arc, time::Duration};
 use tokio::{runtime::Builder, time::Instant};
 
@@ -42,6 +44,20 @@ impl SpaceProbe for MuchSpace {
     }
 }
 
+/// It takes a while to connect to the last node: the others are a majority before it has said anything.
+struct LastIsFar(Arc<dyn Network>);
+
+impl Network for LastIsFar {
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>> {
+        Box::pin(async move {
+            if address.starts_with("node-2.") {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            self.0.dial(address).await
+        })
+    }
+}
+
 #[test]
 fn a_cluster_over_given_parts_forms_and_replicates() {
     // Without a driver for sockets: whoever opens one panics.
@@ -50,6 +66,37 @@ fn a_cluster_over_given_parts_forms_and_replicates() {
 }
 
 async fn form_and_replicate() {
+    let (prepared, disks, nodes) = start_three().await;
+    let answer = nodes[2].propose(put(place(1), b"value"), soon()).await.unwrap();
+    assert!(matches!(answer.outcome, Outcome::Done(_)), "{answer:?}");
+    let applied = nodes.iter().map(|node| node.wait_applied(answer.index, soon()));
+    assert!(join_all(applied).await.into_iter().all(|applied| applied));
+    for (options, disk) in prepared.options.iter().zip(&disks) {
+        assert!(disk.engine().syncs() > 0);
+        assert!(!Path::new(&options.data_dir).join("log").exists());
+    }
+    join_all(nodes.iter().map(Cluster::crash)).await;
+}
+
+/// In a second a client can make more records than the audit's tree takes in when it begins.
+#[test]
+fn a_new_cluster_has_the_newest_rules_as_soon_as_it_serves() {
+    for seed in 1..=5 {
+        let mut runtime = Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+        runtime.block_on(Runtime::seeded(seed, async {
+            let (_prepared, _disks, nodes) = start_three().await;
+            nodes[0].propose(put(place(1), b"value"), soon()).await.unwrap();
+            // The simulated clock advances only while nothing is left to do.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let rules = nodes.iter().map(Cluster::rules_in_force).max();
+            assert_eq!(rules, Some(NEWEST_RULES), "seed {seed}");
+            join_all(nodes.iter().map(Cluster::crash)).await;
+        }));
+    }
+}
+
+async fn start_three() -> (TestCluster, Vec<Arc<SimulatedDisk>>, Vec<Cluster>) {
     // All three share a thread that may be slow.
     let election_timeout = Duration::from_millis(500);
     let mut prepared = TestCluster::prepare(3, |options| options.election_timeout = Some(election_timeout));
@@ -65,7 +112,7 @@ async fn form_and_replicate() {
         let parts = ClusterParts {
             raft: NodeParts {
                 disk: disk.clone(),
-                network,
+                network: Arc::new(LastIsFar(network)),
                 listener,
                 space: Arc::new(MuchSpace),
             },
@@ -74,16 +121,7 @@ async fn form_and_replicate() {
         };
         nodes.push(Cluster::start_with(options.clone(), parts).await.unwrap());
     }
-
-    let answer = nodes[2].propose(put(place(1), b"value"), soon()).await.unwrap();
-    assert!(matches!(answer.outcome, Outcome::Done(_)), "{answer:?}");
-    let applied = nodes.iter().map(|node| node.wait_applied(answer.index, soon()));
-    assert!(join_all(applied).await.into_iter().all(|applied| applied));
-    for (options, disk) in prepared.options.iter().zip(&disks) {
-        assert!(disk.engine().syncs() > 0);
-        assert!(!Path::new(&options.data_dir).join("log").exists());
-    }
-    join_all(nodes.iter().map(Cluster::crash)).await;
+    (prepared, disks, nodes)
 }
 
 /// Addresses that lead nowhere else than into the given network.
