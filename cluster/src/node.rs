@@ -34,7 +34,7 @@ use crate::{
 use change_records::ChangeRecords;
 use conclave_raft::{
     identity::{ClusterId, RaftId},
-    node::{Evidence, MemberDisk, RaftNode, RaftStatus, SnapshotProgress},
+    node::{Evidence, MemberDisk, RaftNode, RaftStatus, Role, SnapshotProgress},
     runtime::{AsyncRuntime, Runtime},
     storage::{directory_lock::DirectoryLock, space::SpaceProbe},
     transport::tls::Revocations,
@@ -460,6 +460,11 @@ impl Cluster {
     /// Under which id the log knows this node: from before it can propose anything. (The status comes a little later.)
     pub fn raft_id(&self) -> Option<RaftId> {
         self.inner.raft.status().borrow().raft_id
+    }
+
+    /// What this node is to Raft now. (The status comes a little later.)
+    pub fn role(&self) -> Role {
+        self.inner.raft.status().borrow().role
     }
 
     /// The election time-out in force: as configured, or as the farthest member asks for.

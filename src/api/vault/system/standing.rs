@@ -242,16 +242,9 @@ impl Wanted {
 }
 
 async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
-    // Anybody may ask this: what a present status costs is spent only where its indexes are told.
-    let (is_dev, role) = {
-        let status = edge.cluster.status();
-        let status = status.borrow();
-        (status.dev, status.raft.role)
-    };
-    let raft = is_dev.then(|| edge.cluster.present_status().raft);
     let mut body = json!({
         "ha_enabled": true,
-        "is_self": raft.as_ref().map_or(role, |raft| raft.role) == Role::Leader,
+        "is_self": edge.cluster.role() == Role::Leader,
         // Nodes do not know by which addresses clients reach the others.
         "leader_address": "",
         "leader_cluster_address": "",
@@ -259,7 +252,9 @@ async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
         "performance_standby_last_remote_wal": 0,
     });
     // Elsewhere `sys/ha-status` tells it to whoever has a token.
-    if let Some(raft) = raft {
+    let is_dev = edge.cluster.status().borrow().dev;
+    if is_dev {
+        let raft = edge.cluster.present_status().raft;
         let leader = raft.leader.and_then(|id| raft.members.get(&id));
         if let Some(leader) = leader {
             body["leader_cluster_address"] = format!("https://{}", leader.record.address).into();
