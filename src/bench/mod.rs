@@ -9,14 +9,17 @@
 //! | `generator`  | drivers kept busy, closed-loop or at a rate; when what is counted |
 //! | `measured`   | the figures: counts, latencies, errors                            |
 //! | `connection` | one connection over TLS, reused, with little work of its own      |
+//! | `drawing`    | each operation draws its secret anew                              |
 //! | `workload`   | put, get, poll, mixed: which requests, over which secrets         |
 
 mod connection;
+mod drawing;
 mod generator;
 mod measured;
 mod workload;
 
 pub use connection::{Connection, Target};
+pub use drawing::Drawing;
 pub use generator::{Driver, Pace, Plan, Progress, run};
 pub use measured::Measured;
 pub use workload::{Caller, Kind, Secrets};

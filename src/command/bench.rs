@@ -6,7 +6,7 @@ use super::{
     output::{Format, table},
     progress::Progress as ProgressLine,
 };
-use crate::bench::{Caller, Driver, Kind, Measured, Pace, Plan, Progress, Secrets, Target, run};
+use crate::bench::{Caller, Drawing, Driver, Kind, Measured, Pace, Plan, Progress, Secrets, Target, run};
 use clap::Args;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -74,11 +74,12 @@ impl Bench {
             .await;
             complain(&filled)?;
         }
-        // Another run's values are others: its number is the time.
+        // Another run's values and draws are others: its number is the time.
         let started_ns = SystemTime::now().duration_since(UNIX_EPOCH);
         let started_ns = started_ns.map_or(0, |since| since.as_nanos() as u64);
         let callers = self.callers(&targets, |target| {
-            Caller::working(target, secrets.clone(), self.kind, started_ns)
+            let caller = Caller::working(target, secrets.clone(), self.kind, started_ns);
+            Drawing::new(caller, started_ns)
         });
         let plan = Plan {
             pace: self.rate.map_or(Pace::Closed, |rate| Pace::Open {
@@ -100,7 +101,7 @@ impl Bench {
         }
     }
 
-    fn callers(&self, targets: &[Target], make: impl Fn(Target) -> Caller) -> Vec<Caller> {
+    fn callers<D>(&self, targets: &[Target], make: impl Fn(Target) -> D) -> Vec<D> {
         let spread = targets.iter().cycle().take(self.clients as usize);
         spread.map(|target| make(target.clone())).collect()
     }

@@ -6,11 +6,8 @@ use crate::{
     peers::{Cluster, run_number},
     progress::say,
 };
-use conclave::bench::{Driver, Measured, Pace, Plan, Progress, Secrets, run};
-use std::{
-    hash::{DefaultHasher, Hasher},
-    time::Duration,
-};
+use conclave::bench::{Drawing, Driver, Measured, Pace, Plan, Progress, Secrets, run};
+use std::time::Duration;
 
 /// Before what is counted.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -44,23 +41,6 @@ pub fn plan(per_second: Option<f64>, seconds: u32) -> Plan {
     }
 }
 
-/// Numbers operations anew, so that each draws its secret: all are as likely, whatever was drawn before, in this round
-/// or in an earlier one. By numbers that follow one another each round would begin with the same secrets, and a
-/// million of them would never be in use.
-struct Drawing<D> {
-    driver: D,
-    round: u64,
-}
-
-impl<D: Driver> Driver for Drawing<D> {
-    async fn perform(&mut self, number: u64) -> Result<(), String> {
-        let mut hasher = DefaultHasher::new();
-        hasher.write_u64(self.round);
-        hasher.write_u64(number);
-        self.driver.perform(hasher.finish()).await
-    }
-}
-
 /// Drives servers with these process ids.
 ///
 /// # Errors
@@ -71,7 +51,7 @@ pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> R
         pids.map(Usage::of).collect()
     };
     let round = run_number();
-    let drivers = drivers.into_iter().map(|driver| Drawing { driver, round });
+    let drivers = drivers.into_iter().map(|driver| Drawing::new(driver, round));
     let drivers = drivers.collect();
     let progress = Progress::default();
     // What earlier rounds left unsent is not this one's.
@@ -195,37 +175,5 @@ impl Rounds {
     /// Its rates divided by those of another.
     pub fn rate_ratio(&self, other: &Self) -> Spread {
         self.ratio(other, |round| round.measured.per_second())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::{
-        collections::BTreeSet,
-        sync::{Arc, Mutex},
-    };
-
-    struct Noted(Secrets, Arc<Mutex<BTreeSet<usize>>>);
-
-    impl Driver for Noted {
-        async fn perform(&mut self, number: u64) -> Result<(), String> {
-            self.1.lock().unwrap().insert(self.0.scattered(number));
-            Ok(())
-        }
-    }
-
-    #[tokio::test]
-    async fn each_round_draws_anew() {
-        let secrets = Secrets::new("bench/", 10_000, 256);
-        let reached = Arc::new(Mutex::new(BTreeSet::new()));
-        // Of evenly drawn ones a share of 1 - 1/e is new, then of what is left.
-        for (round, expected) in [(1, 6_321), (2, 8_647), (3, 9_502)] {
-            let driver = Noted(secrets.clone(), reached.clone());
-            let drivers = vec![Drawing { driver, round }];
-            run(Plan::of_operations(10_000), drivers, Progress::default()).await;
-            let found = reached.lock().unwrap().len();
-            assert!(found.abs_diff(expected) < 150, "{found} instead of {expected}");
-        }
     }
 }
