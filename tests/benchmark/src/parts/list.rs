@@ -44,9 +44,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
             written.push(list(&cluster, node, &secrets).await?);
         }
         let mut lister = ScalewayLister::make(&cluster, cluster.target(node)).await?;
-        let started = Instant::now();
-        lister.count_page("page=1").await?;
-        let first_page = Spread::of([started.elapsed().as_secs_f64() * 1_000.0]);
+        let first_page = scaleway_page(&mut lister, "page=1", PAGE.min(secrets.count()), 1).await?;
         let what = "Scaleway's API, a page, the first time".to_owned();
         table.row([what, at.name().to_owned(), first_page.to_string()]);
         for (what, query, expected) in asked_of_scaleway(&secrets) {
