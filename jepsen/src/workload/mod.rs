@@ -79,7 +79,8 @@ struct Shape {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Nodes {
     Any,
-    /// With polls one follower, until it fails; anything else at any.
+    /// With polls one follower, until it fails; anything else at the leader. A write at a follower that is cut off would
+    /// keep the poller waiting for as long as its polls would tell something.
     OneFollower,
     /// One, until it fails.
     Same,
@@ -415,6 +416,7 @@ fn choose_node(
             Some(leader) if leader == same => (same + 1) % nodes,
             _ => same,
         },
+        (Nodes::OneFollower, Some(leader)) => leader,
         _ => random.random_range(0..nodes),
     }
 }
