@@ -22,7 +22,7 @@ pub enum Kind {
     Get,
     /// Conditional gets of what did not change: answered 304, by any node.
     Poll,
-    /// Of ten operations one put, two gets, seven polls.
+    /// Of ten operations one put, two gets, seven polls, on average.
     Mixed,
 }
 
