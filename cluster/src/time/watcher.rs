@@ -73,12 +73,12 @@ struct Readings {
 }
 
 impl Readings {
-    /// The highest version of the rules that all of them know; `None` while one has not said.
-    fn rules_known_by_all<'m>(&self, mut members: impl Iterator<Item = &'m RaftId>) -> Option<u32> {
-        members
-            .all(|member| self.rules_known.contains_key(member))
-            .then(|| self.rules_known.values().min().copied())
-            .flatten()
+    /// The highest version of the rules that all of them know; `None` while one has not said, and while this node
+    /// does not know yet who they are.
+    fn rules_known_by_all<'m>(&self, members: impl Iterator<Item = &'m RaftId>) -> Option<u32> {
+        // `None` is less than any version.
+        let known = members.map(|member| self.rules_known.get(member).copied());
+        known.min().flatten()
     }
 }
 
@@ -301,5 +301,12 @@ mod tests {
         assert_eq!(readings.rules_known_by_all(members.iter()), None);
         readings.rules_known.insert(RaftId(3), 4);
         assert_eq!(readings.rules_known_by_all(members.iter()), Some(2));
+    }
+
+    #[test]
+    fn who_knows_no_members_yet_does_not_speak_for_them() {
+        let mut readings = Readings::default();
+        readings.rules_known.insert(RaftId(1), 3);
+        assert_eq!(readings.rules_known_by_all([].iter()), None);
     }
 }
