@@ -51,7 +51,7 @@ pub(crate) enum PeerAnswer {
     /// A confirmed read index, and the leader's time in milliseconds.
     ReadIndex { index: u64, time_ms: u64 },
     /// The wall clock in milliseconds; the highest version of apply's rules that is known; and
-    /// whether the asker's Raft id is in the membership that is in effect here.
+    /// whether the asker's Raft id is in the membership that is in effect here, or there is none yet.
     Clock {
         wall_ms: u64,
         rules_known: u32,

@@ -84,7 +84,11 @@ impl Inner {
         let Some(asker) = from.raft_id else {
             return PeerAnswer::Unready;
         };
-        let member = self.raft.status().borrow().members.contains_key(&asker);
+        let (member, knows_members) = {
+            let status = self.raft.status();
+            let members = &status.borrow().members;
+            (members.contains_key(&asker), !members.is_empty())
+        };
         if !member && !matches!(request, PeerRequest::Clock) {
             tracing::debug!(node = from.name, %asker, "no member asked for something");
             return PeerAnswer::Unready;
@@ -101,7 +105,8 @@ impl Inner {
             PeerRequest::Clock => PeerAnswer::Clock {
                 wall_ms: self.clocks.wall_ms(),
                 rules_known: crate::apply::NEWEST_RULES,
-                member,
+                // A new cluster's leader asks before its first entry is here, and must not take itself for removed.
+                member: member || !knows_members,
             },
             PeerRequest::Digests { above_index } => {
                 match looking_twice(|| self.store.view().kept_digests()) {
