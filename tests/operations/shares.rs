@@ -421,16 +421,17 @@ async fn whoever_did_not_hear_the_new_shares_gets_them_once_more() {
     let (new, nonce) = rekey(&edge, new, &[&present[0]]).await;
     let nonce = nonce.expect("they are to be verified");
     let verify = || edge.sealer.verify_rekey(&nonce, typed(&new[0]), HERE, deadline());
-    tokio::select! {
+    let verified = tokio::select! {
         biased;
-        _ = verify() => panic!("it takes a while"),
-        () = yield_now() => {}
-    }
-    assert!(matches!(
-        edge.sealer.cancel_rekey(deadline()).await,
-        Err(ShareError::Uncertain)
-    ));
-    assert!(matches!(verify().await, Ok(Verified::InForce)));
+        // Only where this thread was kept from running for as long as that takes.
+        verified = verify() => verified,
+        () = yield_now() => {
+            let cancelled = edge.sealer.cancel_rekey(deadline()).await;
+            assert!(matches!(cancelled, Err(ShareError::Uncertain)));
+            verify().await
+        }
+    };
+    assert!(matches!(verified, Ok(Verified::InForce)));
     edge.sealer.close().await;
     open(&edge, &[&new[0]]).await;
 }
