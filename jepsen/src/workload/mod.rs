@@ -79,8 +79,8 @@ struct Shape {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Nodes {
     Any,
-    /// With polls one follower, until it fails; anything else at the leader. A write at a follower that is cut off would
-    /// keep the poller waiting for as long as its polls would tell something.
+    /// With polls one follower, also after it failed; anything else at the leader. Only polls that come late to a
+    /// follower that is cut off tell something, and a poll that finds a change fails there, as a write does.
     OneFollower,
     /// One, until it fails.
     Same,
@@ -238,8 +238,7 @@ impl Workload {
                 {
                     held.insert(secret.name.clone(), *version);
                 }
-                let stays = kind == Kind::Poll || shape.nodes == Nodes::Same;
-                if stays && !matches!(outcome, Outcome::Ok { .. }) {
+                if shape.nodes == Nodes::Same && !matches!(outcome, Outcome::Ok { .. }) {
                     same = (same + 1) % caller.nodes();
                 }
                 if matches!(outcome, Outcome::Fail { .. }) {
