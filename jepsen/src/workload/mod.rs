@@ -194,6 +194,7 @@ impl Workload {
     pub fn call_timeout(self) -> Duration {
         match self {
             Self::Probe => PROBE_TIMEOUT,
+            Self::Polling => POLLER_TIMEOUT,
             _ => CALL_TIMEOUT,
         }
     }
@@ -399,6 +400,8 @@ impl Shape {
 
 /// Of a probe: so much too long its figures may be.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
+/// A poll that finds a change waits at a node that is cut off. Its poller has to ask for other secrets before that heals.
+const POLLER_TIMEOUT: Duration = Duration::from_millis(300);
 const AFTER_FAILURE: Duration = Duration::from_millis(40);
 
 fn choose_node(
