@@ -125,6 +125,11 @@ impl Revocations {
     /// Waits until nothing is unknown here that was revoked longer ago than the bound. False: the
     /// deadline passed first, because no majority answers or this node lacks much.
     pub async fn are_known(&self, deadline: Instant) -> bool {
+        // The harness's pollers have certificates: this bound would hide that the polls' own is gone.
+        #[cfg(feature = "planted-faults")]
+        if conclave_raft::planted::is_planted("unbounded-polls") {
+            return true;
+        }
         let is_recent = |known: &Option<Noted>| {
             known.is_some_and(|known| self.cluster.longest_since(known) <= self.bound)
         };
