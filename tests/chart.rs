@@ -30,7 +30,7 @@ async fn kubernetes_takes_what_it_renders_and_nodes_their_configuration() {
     succeeded("the chart", &tried);
 
     // As docs/deployment.md has people make them.
-    let program = Path::new(PROGRAM).parent().expect("a folder");
+    let program = Path::new(*PROGRAM).parent().expect("a folder");
     let path = env::join_paths(
         [program.to_owned()]
             .into_iter()
@@ -50,7 +50,7 @@ async fn kubernetes_takes_what_it_renders_and_nodes_their_configuration() {
             copy(&keys, &etc.join("keys"));
         }
         copy(&keys, &etc.join("seal"));
-        let checked = Command::new(PROGRAM)
+        let checked = Command::new(*PROGRAM)
             .args(["config", "check", "--config"])
             .arg(etc.join("node.toml"))
             .env("CONCLAVE_NODE_NAME", "conclave-1")

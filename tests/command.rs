@@ -278,7 +278,8 @@ async fn files_are_written_into_pipes_and_devices() {
     assert!(!folder.join("-").exists());
     assert!(std::fs::symlink_metadata(&link).expect("a link").is_symlink());
     // Into a file of the shell, after what is there.
-    let script = format!("(echo begins; {PROGRAM} backup /dev/stdout; echo ends) >> appended");
+    let program = *PROGRAM;
+    let script = format!("(echo begins; {program} backup /dev/stdout; echo ends) >> appended");
     let mut shell = Command::new("sh");
     for (name, value) in cluster.command().get_envs() {
         shell.env(name, value.expect("set"));
@@ -350,7 +351,7 @@ async fn a_command_leaves_no_core_dump() {
     shell.args([
         "-c",
         "ulimit -S -c $(ulimit -H -c) && exec \"$0\" events follow",
-        PROGRAM,
+        *PROGRAM,
     ]);
     for (name, value) in cluster.command().get_envs() {
         shell.env(name, value.expect("set"));
@@ -448,7 +449,7 @@ async fn logs_are_json_lines_unless_told_otherwise() {
 fn files_for_people_without_a_certificate_authority() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let here = |arguments: &[&str]| {
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(*PROGRAM);
         command.current_dir(folder.path());
         run(command, arguments, b"")
     };
@@ -562,7 +563,7 @@ fn expired_identity(cluster: &TestCluster, folder: &Path) -> Identity {
 #[test]
 fn the_manual_has_a_page_for_each_command() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(*PROGRAM);
     command.current_dir(folder.path());
     succeed(run(command, &["manual", "pages"], b""));
     for page in ["conclave.1", "conclave-get.1", "conclave-seal-rotate.1"] {

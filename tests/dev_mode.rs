@@ -61,7 +61,7 @@ async fn programs_get_a_cluster_and_leave_nothing_behind() {
     assert!(api_key.starts_with("tskey-api-"));
 
     // A second one in the same folder is refused.
-    let second = BlockingCommand::new(PROGRAM)
+    let second = BlockingCommand::new(*PROGRAM)
         .arg("dev")
         .arg("--data-dir")
         .arg(&folder)
@@ -81,7 +81,7 @@ async fn programs_get_a_cluster_and_leave_nothing_behind() {
     assert!(message.contains(&*config), "{message}");
     // As a person would, from the folder.
     let config = killed.config.strip_prefix(&folder).expect("it lies there");
-    let mut restarted = Command::new(PROGRAM)
+    let mut restarted = Command::new(*PROGRAM)
         .args(["server", "--config"])
         .arg(config)
         .current_dir(&folder)
@@ -138,7 +138,7 @@ async fn programs_get_a_cluster_and_leave_nothing_behind() {
     assert_ne!(fresh.cluster_id, announcement.cluster_id);
     assert_ne!(self::api_key(&fresh), api_key);
     assert_eq!(fresh.nodes.len(), 1);
-    let environment = BlockingCommand::new(PROGRAM)
+    let environment = BlockingCommand::new(*PROGRAM)
         .args(["dev", "env", "--data-dir"])
         .arg(&folder)
         .output()
@@ -213,7 +213,7 @@ async fn a_cluster_that_shares_open_is_opened_again() {
 fn a_strange_folder_is_never_touched() {
     let strange = tempfile::tempdir().expect("a temporary folder");
     fs::write(strange.path().join("thesis.txt"), "years of work").expect("a file");
-    let output = BlockingCommand::new(PROGRAM)
+    let output = BlockingCommand::new(*PROGRAM)
         .args(["dev", "--fresh", "--port-base", "0", "--data-dir"])
         .arg(strange.path())
         .output()
@@ -239,7 +239,7 @@ impl Dev {
         } else {
             &["--port-base", "0"]
         };
-        let mut child = Command::new(PROGRAM)
+        let mut child = Command::new(*PROGRAM)
             .args(["dev", "--json", "--data-dir"])
             .arg(folder)
             .args(free)

@@ -55,7 +55,7 @@ impl Machine {
 
     /// The command as it runs there: it knows nothing of the cluster.
     fn command(&self) -> Command {
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(*PROGRAM);
         for variable in ["ADDRESSES", "CA", "CLIENT_CERT", "CLIENT_KEY"] {
             command.env_remove(format!("CONCLAVE_{variable}"));
         }

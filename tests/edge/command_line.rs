@@ -166,7 +166,7 @@ fn configurations_are_judged_line_by_line() {
     let path = folder.path().join("node.toml");
     let check = |text: &str, more: &[&str]| {
         fs::write(&path, text).expect("a file");
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(*PROGRAM);
         command
             .args(["config", "check", "--config"])
             .arg(&path)
@@ -231,7 +231,7 @@ fn configurations_are_judged_line_by_line() {
 #[test]
 fn shells_get_completions() {
     for (shell, checker) in [("bash", Some("bash")), ("zsh", None), ("fish", None)] {
-        let output = run(Command::new(PROGRAM).args(["completions", shell]), b"");
+        let output = run(Command::new(*PROGRAM).args(["completions", shell]), b"");
         assert!(output.status.success(), "{output:?}");
         let script = String::from_utf8(output.stdout).expect("text");
         for word in ["delete-version", "generate-key", "unless-version"] {
@@ -242,7 +242,7 @@ fn shells_get_completions() {
             assert!(checked.status.success(), "{checked:?}");
         }
     }
-    let help = run(Command::new(PROGRAM).arg("--help"), b"");
+    let help = run(Command::new(*PROGRAM).arg("--help"), b"");
     let help = String::from_utf8(help.stdout).expect("text");
     assert!(help.contains("3 not found, 4 denied, 5 invalid"), "{help}");
 }
@@ -252,7 +252,7 @@ fn shells_get_completions() {
 async fn the_lines_of_dev_can_be_pasted() {
     let outer = tempfile::tempdir().expect("a temporary folder");
     let folder = outer.path().join("a folder");
-    let mut dev = tokio::process::Command::new(PROGRAM)
+    let mut dev = tokio::process::Command::new(*PROGRAM)
         .args(["dev", "--nodes", "1", "--port-base", "0", "--data-dir"])
         .arg(&folder)
         .stdout(Stdio::piped())
@@ -326,7 +326,7 @@ async fn dev_at_a_terminal() {
     let folder = outer.path().join("dev");
     let arguments = ["dev", "--nodes", "1", "--port-base", "0", "--data-dir"];
     let mut dev = Terminal::start(
-        &Command::new(PROGRAM),
+        &Command::new(*PROGRAM),
         &[&arguments[..], &[&*folder.to_string_lossy()]].concat(),
     )
     .await;
@@ -377,7 +377,7 @@ async fn files_of_pki_make_a_node() {
     let ports = ports.nodes()[0];
     let here = |arguments: &[&str]| {
         let output = run(
-            Command::new(PROGRAM).current_dir(folder.path()).args(arguments),
+            Command::new(*PROGRAM).current_dir(folder.path()).args(arguments),
             b"",
         );
         assert!(output.status.success(), "{arguments:?}: {output:?}");
@@ -418,7 +418,7 @@ key_file = "seal.key"
     );
     fs::write(folder.path().join("node.toml"), config).expect("a file");
     here(&["config", "check", "--config", "node.toml"]);
-    let mut node = tokio::process::Command::new(PROGRAM)
+    let mut node = tokio::process::Command::new(*PROGRAM)
         .current_dir(folder.path())
         .args(["server", "--config", "node.toml"])
         .stdout(Stdio::null())
@@ -427,7 +427,7 @@ key_file = "seal.key"
         .spawn()
         .expect("it starts");
     let by = |who: &str, arguments: &[&str]| {
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(*PROGRAM);
         command
             .current_dir(folder.path())
             .env("CONCLAVE_ADDRESSES", format!("https://127.0.0.1:{}", ports.api))
@@ -478,7 +478,7 @@ impl Terminal {
     async fn start(environment: &Command, arguments: &[&str]) -> Self {
         let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
         let words: Vec<String> = arguments.iter().map(|argument| quoted(argument)).collect();
-        let line = format!("tty && exec {} {}", quoted(PROGRAM), words.join(" "));
+        let line = format!("tty && exec {} {}", quoted(*PROGRAM), words.join(" "));
         let mut command = Command::new("script");
         command.args(["-q", "-e", "-c", &line, "/dev/null"]);
         for (name, value) in environment.get_envs() {

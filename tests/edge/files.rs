@@ -218,7 +218,7 @@ async fn check_start_and_reload_have_one_rule_for_who_may_read_a_key() {
             "read by others"
         };
         assert!(text(&checked.stdout).contains(said), "{case}: {checked:?}");
-        let mut start = Command::new(PROGRAM);
+        let mut start = Command::new(*PROGRAM);
         start.args(["server", "--config"]).arg(&cluster.node(0).config);
         let started = start.output().expect("it runs");
         // The other one runs on its data.
@@ -391,7 +391,7 @@ async fn reload(cluster: &mut TestCluster, times: f64) -> Vec<String> {
 
 fn check(cluster: &TestCluster) -> Output {
     let config: &Path = &cluster.node(0).config;
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(*PROGRAM);
     command.args(["config", "check", "--config"]).arg(config);
     command.output().expect("it runs")
 }

@@ -66,7 +66,7 @@ async fn connections_that_would_take_the_nodes_own_files_are_refused_at_the_star
         .args([
             "-c",
             "ulimit -n 1024 && exec \"$0\" server --config \"$1\"",
-            PROGRAM,
+            *PROGRAM,
         ])
         .arg(&cluster.node(0).config)
         .kill_on_drop(true)

@@ -21,7 +21,7 @@ async fn a_node_serves_and_stops_while_nobody_reads_its_log() {
         .setting("log.level", "trace")
         .start_only(&[])
         .launch();
-    let mut node = Command::new(PROGRAM)
+    let mut node = Command::new(*PROGRAM)
         .args(["server", "--config"])
         .arg(&cluster.node(0).config)
         .stdout(Stdio::null())

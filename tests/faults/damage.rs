@@ -209,7 +209,7 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     let said = log_of(&cluster, node).split_off(before);
     assert!(said.contains("conclave cluster replace"), "{said}");
     // Nor does a look at all of its data bring it back.
-    let rescan = Command::new(PROGRAM)
+    let rescan = Command::new(*PROGRAM)
         .args(["server", "--rescan", "--config"])
         .arg(&cluster.node(node).config)
         .output()

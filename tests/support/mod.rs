@@ -45,11 +45,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The `conclave` program under test: the one that was built with the tests, or one that is named when they are built.
-pub const PROGRAM: &str = match option_env!("CONCLAVE_TESTED_PROGRAM") {
-    Some(program) => program,
-    None => env!("CARGO_BIN_EXE_conclave"),
-};
+/// The `conclave` binary under test: the one that `CONCLAVE_TESTED_PROGRAM` names, or the one built with the tests.
+pub static PROGRAM: std::sync::LazyLock<&str> =
+    std::sync::LazyLock::new(|| match std::env::var("CONCLAVE_TESTED_PROGRAM") {
+        Ok(program) => program.leak(),
+        Err(_) => env!("CARGO_BIN_EXE_conclave"),
+    });
 
 /// How long a cluster may take to form, or a node to come back: far more than it does, so that a
 /// busy machine fails no test.
@@ -325,7 +326,7 @@ impl TestCluster {
     pub fn spawn(&mut self, node: usize) {
         let node = &mut self.nodes[node];
         assert!(node.process.is_none(), "{} runs already", node.layout.name);
-        let process = NodeProcess::start(Path::new(PROGRAM), &node.layout, node.environment.clone());
+        let process = NodeProcess::start(Path::new(*PROGRAM), &node.layout, node.environment.clone());
         node.process = Some(process.expect("the node starts"));
     }
 
@@ -468,7 +469,7 @@ impl TestCluster {
 
     /// The `conclave` command with the variables of a client.
     pub fn command_as(&self, identity: Option<&Identity>) -> Command {
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(*PROGRAM);
         let addresses: Vec<String> = (0..self.len()).map(|node| self.api(node)).collect();
         command
             .env("CONCLAVE_ADDRESSES", addresses.join(","))
