@@ -74,7 +74,7 @@ pub use command::{DESCRIPTION_BYTES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
 pub use put::VERSIONS_MAX;
 pub use recording::AUDIT_LIMIT_BYTES_MIN;
 pub(crate) use rules::LAST_PRUNED;
-pub use rules::{FETCH, NEWEST_RULES};
+pub use rules::{CHECKED_RETENTION, FETCH, NEWEST_RULES};
 pub(crate) use tree::MAPPED_TOGETHER;
 pub use versions::CHANGED_VERSIONS_MAX;
 pub use window::{WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES};

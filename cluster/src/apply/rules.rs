@@ -3,7 +3,7 @@
 
 /// The newest version of apply's rules that this build knows. A leader must not propose a higher
 /// one: it could not apply what it proposed.
-pub const NEWEST_RULES: u32 = RESIDENTS;
+pub const NEWEST_RULES: u32 = CHECKED_RETENTION;
 
 /// From these rules on, what asks for a destroyed version is recorded as not found. Before, it was recorded
 /// as refused.
@@ -31,3 +31,6 @@ pub const FETCH: u32 = 7;
 /// From these rules on, what a put changes of a secret lies in the row of its place, and so do the last records about it,
 /// before some are indexed together. More places may wait for the audit's map.
 pub(super) const RESIDENTS: u32 = 8;
+
+/// From this version on, retention respects protected secrets, and apply does its maintenance in small portions.
+pub const CHECKED_RETENTION: u32 = 9;
