@@ -1,0 +1,1 @@
+//! The request that is authorized is the one that is executed.

@@ -1,0 +1,1 @@
+//! Grants, keys and what the CLI reports to operators.

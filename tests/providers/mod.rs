@@ -1,0 +1,1 @@
+//! Connections to identity providers, and the readers of PEM, tokens and JWTs.

@@ -1,0 +1,1 @@
+//! Unauthenticated callers and large stores cannot exhaust a node.

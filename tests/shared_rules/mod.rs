@@ -1,0 +1,1 @@
+//! A rule set through one API applies to every API.

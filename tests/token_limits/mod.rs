@@ -1,0 +1,1 @@
+//! Limits on tokens and leases are enforced.

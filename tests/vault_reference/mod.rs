@@ -1,0 +1,1 @@
+//! Conclave compared with a real Vault server.
