@@ -54,7 +54,7 @@ needs:
 	@scripts/install-rocksdb
 
 dev: needs
-	cargo build --release --workspace
+	cargo build --release --workspace --bin conclave
 	@$(BUILT)/conclave dev $(DEV)
 
 # Tests that need what this machine lacks are skipped, and listed at the end; with

@@ -22,6 +22,7 @@ use conclave_cluster::{
     model::Version,
     node::{Cluster, ProposeError},
 };
+use futures::future::BoxFuture;
 use std::{
     sync::{
         Arc, Mutex, RwLock, RwLockReadGuard, Weak,
@@ -267,7 +268,14 @@ impl Sealer {
     }
 
     /// One attempt to hold the committed keyring.
-    pub(super) async fn unseal(&self) -> Standing {
+    ///
+    /// Boxed, so that its body is compiled once and not into each operation that may wait for a key.
+    #[inline(never)]
+    pub(super) fn unseal(&self) -> BoxFuture<'_, Standing> {
+        Box::pin(self.unseal_unboxed())
+    }
+
+    async fn unseal_unboxed(&self) -> Standing {
         self.unseal_by(None).await
     }
 

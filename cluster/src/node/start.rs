@@ -22,7 +22,7 @@ use conclave_raft::{
     },
     transport::tls::TlsFiles,
 };
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -34,7 +34,16 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-pub(super) async fn start(options: ClusterOptions, parts: ClusterParts) -> Result<Arc<Inner>, StartError> {
+/// Boxed, so that openraft and every task of a node are compiled in this crate and not again in each caller's.
+#[inline(never)]
+pub(super) fn start(
+    options: ClusterOptions,
+    parts: ClusterParts,
+) -> BoxFuture<'static, Result<Arc<Inner>, StartError>> {
+    Box::pin(open_and_spawn(options, parts))
+}
+
+async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<Arc<Inner>, StartError> {
     let ClusterParts {
         raft: raft_parts,
         clocks,

@@ -36,7 +36,7 @@ use crate::{
 };
 use bytes::Bytes;
 use conclave_raft::{codec, node::RaftStatus, runtime::Runtime};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use std::{sync::Arc, time::Duration};
 use ticket::Claim;
 use tokio::{
@@ -78,10 +78,19 @@ pub(crate) struct Proposer {
 
 impl Proposer {
     /// Proposes a command and returns its outcome; tries until the deadline.
-    pub(crate) async fn propose(&self, command: &Command, deadline: Instant) -> Result<Answer, ProposeError> {
-        metric_definitions::KEPT.proposals.increment(1);
-        let proposed = self.propose_within_limits(command, deadline).await;
-        proposed.inspect_err(|error| metric_definitions::failed_proposals(error).increment(1))
+    ///
+    /// Boxed, so that its body is compiled once and not into each caller.
+    #[inline(never)]
+    pub(crate) fn propose<'a>(
+        &'a self,
+        command: &'a Command,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Answer, ProposeError>> {
+        Box::pin(async move {
+            metric_definitions::KEPT.proposals.increment(1);
+            let proposed = self.propose_within_limits(command, deadline).await;
+            proposed.inspect_err(|error| metric_definitions::failed_proposals(error).increment(1))
+        })
     }
 
     async fn propose_within_limits(

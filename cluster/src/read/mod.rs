@@ -28,6 +28,7 @@ use crate::{
 };
 use bytes::Bytes;
 use conclave_raft::{codec, node::RaftNode};
+use futures::future::BoxFuture;
 use std::{
     sync::{
         Arc, Mutex, PoisonError,
@@ -128,9 +129,14 @@ impl Barriers {
     }
 
     /// Linearizable: everything committed before the call is applied here on return.
-    pub(crate) async fn read(&self, deadline: Instant) -> Result<Freshness, ProposeError> {
-        let confirmed = self.confirm(deadline).await?;
-        self.applied(confirmed, deadline).await
+    ///
+    /// Boxed, so that its body is compiled once and not into each caller.
+    #[inline(never)]
+    pub(crate) fn read(&self, deadline: Instant) -> BoxFuture<'_, Result<Freshness, ProposeError>> {
+        Box::pin(async move {
+            let confirmed = self.confirm(deadline).await?;
+            self.applied(confirmed, deadline).await
+        })
     }
 
     /// Within the bound: one confirmation serves every poll until it is used up.
