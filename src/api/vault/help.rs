@@ -1,5 +1,7 @@
 //! What each path is for: `?help=1`, for whoever may do anything there.
 
+pub(super) use super::fields::{Field, Kind, field};
+
 use super::{
     address::{self, Way},
     errors::Refusal,
@@ -11,40 +13,6 @@ use crate::api::Answer;
 use hyper::StatusCode;
 use serde_json::json;
 use std::fmt::Write;
-
-/// What a body says there, for people, for programs, and for the test that sends every field wrongly.
-#[derive(Clone, Copy)]
-pub(super) struct Field {
-    pub(super) name: &'static str,
-    pub(super) kind: Kind,
-    /// In a sentence.
-    pub(super) about: &'static str,
-}
-
-/// As what a field is read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
-    Text,
-    /// A list of texts, or one with commas.
-    Texts,
-    Integer,
-    Flag,
-    /// `90s`, `12h`, `30d`, or a number of seconds.
-    Duration,
-    /// An object of texts.
-    Pairs,
-    /// An object of anything.
-    Object,
-    /// Numbers of versions.
-    Versions,
-    /// Whatever it is.
-    Any,
-}
-
-/// A field of this name, that is read as this, and is for that.
-pub(super) const fn field(name: &'static str, kind: Kind, about: &'static str) -> Field {
-    Field { name, kind, about }
-}
 
 /// All paths of the table, as they are told.
 pub(super) struct Help {
@@ -154,8 +122,9 @@ fn path(asked: &str, path: &Described) -> String {
     if !path.fields.is_empty() {
         text.push_str("\n## PARAMETERS\n");
     }
-    for Field { name, kind, about } in &path.fields {
-        let _ = write!(text, "\n    {name} ({})\n        {about}\n", kind.name());
+    for field in &path.fields {
+        let (name, kind, class) = (field.name, field.kind.name(), field.class.name());
+        let _ = write!(text, "\n    {name} ({kind})\n        {} [{class}]\n", field.about);
     }
     text
 }
@@ -168,7 +137,7 @@ impl Kind {
             Self::Integer => "whole number",
             Self::Flag => "true or false",
             Self::Duration => "duration",
-            Self::Pairs => "object of texts",
+            Self::Pairs | Self::KeyValues => "object of texts",
             Self::Object => "object",
             Self::Versions => "list of versions",
             Self::Any => "anything",

@@ -3,7 +3,8 @@
 use super::{
     address::{self, Address},
     errors::Refusal,
-    help::{Described, Help, Kind},
+    fields::{Field, Kind, Location},
+    help::{Described, Help},
     judge::Bearer,
     policy::Operation,
     query,
@@ -121,7 +122,15 @@ fn described_path(path: &Described, route: &str, mount: Option<&str>) -> Value {
         })
         .collect();
     if can(Operation::Read) || !lists.is_empty() {
-        item.insert("get".to_owned(), operation(path, Some(lists), false));
+        let in_query = path
+            .fields
+            .iter()
+            .filter(|field| field.location == Location::Query);
+        let in_query = in_query.map(
+            |field| json!({ "name": field.name, "in": "query", "required": false, "schema": schema(field) }),
+        );
+        let parameters = lists.into_iter().chain(in_query).collect();
+        item.insert("get".to_owned(), operation(path, Some(parameters), false));
     }
     for (asked, method, has_body) in [
         (Operation::Update, "post", true),
@@ -140,16 +149,25 @@ fn operation(path: &Described, parameters: Option<Vec<Value>>, has_body: bool) -
     if let Some(parameters) = parameters {
         operation["parameters"] = parameters.into();
     }
-    if has_body && !path.fields.is_empty() {
-        let properties = path.fields.iter().map(|field| {
-            let mut schema = field.kind.schema();
-            schema["description"] = field.about.into();
-            (field.name.to_owned(), schema)
-        });
-        let schema = json!({ "type": "object", "properties": properties.collect::<Map<_, _>>() });
+    let in_body = path
+        .fields
+        .iter()
+        .filter(|field| field.location == Location::Body);
+    let properties: Map<String, Value> = in_body
+        .map(|field| (field.name.to_owned(), schema(field)))
+        .collect();
+    if has_body && !properties.is_empty() {
+        let schema = json!({ "type": "object", "properties": properties });
         operation["requestBody"] = json!({ "content": { "application/json": { "schema": schema } } });
     }
     operation
+}
+
+fn schema(field: &Field) -> Value {
+    let mut schema = field.kind.schema();
+    schema["description"] = field.about.into();
+    schema["x-conclave-class"] = field.class.name().into();
+    schema
 }
 
 impl Kind {
@@ -160,7 +178,9 @@ impl Kind {
             Self::Integer => json!({ "type": "integer" }),
             Self::Flag => json!({ "type": "boolean" }),
             Self::Duration => json!({ "type": "string", "format": "duration" }),
-            Self::Pairs => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
+            Self::Pairs | Self::KeyValues => {
+                json!({ "type": "object", "additionalProperties": { "type": "string" } })
+            }
             Self::Object => json!({ "type": "object" }),
             Self::Versions => json!({ "type": "array", "items": { "type": "integer" } }),
             Self::Any => json!({}),

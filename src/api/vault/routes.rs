@@ -365,6 +365,7 @@ impl Route {
         }
         // Who has no rights to the path is not told what can be done there.
         let deed = deed.ok_or(Refusal::UnsupportedOperation)?;
+        Fields::check_query(parts.uri.query(), &at.fields)?;
         if matches!(operation, Operation::Update | Operation::Patch) && !at.fields.is_empty() {
             let body = Body::read_early(&edge, &mut parts.extensions).await?;
             Fields::read(&body)?.check(&at.fields)?;

@@ -5,16 +5,23 @@
 //! |------------|----------------------------------------|
 //! | `several`  | fields that say more than one thing    |
 //! | `duration` | and how long something is to be        |
+//! | `field`    | a field's name, type and class         |
+//! | `check`    | validation against a route's fields    |
+//! | `codec`    | conversions to and from stored values  |
+//! | `table`    | the settings of one resource           |
 
+mod check;
+pub(super) mod codec;
 mod duration;
+mod field;
 mod several;
+mod table;
 
+pub(super) use field::{Class, Field, Kind, Location, field};
 pub(super) use several::Pairs;
+pub(super) use table::{Setting, Table, setting};
 
-use super::{
-    errors::Refusal,
-    help::{Field, Kind},
-};
+use super::errors::Refusal;
 use crate::object::{self, Object, ObjectError};
 use conclave_cluster::model::Version;
 use zeroize::Zeroizing;
@@ -50,27 +57,6 @@ impl Fields {
     /// Reads a body; an empty one has none.
     pub(super) fn read(body: &[u8]) -> Result<Self, Refusal> {
         parsed(body).map(Self)
-    }
-
-    /// Refuses a field that is not what it is read as. So nothing is done of a request of which something else is wrong.
-    pub(super) fn check(&self, known: &[Field]) -> Result<(), Refusal> {
-        for &Field { name, kind, .. } in known {
-            match kind {
-                Kind::Text => self.string(name).map(drop)?,
-                Kind::Texts => self.strings(name).map(drop)?,
-                Kind::Integer => self.integer(name).map(drop)?,
-                Kind::Flag => self.flag(name).map(drop)?,
-                Kind::Duration => self.duration(name).map(drop)?,
-                Kind::Pairs => self.pairs(name).map(drop)?,
-                Kind::Object => self.object(name).map(drop)?,
-                Kind::Versions => match self.versions() {
-                    Ok(_) | Err(Refusal::NoVersions) => {}
-                    Err(refusal) => return Err(refusal),
-                },
-                Kind::Any => {}
-            }
-        }
-        Ok(())
     }
 
     /// The text of a field that is there.

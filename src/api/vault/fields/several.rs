@@ -60,6 +60,29 @@ impl Fields {
         Ok(versions)
     }
 
+    /// A map of strings: an object, one `key=value` string, or a list of them.
+    pub(in crate::api::vault) fn key_values(
+        &self,
+        name: &'static str,
+    ) -> Result<Option<BTreeMap<String, String>>, Refusal> {
+        let texts = match self.text(name) {
+            None | Some("null") => return Ok(None),
+            Some(text) if text.starts_with('{') => {
+                let pairs = self.pairs(name)?.flatten().unwrap_or_default().into_iter();
+                let pairs = pairs.map(|(key, value)| (key, value.unwrap_or_default()));
+                return Ok(Some(pairs.collect()));
+            }
+            Some(_) => self.strings(name)?.unwrap_or_default(),
+        };
+        let pair = |text: &String| {
+            let (key, value) = text.split_once('=')?;
+            Some((key.trim().to_owned(), value.trim().to_owned()))
+        };
+        let wrong = || Refusal::field(name, "it must be an object of texts, or texts like key=value");
+        let pairs: Option<BTreeMap<String, String>> = texts.iter().map(pair).collect();
+        pairs.map(Some).ok_or_else(wrong)
+    }
+
     /// Pairs of texts. `null` takes all of them away, or the one that has it.
     pub(in crate::api::vault) fn pairs(&self, name: &'static str) -> Result<Option<Pairs>, Refusal> {
         if self.text(name).is_none() {

@@ -64,8 +64,7 @@ async fn write<R: MethodRole>(call: Call, name: Rest, body: Body) -> Result<Answ
     };
     records::change(&call, &name, made).await?;
     let mut warnings = told.into_inner().unwrap_or_else(PoisonError::into_inner);
-    let known: Vec<&str> = R::fields().iter().map(|field| field.name).collect();
-    warnings.extend(fields.unknown(&known));
+    warnings.extend(fields.warnings(&R::fields()));
     Ok(envelope::done(&call.caller, &warnings))
 }
 

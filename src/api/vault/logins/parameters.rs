@@ -1,20 +1,20 @@
-//! What each method lets be said of the tokens that it gives: `token_ttl`, `token_policies` and so on.
+//! The token settings that all auth methods and token roles share: `token_ttl`, `token_policies` and so on.
 
 use super::{
     super::{
         errors::Refusal,
-        fields::Fields,
-        routes::{Field, Kind, field},
+        fields::{
+            Field, Fields, Kind, Setting, Table,
+            codec::{Codec, Count, Flag, Metadata, Millis},
+            field, setting,
+        },
     },
     networks,
 };
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What a role or a user says of its tokens. It is part of their records: what a later build adds has a default.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +35,10 @@ pub(in crate::api::vault) struct TokenParameters {
     pub(in crate::api::vault) num_uses: u32,
     /// Whether it was said that they are service tokens. There are no others.
     pub(super) is_service: bool,
+    /// The role asks for batch tokens. It gets service tokens, and reads back what was written.
+    pub(super) asks_for_batch: bool,
+    /// The custom metadata that a login sets on its entity alias, for policy templates.
+    pub(in crate::api::vault) alias_metadata: BTreeMap<String, String>,
     /// From where they can be used; none: from everywhere.
     pub(in crate::api::vault) bound_cidrs: Vec<IpNet>,
     /// They can be used only from where their holder logged in.
@@ -68,6 +72,19 @@ impl Former {
             Self::Ttl => "ttl",
         }
     }
+
+    /// The name that replaces it.
+    fn current_name(self) -> &'static str {
+        match self {
+            Self::BoundCidrs => BOUND_CIDRS,
+            Self::ExplicitMaxTtl => EXPLICIT_MAX_TTL,
+            Self::MaxTtl => MAX_TTL,
+            Self::NumUses => NUM_USES,
+            Self::Period => PERIOD,
+            Self::Policies => POLICIES,
+            Self::Ttl => TTL,
+        }
+    }
 }
 
 const BOUND_CIDRS: &str = "token_bound_cidrs";
@@ -81,134 +98,140 @@ const STRICTLY_BIND_IP: &str = "token_strictly_bind_ip";
 const TTL: &str = "token_ttl";
 const TYPE: &str = "token_type";
 
-const FIELDS: [Field; 10] = [
-    field(
+const BATCH_WARNING: &str = "batch tokens are not supported: this role issues service tokens";
+
+const SETTINGS: Table<TokenParameters> = Table::new(&[
+    setting!(
+        "alias_metadata",
+        Metadata,
+        TokenParameters.alias_metadata,
+        "Custom metadata that each login sets on its entity alias, for policy templates."
+    ),
+    setting!(
         BOUND_CIDRS,
-        Kind::Texts,
-        "From which networks a token can be used.",
+        Networks,
+        TokenParameters.bound_cidrs,
+        "The networks from which a token can be used."
     ),
-    field(
+    setting!(
         EXPLICIT_MAX_TTL,
-        Kind::Duration,
-        "How long it lives at most, as said when it is made.",
+        Millis,
+        TokenParameters.explicit_max_ttl_ms,
+        "A token's maximum lifetime, fixed when the token is created."
     ),
-    field(
+    setting!(
         MAX_TTL,
-        Kind::Duration,
-        "How long it lives at most, as said when it is renewed.",
+        Millis,
+        TokenParameters.max_ttl_ms,
+        "A token's maximum lifetime, read from the role again at each renewal."
     ),
-    field(
+    setting!(
         NO_DEFAULT_POLICY,
-        Kind::Flag,
-        "Whether it is made without the policy `default`.",
+        Flag,
+        TokenParameters.no_default_policy,
+        "Whether tokens are created without the `default` policy."
     ),
-    field(
+    setting!(
         NUM_USES,
-        Kind::Integer,
-        "How often it can be used; 0: as often as its holder likes.",
+        Count,
+        TokenParameters.num_uses,
+        "How many requests a token can make; 0 means no limit."
     ),
-    field(
+    setting!(
         PERIOD,
-        Kind::Duration,
-        "How long it lives after each renewal, for ever.",
+        Millis,
+        TokenParameters.period_ms,
+        "Makes tokens periodic: each renewal gives this TTL, with no maximum."
     ),
-    field(POLICIES, Kind::Texts, "Which policies it has."),
-    field(
+    setting!(
+        POLICIES,
+        PolicyNames,
+        TokenParameters.policies,
+        "A token's policies."
+    ),
+    setting!(
         STRICTLY_BIND_IP,
-        Kind::Flag,
-        "Whether it can only be used from where its holder logged in.",
+        Flag,
+        TokenParameters.strictly_bind_ip,
+        "Whether a token can be used only from the address that logged in."
     ),
-    field(TTL, Kind::Duration, "How long it lives."),
-    field(
-        TYPE,
-        Kind::Text,
-        "`service` or `default`, which are the same here.",
+    setting!(TTL, Millis, TokenParameters.ttl_ms, "A token's initial TTL."),
+    Setting::new(
+        field(
+            TYPE,
+            Kind::Text,
+            "`service` or `default`. `batch` gives service tokens and a warning.",
+        )
+        .informational()
+        .warns(batch_warning),
+        TokenParameters::update_type,
+        TokenParameters::render_type,
     ),
-];
+]);
 
 impl TokenParameters {
-    /// What bodies say of them. `known`: the former names that the method knows too.
+    /// The request fields. `known` lists the deprecated names that the auth method also accepts.
     pub(in crate::api::vault) fn fields(known: &[Former]) -> Vec<Field> {
-        const FORMERLY: &str = "The same with `token_` before it, as it was called formerly.";
-        let kind = |former: &Former| match former {
-            Former::BoundCidrs | Former::Policies => Kind::Texts,
-            Former::NumUses => Kind::Integer,
-            Former::ExplicitMaxTtl | Former::MaxTtl | Former::Period | Former::Ttl => Kind::Duration,
-        };
-        let former = known
-            .iter()
-            .map(|former| field(former.name(), kind(former), FORMERLY));
-        FIELDS.into_iter().chain(former).collect()
+        const DEPRECATED: &str = "Deprecated name of the same field with the prefix `token_`.";
+        let mut fields = SETTINGS.fields();
+        for former in known {
+            let current = fields.iter().find(|field| field.name == former.current_name());
+            let deprecated = current.map(|current| field(former.name(), current.kind, DEPRECATED));
+            fields.extend(deprecated);
+        }
+        fields
     }
 
-    /// Takes over what a request says, and leaves the rest as it is. `known`: the former names that the method knows too.
+    /// Stores what the request sets and leaves the rest unchanged.
     pub(in crate::api::vault) fn update(&mut self, fields: &Fields, known: &[Former]) -> Result<(), Refusal> {
-        self.take(fields, known, TTL, Former::Ttl, duration, |own| &mut own.ttl_ms)?;
-        self.take(fields, known, MAX_TTL, Former::MaxTtl, duration, |own| {
-            &mut own.max_ttl_ms
-        })?;
-        let explicit_max = (EXPLICIT_MAX_TTL, Former::ExplicitMaxTtl);
-        self.take(fields, known, explicit_max.0, explicit_max.1, duration, |own| {
-            &mut own.explicit_max_ttl_ms
-        })?;
-        self.take(fields, known, PERIOD, Former::Period, duration, |own| {
-            &mut own.period_ms
-        })?;
-        self.take(fields, known, NUM_USES, Former::NumUses, count, |own| {
-            &mut own.num_uses
-        })?;
-        self.update_policies(fields, known)?;
-        let bound = networks::read;
-        self.take(fields, known, BOUND_CIDRS, Former::BoundCidrs, bound, |own| {
-            &mut own.bound_cidrs
-        })?;
-        if let Some(no_default_policy) = fields.flag(NO_DEFAULT_POLICY)? {
-            self.no_default_policy = no_default_policy;
+        // The deprecated names come first, so that the current name wins if a request has both.
+        for former in known {
+            self.update_by(fields, *former)?;
         }
-        if let Some(strictly_bind_ip) = fields.flag(STRICTLY_BIND_IP)? {
-            self.strictly_bind_ip = strictly_bind_ip;
-        }
-        if let Some(named) = fields.string(TYPE)? {
-            self.is_service = is_service(&named)?;
-        }
+        SETTINGS.update(self, fields)?;
         self.check()
     }
 
-    /// The same of nothing but the policies.
-    pub(in crate::api::vault) fn update_policies(
-        &mut self,
-        fields: &Fields,
-        known: &[Former],
-    ) -> Result<(), Refusal> {
-        self.take(fields, known, POLICIES, Former::Policies, policies, |own| {
-            &mut own.policies
-        })
+    /// Like [`Self::update`], for the policies alone.
+    pub(in crate::api::vault) fn update_policies(&mut self, fields: &Fields) -> Result<(), Refusal> {
+        self.update_by(fields, Former::Policies)?;
+        SETTINGS.update_one(self, POLICIES, fields, POLICIES)
     }
 
-    /// Takes over one of them, by whichever of its names it is said.
-    fn take<T>(
-        &mut self,
-        fields: &Fields,
-        known: &[Former],
-        name: &'static str,
-        former: Former,
-        read: impl Fn(&Fields, &'static str) -> Result<Option<T>, Refusal>,
-        place: impl Fn(&mut Self) -> &mut T,
-    ) -> Result<(), Refusal> {
-        let said = read(fields, name)?;
-        let said_as_before = match known.contains(&former) {
-            true => read(fields, former.name())?,
-            false => None,
-        };
-        if said_as_before.is_some() {
+    /// Stores a value given under a deprecated name. Reads show that name until the current one is written.
+    fn update_by(&mut self, fields: &Fields, former: Former) -> Result<(), Refusal> {
+        if fields.has(former.name()) {
             self.former.insert(former);
-        } else if said.is_some() {
+        } else if fields.has(former.current_name()) {
             self.former.remove(&former);
         }
-        if let Some(said) = said.or(said_as_before) {
-            *place(self) = said;
-        }
+        SETTINGS.update_one(self, former.current_name(), fields, former.name())
+    }
+
+    fn update_type(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        let Some(token_type) = fields.string(name)? else {
+            return Ok(());
+        };
+        (self.is_service, self.asks_for_batch) = match token_type.as_str() {
+            "" | "default" => (false, false),
+            "service" | "default-service" => (true, false),
+            "batch" | "default-batch" => (false, true),
+            _ => return Err(Refusal::field(name, "invalid 'token_type' value")),
+        };
         Ok(())
+    }
+
+    fn render_type(&self) -> Value {
+        match (self.asks_for_batch, self.is_service) {
+            (true, _) => json!("batch"),
+            (false, true) => json!("service"),
+            (false, false) => json!("default"),
+        }
+    }
+
+    /// The warning that accompanies each token of a role that asks for batch tokens.
+    pub(in crate::api::vault) fn token_type_warning(&self) -> Option<String> {
+        self.asks_for_batch.then(|| BATCH_WARNING.to_owned())
     }
 
     fn check(&self) -> Result<(), Refusal> {
@@ -225,30 +248,9 @@ impl TokenParameters {
 
     /// As a reading of the role or the user shows them, to be [flattened](https://serde.rs/attr-flatten.html) into it.
     pub(in crate::api::vault) fn shown(&self) -> BTreeMap<&'static str, Value> {
-        let seconds = |ms: u64| Value::from(ms / 1_000);
-        let of_former = |former: &Former| match former {
-            Former::BoundCidrs => BOUND_CIDRS,
-            Former::ExplicitMaxTtl => EXPLICIT_MAX_TTL,
-            Former::MaxTtl => MAX_TTL,
-            Former::NumUses => NUM_USES,
-            Former::Period => PERIOD,
-            Former::Policies => POLICIES,
-            Former::Ttl => TTL,
-        };
-        let mut shown = BTreeMap::from([
-            (BOUND_CIDRS, networks::written(&self.bound_cidrs).into()),
-            (EXPLICIT_MAX_TTL, seconds(self.explicit_max_ttl_ms)),
-            (MAX_TTL, seconds(self.max_ttl_ms)),
-            (NO_DEFAULT_POLICY, self.no_default_policy.into()),
-            (NUM_USES, self.num_uses.into()),
-            (PERIOD, seconds(self.period_ms)),
-            (POLICIES, self.policies.clone().into()),
-            (STRICTLY_BIND_IP, self.strictly_bind_ip.into()),
-            (TTL, seconds(self.ttl_ms)),
-            (TYPE, if self.is_service { "service" } else { "default" }.into()),
-        ]);
+        let mut shown = SETTINGS.render(self);
         for former in &self.former {
-            let value = shown[of_former(former)].clone();
+            let value = shown[former.current_name()].clone();
             if value != json!(0) && value != json!([]) {
                 shown.insert(former.name(), value);
             }
@@ -261,43 +263,54 @@ impl TokenParameters {
 const POLICY_BYTES_MAX: usize = 512;
 const POLICIES_MAX: usize = 256;
 
-fn policies(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
-    let policies = fields.strings(name)?;
-    let is_none = |policy: &String| policy.len() > POLICY_BYTES_MAX || policy.contains(char::is_control);
-    match &policies {
-        Some(policies) if policies.len() > POLICIES_MAX || policies.iter().any(is_none) => {
-            let reason = "a token has at most 256 policies, with names of at most 512 bytes and no control \
-                          characters";
-            Err(Refusal::field(name, reason))
+/// A list of policy names.
+struct PolicyNames;
+
+impl Codec for PolicyNames {
+    type Stored = Vec<String>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+        let policies = fields.strings(name)?;
+        let is_invalid =
+            |policy: &String| policy.len() > POLICY_BYTES_MAX || policy.contains(char::is_control);
+        match &policies {
+            Some(policies) if policies.len() > POLICIES_MAX || policies.iter().any(is_invalid) => {
+                let reason = "a token has at most 256 policies, with names of at most 512 bytes and no control \
+                              characters";
+                Err(Refusal::field(name, reason))
+            }
+            _ => Ok(policies),
         }
-        _ => Ok(policies),
+    }
+
+    fn render(stored: &Vec<String>) -> Value {
+        json!(stored)
     }
 }
 
-/// In milliseconds.
-fn duration(fields: &Fields, name: &'static str) -> Result<Option<u64>, Refusal> {
-    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    match fields.duration(name)? {
-        Some(_) => fields.lifetime(name).map(ms).map(Some),
-        None => Ok(None),
+/// A list of networks. A single address is rendered without a prefix length.
+struct Networks;
+
+impl Codec for Networks {
+    type Stored = Vec<IpNet>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
+        networks::read(fields, name)
+    }
+
+    fn render(stored: &Vec<IpNet>) -> Value {
+        networks::written(stored).into()
     }
 }
 
-fn count(fields: &Fields, name: &'static str) -> Result<Option<u32>, Refusal> {
-    let wrong = |_| Refusal::field(name, format!("{name:?} cannot be negative, nor above 4294967295"));
-    fields
-        .integer(name)?
-        .map(|count| u32::try_from(count).map_err(wrong))
-        .transpose()
-}
-
-fn is_service(named: &str) -> Result<bool, Refusal> {
-    match named {
-        "" | "default" => Ok(false),
-        "service" | "default-service" => Ok(true),
-        "batch" | "default-batch" => Err(Refusal::field(TYPE, "there are no batch tokens here")),
-        _ => Err(Refusal::field(TYPE, "invalid 'token_type' value")),
-    }
+fn batch_warning(fields: &Fields, field: &Field) -> Option<String> {
+    let mut parameters = TokenParameters::default();
+    parameters.update_type(fields, field.name).ok()?;
+    parameters.token_type_warning()
 }
 
 #[cfg(test)]
@@ -321,6 +334,7 @@ mod tests {
             "token_bound_cidrs": ["10.0.0.0/8"], "token_explicit_max_ttl": 0, "token_max_ttl": 7200,
             "token_no_default_policy": true, "token_num_uses": 3, "token_period": 0, "token_policies": ["a", "b"],
             "token_strictly_bind_ip": false, "token_ttl": 1800, "token_type": "default",
+            "alias_metadata": {},
         });
         assert_eq!(shown, expected);
         let written = serde_json::to_vec(&parameters).unwrap();
@@ -356,7 +370,7 @@ mod tests {
             (BOUND_CIDRS, &["\"here\"", "[{}]"]),
             (NO_DEFAULT_POLICY, &["2"]),
             (STRICTLY_BIND_IP, &["[]"]),
-            (TYPE, &["\"batch\"", "\"x\"", "{}"]),
+            (TYPE, &["\"x\"", "{}"]),
         ] {
             for value in values {
                 let refused = updated(&mut TokenParameters::default(), &format!("{{{name:?}:{value}}}"));

@@ -135,10 +135,10 @@ async fn write_password(call: Call, name: Rest, body: Body) -> Result<Answer, Re
 
 async fn write_policies(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    TokenParameters::default().update_policies(&fields, &FORMER)?;
+    TokenParameters::default().update_policies(&fields)?;
     let made = |present: Option<&User>| {
         let mut user = existing(present)?.clone();
-        user.parameters.update_policies(&fields, &FORMER)?;
+        user.parameters.update_policies(&fields)?;
         Ok(user)
     };
     records::change(&call, &named(&name)?, made).await?;
