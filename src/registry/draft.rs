@@ -262,6 +262,7 @@ impl<'a> Draft<'a> {
 
 /// As audit records call a record.
 pub(crate) fn told<R: Record>(namespace: &NamespacePath, name: &str) -> String {
+    let name = R::audit_name(name);
     if *namespace == NamespacePath::root() {
         format!("{} {name}", R::KIND)
     } else {

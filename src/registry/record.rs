@@ -4,6 +4,7 @@ use crate::seal::OpenError;
 use conclave_raft::codec;
 use std::{
     any::Any,
+    borrow::Cow,
     sync::{Arc, OnceLock},
 };
 use zeroize::Zeroizing;
@@ -16,6 +17,11 @@ pub trait Record: Sized + Send + Sync + 'static {
     /// Whether there are many: users, roles, entities. Those lie apart from what decides every call, are found by their name
     /// alone, and raise no common counter. They are listed by the part of their names before the first slash.
     const ARE_MANY: bool = false;
+
+    /// The record's name as the audit log shows it. A kind whose names can be credentials must redact them.
+    fn audit_name(name: &str) -> Cow<'_, str> {
+        Cow::Borrowed(name)
+    }
 
     /// As it is stored, before it is sealed.
     fn write(&self) -> Zeroizing<Vec<u8>>;

@@ -221,7 +221,7 @@ async fn each_part_of_a_role_has_a_path() {
             "at least one constraint",
         ),
         ("role/web", json!({"token_ttl": "long"}), "token_ttl: "),
-        ("role/web", json!({"token_type": "batch"}), "token_type: "),
+        ("role/web", json!({"token_type": "other"}), "token_type: "),
         ("role/web/secret-id", json!({"ttl": -1}), "ttl: "),
         ("role/web/secret-id", json!({"cidr_list": "here"}), "cidr_list: "),
         ("role/web/custom-secret-id", json!({}), "missing secret_id"),

@@ -3,7 +3,7 @@
 use super::{
     address::{self, Address},
     errors::Refusal,
-    fields::{Field, Kind, Location},
+    fields::{Field, Kind, Location, field},
     help::{Described, Help},
     judge::Bearer,
     policy::Operation,
@@ -24,6 +24,22 @@ use std::sync::Arc;
 
 /// Where it is. It is told there of all others.
 pub(super) const ROUTE: &str = "/sys/internal/specs/openapi";
+
+pub(super) const FIELDS: [Field; 2] = [
+    field(
+        "generic_mount_paths",
+        Kind::Flag,
+        "Whether mount paths are replaced by parameters.",
+    )
+    .in_query(),
+    field(
+        "context",
+        Kind::Text,
+        "Vault appends it to operation IDs; this document has none.",
+    )
+    .informational()
+    .in_query(),
+];
 
 pub(super) async fn read(
     State(edge): State<Arc<Edge>>,

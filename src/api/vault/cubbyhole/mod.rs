@@ -5,6 +5,7 @@ use super::{
     body::Body,
     envelope,
     errors::{Refusal, invalid},
+    fields::SNAPSHOT_FIELDS,
     holder,
     holder::Holder,
     judge::Bearer,
@@ -41,7 +42,8 @@ pub(in crate::api::vault) fn routes() -> Vec<(&'static str, At)> {
                 .list(List, list)
                 .scan(List, scan)
                 .write(Grant, write)
-                .delete(Revoke, delete),
+                .delete(Revoke, delete)
+                .fields(&SNAPSHOT_FIELDS),
         ),
     ]
 }

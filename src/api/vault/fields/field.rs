@@ -54,6 +54,8 @@ pub(in crate::api::vault) enum Class {
         /// The values that are accepted besides the empty value of the field's type.
         accepted: &'static [&'static str],
     },
+    /// Like `Rejected`, but the handler returns the error, usually for the whole request.
+    RejectedByHandler,
 }
 
 /// Where a request carries a field.
@@ -75,6 +77,17 @@ pub(in crate::api::vault) const fn field(name: &'static str, kind: Kind, about: 
         warning: None,
     }
 }
+
+/// The query parameters by which Vault Enterprise reads a secret from a snapshot. Ignoring them would return
+/// or overwrite the current value.
+pub(in crate::api::vault) const SNAPSHOT_FIELDS: [Field; 2] = [
+    field("read_snapshot_id", Kind::Text, "Snapshots cannot be loaded.")
+        .rejected()
+        .in_query(),
+    field("recover_snapshot_id", Kind::Text, "Snapshots cannot be loaded.")
+        .rejected()
+        .in_query(),
+];
 
 impl Field {
     /// Marks a field that no caller expects to change behaviour: a label, or a copy of a path parameter.
@@ -102,6 +115,12 @@ impl Field {
         self
     }
 
+    /// Marks a field that the route's handler rejects with an error of its own.
+    pub(in crate::api::vault) const fn rejected_by_handler(mut self) -> Self {
+        self.class = Class::RejectedByHandler;
+        self
+    }
+
     /// Marks a query parameter of a read or a list.
     pub(in crate::api::vault) const fn in_query(mut self) -> Self {
         self.location = Location::Query;
@@ -126,7 +145,7 @@ impl Class {
         match self {
             Self::Enforced => "enforced",
             Self::Informational => "informational",
-            Self::Rejected { .. } => "rejected",
+            Self::Rejected { .. } | Self::RejectedByHandler => "rejected",
         }
     }
 }

@@ -17,7 +17,7 @@ mod field;
 mod several;
 mod table;
 
-pub(super) use field::{Class, Field, Kind, Location, field};
+pub(super) use field::{Class, Field, Kind, Location, SNAPSHOT_FIELDS, field};
 pub(super) use several::Pairs;
 pub(super) use table::{Setting, Table, setting};
 

@@ -3,6 +3,7 @@
 use super::{Fields, integer, plain, version};
 use crate::{api::vault::errors::Refusal, object};
 use conclave_cluster::model::Version;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, value::RawValue};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
@@ -58,6 +59,17 @@ impl Fields {
             return Err(Refusal::field(NAME, reason));
         }
         Ok(versions)
+    }
+
+    /// A value with a structure of its own. `expected` says in the error what it must be.
+    pub(in crate::api::vault) fn deserialized<T: DeserializeOwned>(
+        &self,
+        name: &'static str,
+        expected: &str,
+    ) -> Result<Option<T>, Refusal> {
+        // serde's message is dropped because it can quote the value.
+        let wrong = |_| Refusal::field(name, format!("it must be {expected}"));
+        serde_json::from_str(self.text(name).unwrap_or("null")).map_err(wrong)
     }
 
     /// A map of strings: an object, one `key=value` string, or a list of them.

@@ -6,7 +6,10 @@ use super::{
         call::Call,
         envelope,
         errors::{Refusal, invalid},
-        fields::Fields,
+        fields::{
+            Fields,
+            codec::{Codec, Metadata},
+        },
         paths::Rest,
         policies::present_ms,
         routes::{At, Field, Kind, field},
@@ -21,21 +24,33 @@ use conclave_cluster::model::Action;
 use serde_json::json;
 use std::{collections::BTreeMap, sync::Arc};
 
+const FIELDS: [Field; 8] = [
+    field("id", Kind::Text, "The ID of the alias to update."),
+    field("canonical_id", Kind::Text, "The ID of its entity."),
+    field("entity_id", Kind::Text, "Deprecated name of `canonical_id`."),
+    field("mount_accessor", Kind::Text, "The accessor of the auth mount."),
+    field(
+        "name",
+        Kind::Text,
+        "The name by which that mount knows the entity.",
+    ),
+    field(
+        "custom_metadata",
+        Metadata::KIND,
+        "Key-value pairs, for policy templates.",
+    ),
+    said::EXTERNAL_ID,
+    field(
+        "issuer",
+        Kind::Text,
+        "Aliases are matched by mount and name, so it is not stored.",
+    )
+    .without_effect(),
+];
+
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    const FIELDS: [Field; 6] = [
-        field("id", Kind::Text, "The id of the one that is meant."),
-        field("canonical_id", Kind::Text, "The id of the entity whose it is."),
-        field("entity_id", Kind::Text, "The former name of `canonical_id`."),
-        field("mount_accessor", Kind::Text, "By which mount they log in."),
-        field("name", Kind::Text, "How that calls them."),
-        field(
-            "custom_metadata",
-            Kind::Any,
-            "What is said of them there: pairs of text.",
-        ),
-    ];
     let ids = || At::new("The ids of all aliases of entities.").list(List, list);
     vec![
         (
@@ -52,7 +67,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
-                .fields(&said::beside(&["id"], &FIELDS)),
+                .fields(&said::with_path_parameters(&["id"], FIELDS.to_vec())),
         ),
     ]
 }
@@ -116,7 +131,7 @@ async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answe
         entity: entity.or(said::text(fields, "entity_id")?),
         mount_accessor: said::text(fields, "mount_accessor")?,
         name: said::text(fields, "name")?,
-        custom_metadata: said::pairs(fields, "custom_metadata")?,
+        custom_metadata: Metadata::parse(fields, "custom_metadata")?,
     };
     if wanted.id.is_none() && (wanted.mount_accessor.is_none() || wanted.name.is_none()) {
         return Err(invalid("'id' or 'mount_accessor' and 'name' must be provided"));
@@ -126,25 +141,12 @@ async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answe
     }
     let now_ms = present_ms(&call.edge);
     let change = |draft: &mut Draft<'_>| wanted.carry_out(draft, call, now_ms);
-    match call.change("an alias of a vault entity", change).await? {
-        None => Ok(envelope::done(&call.caller, &[])),
-        Some((alias, entity)) => {
-            let known = [
-                "id",
-                "canonical_id",
-                "entity_id",
-                "mount_accessor",
-                "name",
-                "custom_metadata",
-            ];
-            let shown = json!({ "id": alias, "canonical_id": entity });
-            Ok(envelope::answer_with_warnings(
-                &call.caller,
-                &shown,
-                &fields.unknown(&known),
-            ))
-        }
-    }
+    let warnings = fields.warnings(&FIELDS);
+    let Some((alias, entity)) = call.change("an alias of a vault entity", change).await? else {
+        return Ok(envelope::done(&call.caller, &warnings));
+    };
+    let shown = json!({ "id": alias, "canonical_id": entity });
+    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
 }
 
 impl Wanted {

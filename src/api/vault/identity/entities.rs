@@ -6,7 +6,12 @@ use super::{
         call::Call,
         envelope,
         errors::{Refusal, invalid},
-        fields::Fields,
+        fields::{
+            Fields, Setting, Table,
+            codec::{Flag, Metadata},
+            setting,
+        },
+        logins::within_change,
         paths::Rest,
         policies::present_ms,
         routes::{At, Field, Kind, field},
@@ -21,20 +26,42 @@ use conclave_cluster::model::Action;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
+pub(super) const SETTINGS: Table<Entity> = Table::new(&[
+    setting!(
+        "metadata",
+        Metadata,
+        Entity.metadata,
+        "Key-value pairs, for policy templates."
+    )
+    .null_if_empty(),
+    setting!(
+        "policies",
+        said::Policies,
+        Entity.policies,
+        "Policies that the entity's tokens have besides their own."
+    ),
+    setting!(
+        "disabled",
+        Flag,
+        Entity.is_disabled,
+        "Whether its logins and its tokens' requests are denied."
+    ),
+    Setting::unstored(said::EXTERNAL_ID),
+    Setting::unstored(said::SCIM_CLIENT_ID),
+]);
+
+fn request_fields() -> Vec<Field> {
+    let mut fields = vec![
+        field("id", Kind::Text, "The ID of the entity to update."),
+        field("name", Kind::Text, "Its name, unique in the namespace."),
+    ];
+    fields.extend(SETTINGS.fields());
+    fields
+}
+
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    const FIELDS: [Field; 5] = [
-        field("id", Kind::Text, "The id of the one that is meant."),
-        field("name", Kind::Text, "What it is called."),
-        field("metadata", Kind::Any, "What is said of it: pairs of text."),
-        field(
-            "policies",
-            Kind::Texts,
-            "What its tokens may do beside their own policies.",
-        ),
-        field("disabled", Kind::Flag, "Whether its tokens may do nothing."),
-    ];
     const ONE: &str = "Somebody, however they log in.";
     let ids = || At::new("The ids of all entities.").list(List, list_ids);
     let names = || At::new("The names of all entities.").list(List, list_names);
@@ -43,7 +70,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/identity/entity",
             At::new("Makes an entity, or changes one.")
                 .write(Put, write)
-                .fields(&FIELDS),
+                .fields(&request_fields()),
         ),
         ("/identity/entity/id", ids()),
         ("/identity/entity/id/", ids()),
@@ -53,7 +80,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
-                .fields(&said::beside(&["id"], &FIELDS)),
+                .fields(&said::with_path_parameters(&["id"], request_fields())),
         ),
         ("/identity/entity/name", names()),
         ("/identity/entity/name/", names()),
@@ -63,7 +90,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read_by_name)
                 .write(Put, write_by_name)
                 .delete(Delete, delete_by_name)
-                .fields(&said::beside(&["name"], &FIELDS)),
+                .fields(&said::with_path_parameters(&["name"], request_fields())),
         ),
         (
             "/identity/entity/batch-delete",
@@ -132,13 +159,24 @@ async fn list(
 async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let (id, name) = (said::text(&fields, "id")?, said::text(&fields, "name")?);
-    store(&call, id, name, &fields).await
+    let created = store(&call, id, name, &fields).await?;
+    if created.is_none() {
+        // On this path Vault 2.0 answers an update with 200 and no data.
+        let warnings = fields.warnings(&request_fields());
+        return Ok(envelope::answer_with_warnings(
+            &call.caller,
+            &Value::Null,
+            &warnings,
+        ));
+    }
+    Ok(written(&call, created, &fields))
 }
 
 async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let name = said::text(&fields, "name")?;
-    store(&call, Some(id.as_str().to_owned()), name, &fields).await
+    let created = store(&call, Some(id.as_str().to_owned()), name, &fields).await?;
+    Ok(written(&call, created, &fields))
 }
 
 async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
@@ -147,17 +185,27 @@ async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Ref
         return Err(Refusal::field("name", "it is too long"));
     }
     let id = said::text(&fields, "id")?;
-    store(&call, id, Some(name.as_str().to_owned()), &fields).await
+    let created = store(&call, id, Some(name.as_str().to_owned()), &fields).await?;
+    Ok(written(&call, created, &fields))
 }
 
+fn written(call: &Call, created: Option<Entity>, fields: &Fields) -> Answer {
+    let warnings = fields.warnings(&request_fields());
+    let Some(created) = created else {
+        return envelope::done(&call.caller, &warnings);
+    };
+    let shown = json!({ "id": created.id, "name": created.name, "aliases": null });
+    envelope::answer_with_warnings(&call.caller, &shown, &warnings)
+}
+
+/// Creates or updates an entity, and returns it if it is new.
 async fn store(
     call: &Call,
     id: Option<String>,
     name: Option<String>,
     fields: &Fields,
-) -> Result<Answer, Refusal> {
-    let (policies, disabled) = (said::policies(fields)?, fields.flag("disabled")?);
-    let metadata = said::pairs(fields, "metadata")?;
+) -> Result<Option<Entity>, Refusal> {
+    SETTINGS.update(&mut Entity::default(), fields)?;
     let change = |draft: &mut Draft<'_>| {
         let mut before = None;
         if let Some(id) = &id {
@@ -181,22 +229,13 @@ async fn store(
         let now_ms = present_ms(&call.edge);
         let mut entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
         entity.name = name.clone().unwrap_or(entity.name);
-        entity.policies = policies.clone().unwrap_or(entity.policies);
-        entity.metadata = metadata.clone().unwrap_or(entity.metadata);
-        entity.is_disabled = disabled.unwrap_or(entity.is_disabled);
+        SETTINGS.update(&mut entity, fields).map_err(within_change)?;
         entity.changed_ms = now_ms;
         entity::replace(draft, call.home(), before.as_deref(), Some(&entity))?;
         Ok(before.is_none().then_some(entity))
     };
     let meant = id.as_ref().or(name.as_ref()).map_or("", String::as_str);
-    match call.change(&format!("vault entity {meant}"), change).await? {
-        None => Ok(envelope::done(&call.caller, &[])),
-        Some(made) => {
-            let shown = json!({ "id": made.id, "name": made.name, "aliases": null });
-            let unknown = fields.unknown(&["id", "name", "metadata", "policies", "disabled"]);
-            Ok(envelope::answer_with_warnings(&call.caller, &shown, &unknown))
-        }
-    }
+    Ok(call.change(&format!("vault entity {meant}"), change).await?)
 }
 
 async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {

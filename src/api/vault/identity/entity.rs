@@ -2,6 +2,7 @@
 
 use crate::{
     api::Edge,
+    mounts::Engine,
     name::NamespacePath,
     operations::OperationError,
     plaintext,
@@ -9,6 +10,7 @@ use crate::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -53,6 +55,8 @@ pub(super) struct Alias {
     pub(super) groups: BTreeSet<String>,
     /// What administrators say of them.
     pub(super) custom_metadata: BTreeMap<String, String>,
+    /// The keys of `custom_metadata` that the last login took from its role. The next login replaces them.
+    pub(super) role_metadata_keys: BTreeSet<String>,
     /// Whose it was before.
     pub(super) merged_from: Vec<String>,
     pub(super) made_ms: u64,
@@ -102,11 +106,25 @@ impl By<'_> {
 
     /// As audit records call a look for it.
     pub(super) fn told(self) -> String {
-        let kind = match self {
-            Self::Id(_) => Entity::KIND,
-            _ => Found::KIND,
-        };
-        format!("{kind} {}", self.path())
+        let path = self.path();
+        match self {
+            Self::Id(_) => format!("{} {path}", Entity::KIND),
+            _ => format!("{} {}", Found::KIND, Found::audit_name(&path)),
+        }
+    }
+}
+
+/// An alias name as the audit log shows it. AppRole's alias name is the role ID, which can be a whole credential.
+///
+/// It is left out rather than hashed, because a role ID that an operator chose could be guessed from its hash.
+pub(in crate::api::vault) fn audit_alias<'a>(mount_accessor: &str, name: &'a str) -> &'a str {
+    let engine = mount_accessor
+        .strip_prefix("auth_")
+        .and_then(|rest| rest.split('_').next());
+    if engine == Some(Engine::Approle.name()) {
+        "(redacted)"
+    } else {
+        name
     }
 }
 
@@ -124,6 +142,15 @@ struct Found {
 impl Record for Found {
     const KIND: &'static str = "vault entity found by";
     const ARE_MANY: bool = true;
+
+    fn audit_name(name: &str) -> Cow<'_, str> {
+        match name.splitn(4, '/').collect::<Vec<_>>()[..] {
+            [FOLDER, "alias", accessor, alias] => {
+                format!("{FOLDER}/alias/{accessor}/{}", audit_alias(accessor, alias)).into()
+            }
+            _ => name.into(),
+        }
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

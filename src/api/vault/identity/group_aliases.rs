@@ -20,15 +20,20 @@ use crate::{api::Answer, mounts::random_uuid, operations::OperationError, regist
 use conclave_cluster::model::Action;
 use serde_json::json;
 
+const FIELDS: [Field; 4] = [
+    field("id", Kind::Text, "The ID of the alias to update."),
+    field(
+        "name",
+        Kind::Text,
+        "The name by which the auth mount knows the group.",
+    ),
+    field("mount_accessor", Kind::Text, "The accessor of the auth mount."),
+    field("canonical_id", Kind::Text, "The ID of the group."),
+];
+
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    const FIELDS: [Field; 4] = [
-        field("id", Kind::Text, "The id of the one that is meant."),
-        field("name", Kind::Text, "How the way to log in calls the group."),
-        field("mount_accessor", Kind::Text, "The mount by which one logs in."),
-        field("canonical_id", Kind::Text, "The id of the group."),
-    ];
     let ids = || At::new("The ids of all aliases of groups.").list(List, list);
     vec![
         (
@@ -45,7 +50,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
-                .fields(&said::beside(&["id"], &FIELDS)),
+                .fields(&said::with_path_parameters(&["id"], FIELDS.to_vec())),
         ),
     ]
 }
@@ -158,14 +163,12 @@ async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answe
         replace(draft, call.home(), &next.id, Some(&next))?;
         Ok(Some(ids))
     };
-    match call.change("an alias of a vault group", change).await? {
-        None => Ok(envelope::done(&call.caller, &[])),
-        Some((alias, group)) => {
-            let unknown = fields.unknown(&["id", "name", "mount_accessor", "canonical_id"]);
-            let shown = json!({ "id": alias, "canonical_id": group });
-            Ok(envelope::answer_with_warnings(&call.caller, &shown, &unknown))
-        }
-    }
+    let warnings = fields.warnings(&FIELDS);
+    let Some((alias, group)) = call.change("an alias of a vault group", change).await? else {
+        return Ok(envelope::done(&call.caller, &warnings));
+    };
+    let shown = json!({ "id": alias, "canonical_id": group });
+    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
 }
 
 impl Group {

@@ -6,7 +6,8 @@ use super::{
         call::Call,
         envelope,
         errors::{Refusal, invalid},
-        fields::Fields,
+        fields::{Fields, Setting, Table, codec::Metadata, setting},
+        logins::within_change,
         paths::Rest,
         policies::present_ms,
         routes::{At, Field, Kind, field},
@@ -20,35 +21,53 @@ use super::{
 use crate::{api::Answer, mounts::random_uuid, operations::OperationError, registry::Draft};
 use conclave_cluster::model::Action;
 use serde_json::json;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
+
+pub(super) const SETTINGS: Table<Group> = Table::new(&[
+    setting!(
+        "metadata",
+        Metadata,
+        Group.metadata,
+        "Key-value pairs, for policy templates."
+    )
+    .null_if_empty(),
+    setting!(
+        "policies",
+        said::Policies,
+        Group.policies,
+        "Policies that its members' tokens have besides their own."
+    ),
+    Setting::unstored(said::SCIM_CLIENT_ID),
+]);
+
+/// The settings, and the fields that are validated against other records.
+fn request_fields() -> Vec<Field> {
+    let mut fields = vec![
+        field("id", Kind::Text, "The ID of the group to update."),
+        field("name", Kind::Text, "Its name, unique in the namespace."),
+        field(
+            "type",
+            Kind::Text,
+            "`internal`, or `external` if logins determine its members.",
+        ),
+        field(
+            "member_entity_ids",
+            Kind::Texts,
+            "The entities that are its members.",
+        ),
+        field(
+            "member_group_ids",
+            Kind::Texts,
+            "The groups whose members are also its members.",
+        ),
+    ];
+    fields.extend(SETTINGS.fields());
+    fields
+}
 
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    const FIELDS: [Field; 7] = [
-        field("id", Kind::Text, "The id of the one that is meant."),
-        field("name", Kind::Text, "What it is called."),
-        field(
-            "type",
-            Kind::Text,
-            "`internal`, or `external`: then logins say who is in it.",
-        ),
-        field("metadata", Kind::Any, "What is said of it: pairs of text."),
-        field(
-            "policies",
-            Kind::Texts,
-            "What tokens of its members may do beside their own policies.",
-        ),
-        field("member_entity_ids", Kind::Texts, "The entities that are in it."),
-        field(
-            "member_group_ids",
-            Kind::Texts,
-            "The groups whose members are in it too.",
-        ),
-    ];
     const ONE: &str = "Several entities, and what all of them may do.";
     let ids = || At::new("The ids of all groups.").list(List, list_ids);
     let names = || At::new("The names of all groups.").list(List, list_names);
@@ -57,7 +76,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/identity/group",
             At::new("Makes a group, or changes one.")
                 .write(Put, write)
-                .fields(&FIELDS),
+                .fields(&request_fields()),
         ),
         ("/identity/group/id", ids()),
         ("/identity/group/id/", ids()),
@@ -67,7 +86,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
-                .fields(&said::beside(&["id"], &FIELDS)),
+                .fields(&said::with_path_parameters(&["id"], request_fields())),
         ),
         ("/identity/group/name", names()),
         ("/identity/group/name/", names()),
@@ -77,7 +96,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read_by_name)
                 .write(Put, write_by_name)
                 .delete(Delete, delete_by_name)
-                .fields(&said::beside(&["id", "name"], &FIELDS)),
+                .fields(&said::with_path_parameters(&["id", "name"], request_fields())),
         ),
     ]
 }
@@ -212,8 +231,6 @@ async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Ref
 struct Wanted {
     name: Option<String>,
     kind: Option<String>,
-    metadata: Option<BTreeMap<String, String>>,
-    policies: Option<Vec<String>>,
     entities: Option<BTreeSet<String>>,
     groups: Option<BTreeSet<String>>,
 }
@@ -243,11 +260,10 @@ async fn store(
     let wanted = Wanted {
         name,
         kind: said::text(fields, "type")?,
-        metadata: said::pairs(fields, "metadata")?,
-        policies: said::policies(fields)?,
         entities: members("member_entity_ids")?,
         groups: members("member_group_ids")?,
     };
+    SETTINGS.update(&mut Group::default(), fields)?;
     wanted.check_entities(call, meant).await?;
     let now_ms = present_ms(&call.edge);
     let change = |draft: &mut Draft<'_>| {
@@ -256,30 +272,17 @@ async fn store(
         if let (None, Some(Which::Id(_))) = (present, meant) {
             return Err(OperationError::Invalid("invalid group ID".to_owned()));
         }
-        let group = wanted.of(present, &groups, now_ms)?;
+        let mut group = wanted.of(present, &groups, now_ms)?;
+        SETTINGS.update(&mut group, fields).map_err(within_change)?;
         replace(draft, call.home(), &group.id, Some(&group))?;
         Ok(present.is_none().then_some(group))
     };
-    match call.change("a vault group", change).await? {
-        None => Ok(envelope::done(&call.caller, &[])),
-        Some(made) => {
-            let known = [
-                "id",
-                "name",
-                "type",
-                "metadata",
-                "policies",
-                "member_entity_ids",
-                "member_group_ids",
-            ];
-            let shown = json!({ "id": made.id, "name": made.name });
-            Ok(envelope::answer_with_warnings(
-                &call.caller,
-                &shown,
-                &fields.unknown(&known),
-            ))
-        }
-    }
+    let warnings = fields.warnings(&request_fields());
+    let Some(created) = call.change("a vault group", change).await? else {
+        return Ok(envelope::done(&call.caller, &warnings));
+    };
+    let shown = json!({ "id": created.id, "name": created.name });
+    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
 }
 
 impl Wanted {
@@ -344,8 +347,6 @@ impl Wanted {
                 );
             }
         }
-        group.metadata = self.metadata.clone().unwrap_or(group.metadata);
-        group.policies = self.policies.clone().unwrap_or(group.policies);
         group.entities = self.entities.clone().unwrap_or(group.entities);
         group.groups = self.groups.clone().unwrap_or(group.groups);
         group.changed_ms = now_ms;

@@ -1,6 +1,6 @@
 //! Who logs in: found by their alias, or made when they come for the first time.
 
-use super::entity::{Alias, By, Entity, drafted, find, replace};
+use super::entity::{Alias, By, Entity, audit_alias, drafted, find, replace};
 use crate::{
     api::{Edge, vault::policies::present_ms},
     mounts::random_uuid,
@@ -17,6 +17,8 @@ pub(in crate::api::vault) struct Met<'a> {
     /// How it calls them.
     pub(in crate::api::vault) name: &'a str,
     pub(in crate::api::vault) metadata: &'a BTreeMap<String, String>,
+    /// The `alias_metadata` of the role or user. It becomes part of the alias's custom metadata.
+    pub(in crate::api::vault) role_metadata: &'a BTreeMap<String, String>,
     /// In which groups they are, as it calls these.
     pub(in crate::api::vault) groups: &'a [String],
 }
@@ -77,7 +79,8 @@ pub(in crate::api::vault) async fn entity(
         basis: Basis::default(),
         ..caller.clone()
     };
-    let what = format!("who is {} at {}", met.name, met.mount_accessor);
+    let name = audit_alias(met.mount_accessor, met.name);
+    let what = format!("who is {name} at {}", met.mount_accessor);
     edge.operations
         .change_records(caller, &what, change, deadline)
         .await
@@ -101,7 +104,10 @@ impl Met<'_> {
 
     /// Whether all of it was said before.
     fn is_known(&self, alias: &Alias) -> bool {
+        let is_stored = |(key, value): (&String, &String)| alias.custom_metadata.get(key) == Some(value);
         alias.metadata == *self.metadata
+            && alias.role_metadata_keys.iter().eq(self.role_metadata.keys())
+            && self.role_metadata.iter().all(is_stored)
             && alias
                 .groups
                 .iter()
@@ -110,6 +116,11 @@ impl Met<'_> {
 
     fn tell(&self, alias: &mut Alias, now_ms: u64) {
         alias.metadata = self.metadata.clone();
+        // A pair that the role no longer sets must stop granting access. Administrators' own pairs stay.
+        let outdated = &alias.role_metadata_keys;
+        alias.custom_metadata.retain(|key, _| !outdated.contains(key));
+        alias.custom_metadata.extend(self.role_metadata.clone());
+        alias.role_metadata_keys = self.role_metadata.keys().cloned().collect();
         alias.groups = self.groups.iter().cloned().collect();
         alias.changed_ms = now_ms;
     }

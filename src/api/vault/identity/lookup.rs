@@ -10,7 +10,7 @@ use super::{
         routes::{At, Field, Kind, field},
     },
     entities,
-    entity::By,
+    entity::{By, audit_alias},
     groups, said,
 };
 use crate::api::Answer;
@@ -93,10 +93,11 @@ impl Known {
         }
     }
 
-    /// The caller's own words.
+    /// What was asked for, as the audit log shows it.
     fn said(&self) -> &str {
         match self {
-            Self::Id(said) | Self::Name(said) | Self::AliasId(said) | Self::Alias { name: said, .. } => said,
+            Self::Id(said) | Self::Name(said) | Self::AliasId(said) => said,
+            Self::Alias { mount_accessor, name } => audit_alias(mount_accessor, name),
         }
     }
 

@@ -19,28 +19,28 @@ use conclave_cluster::model::Action;
 use std::collections::BTreeSet;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
-    let at = || {
-        At::new("Makes several entities one.")
-            .write(Action::Put, merge)
-            .fields(&[
-                field("from_entity_ids", Kind::Texts, "Those that end in another."),
-                field("to_entity_id", Kind::Text, "The one that stays."),
-                field(
-                    KEEP,
-                    Kind::Texts,
-                    "Which alias stays where two are of the same mount.",
-                ),
-                field(
-                    "force",
-                    Kind::Flag,
-                    "It concerns second factors, which there are none of.",
-                ),
-            ])
-    };
-    vec![
-        ("/identity/entity/merge", at()),
-        ("/identity/entity/merge/", at()),
-    ]
+    let at = At::new("Makes several entities one.")
+        .write(Action::Put, merge)
+        .fields(&[
+            field(
+                "from_entity_ids",
+                Kind::Texts,
+                "The entities to merge and delete.",
+            ),
+            field("to_entity_id", Kind::Text, "The entity that remains."),
+            field(
+                KEEP,
+                Kind::Texts,
+                "The alias to keep where two belong to the same mount.",
+            ),
+            field(
+                "force",
+                Kind::Flag,
+                "Overrides conflicts of MFA secrets, which cannot occur here.",
+            )
+            .informational(),
+        ]);
+    vec![("/identity/entity/merge", at)]
 }
 
 const KEEP: &str = "conflicting_alias_ids_to_keep";
@@ -52,7 +52,6 @@ async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
     let to = said::text(&fields, "to_entity_id")?;
     let from = fields.strings("from_entity_ids")?.unwrap_or_default();
     let keep = fields.strings(KEEP)?.unwrap_or_default();
-    fields.flag("force")?;
     let to = to.ok_or_else(|| invalid("missing entity id to merge to"))?;
     if from.is_empty() {
         return Err(invalid("missing entity ids to merge from"));

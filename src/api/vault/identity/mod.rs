@@ -34,7 +34,7 @@ mod merge;
 mod said;
 mod shown;
 
-pub(in crate::api::vault) use entity::count as count_entities;
+pub(in crate::api::vault) use entity::{audit_alias, count as count_entities};
 pub(crate) use forget::forget_mount;
 pub(in crate::api::vault) use holder::{Known, policies_of};
 pub(in crate::api::vault) use login::{Met, entity};

@@ -2,8 +2,10 @@
 
 use super::{
     super::{call::Call, errors::Refusal, times},
+    entities,
     entity::{Alias, Entity},
     group::{Group, GroupAlias, Groups},
+    groups,
 };
 use crate::mounts::Namespace;
 use serde_json::{Map, Value, json};
@@ -86,13 +88,10 @@ impl Places {
         let [direct, inherited] = groups.with(entity).map(|groups| ids(&groups));
         let all = [&direct[..], &inherited].concat();
         let aliases = entity.aliases.iter().map(|alias| self.alias(entity, alias));
-        json!({
+        let shown = json!({
             "id": entity.id,
             "name": entity.name,
-            "metadata": pairs(&entity.metadata),
             "merged_entity_ids": list(&entity.merged),
-            "policies": entity.policies,
-            "disabled": entity.is_disabled,
             "namespace_id": id_of(namespace),
             "creation_time": times::time(entity.made_ms),
             "last_update_time": times::time(entity.changed_ms),
@@ -100,7 +99,8 @@ impl Places {
             "group_ids": all,
             "direct_group_ids": direct,
             "inherited_group_ids": inherited,
-        })
+        });
+        with_settings(shown, entities::SETTINGS.render(entity))
     }
 
     /// A group, with those that it is in. `members`: who was said to be in it at a login.
@@ -114,12 +114,10 @@ impl Places {
         let alias = group.alias.as_ref().map(|alias| self.group_alias(group, alias));
         let above = groups.above(&group.id).map(|group| group.id.as_str());
         let named: Vec<_> = group.entities.iter().chain(members).collect();
-        json!({
+        let shown = json!({
             "id": group.id,
             "name": group.name,
             "type": kind(group),
-            "metadata": pairs(&group.metadata),
-            "policies": group.policies,
             "member_entity_ids": (!named.is_empty()).then_some(named),
             "member_group_ids": (!group.groups.is_empty()).then_some(&group.groups),
             "parent_group_ids": above.collect::<Vec<_>>(),
@@ -128,8 +126,16 @@ impl Places {
             "modify_index": group.changes,
             "creation_time": times::time(group.made_ms),
             "last_update_time": times::time(group.changed_ms),
-        })
+        });
+        with_settings(shown, groups::SETTINGS.render(group))
     }
+}
+
+fn with_settings(mut shown: Value, settings: BTreeMap<&'static str, Value>) -> Value {
+    for (name, value) in settings {
+        shown[name] = value;
+    }
+    shown
 }
 
 /// As callers name the two kinds of groups.

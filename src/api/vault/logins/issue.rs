@@ -61,6 +61,7 @@ pub(in crate::api::vault) async fn issue(
         mount_accessor: &mount.accessor,
         name: &who.alias,
         metadata: &who.alias_metadata,
+        role_metadata: &who.parameters.alias_metadata,
         groups: &who.groups,
     };
     // Whoever comes for the first time is made known, whatever becomes of the login.
@@ -68,7 +69,8 @@ pub(in crate::api::vault) async fn issue(
     let entity = match identity::entity(edge, &newcomer, address.home(), met, deadline).await {
         Err(OperationError::Denied) => {
             let denied = OperationError::Denied.into();
-            return Err(refused(edge, &caller, address, &who.alias, denied).await);
+            let alias = identity::audit_alias(&mount.accessor, &who.alias);
+            return Err(refused(edge, &caller, address, alias, denied).await);
         }
         entity => entity?,
     };

@@ -36,7 +36,7 @@ pub(in crate::api::vault) struct TokenParameters {
     /// Whether it was said that they are service tokens. There are no others.
     pub(super) is_service: bool,
     /// The role asks for batch tokens. It gets service tokens, and reads back what was written.
-    pub(super) asks_for_batch: bool,
+    pub(in crate::api::vault) wants_batch: bool,
     /// The custom metadata that a login sets on its entity alias, for policy templates.
     pub(in crate::api::vault) alias_metadata: BTreeMap<String, String>,
     /// From where they can be used; none: from everywhere.
@@ -97,8 +97,6 @@ const POLICIES: &str = "token_policies";
 const STRICTLY_BIND_IP: &str = "token_strictly_bind_ip";
 const TTL: &str = "token_ttl";
 const TYPE: &str = "token_type";
-
-const BATCH_WARNING: &str = "batch tokens are not supported: this role issues service tokens";
 
 const SETTINGS: Table<TokenParameters> = Table::new(&[
     setting!(
@@ -170,6 +168,10 @@ const SETTINGS: Table<TokenParameters> = Table::new(&[
 ]);
 
 impl TokenParameters {
+    /// The warning for a role or a mount that asks for batch tokens.
+    pub(in crate::api::vault) const BATCH_WARNING: &'static str =
+        "batch tokens are not supported: service tokens are issued instead";
+
     /// The request fields. `known` lists the deprecated names that the auth method also accepts.
     pub(in crate::api::vault) fn fields(known: &[Former]) -> Vec<Field> {
         const DEPRECATED: &str = "Deprecated name of the same field with the prefix `token_`.";
@@ -212,7 +214,7 @@ impl TokenParameters {
         let Some(token_type) = fields.string(name)? else {
             return Ok(());
         };
-        (self.is_service, self.asks_for_batch) = match token_type.as_str() {
+        (self.is_service, self.wants_batch) = match token_type.as_str() {
             "" | "default" => (false, false),
             "service" | "default-service" => (true, false),
             "batch" | "default-batch" => (false, true),
@@ -222,7 +224,7 @@ impl TokenParameters {
     }
 
     fn render_type(&self) -> Value {
-        match (self.asks_for_batch, self.is_service) {
+        match (self.wants_batch, self.is_service) {
             (true, _) => json!("batch"),
             (false, true) => json!("service"),
             (false, false) => json!("default"),
@@ -231,7 +233,7 @@ impl TokenParameters {
 
     /// The warning that accompanies each token of a role that asks for batch tokens.
     pub(in crate::api::vault) fn token_type_warning(&self) -> Option<String> {
-        self.asks_for_batch.then(|| BATCH_WARNING.to_owned())
+        self.wants_batch.then(|| Self::BATCH_WARNING.to_owned())
     }
 
     fn check(&self) -> Result<(), Refusal> {

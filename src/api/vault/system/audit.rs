@@ -40,10 +40,10 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .write(Put, enable)
                 .delete(Action::Delete, disable)
                 .fields(&[
-                    field("type", Kind::Text, "What it would be."),
-                    field("description", Kind::Text, "For people."),
-                    field("options", Kind::Pairs, "What only its type understands."),
-                    field("local", Kind::Flag, "Whether it would be only here."),
+                    field("type", Kind::Text, "The built-in device is the only one.").rejected_by_handler(),
+                    field("description", Kind::Text, "No device can be added.").rejected_by_handler(),
+                    field("options", Kind::Pairs, "No device can be added.").rejected_by_handler(),
+                    field("local", Kind::Flag, "No device can be added.").rejected_by_handler(),
                 ])
                 .on(Terms::WANTS_SUDO)
                 .only_in_root(),

@@ -5,7 +5,7 @@ use super::super::{
     call::Call,
     envelope,
     errors::{Refusal, invalid},
-    routes::{At, Terms},
+    routes::{At, Kind, Terms, field},
 };
 use crate::api::Answer;
 use axum::{
@@ -33,7 +33,23 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             at("The origins whose pages may call this API. Each node's configuration says them.")
                 .read(Info, show)
                 .write(Put, refuse)
-                .delete(Put, refuse),
+                .delete(Put, refuse)
+                .fields(&[
+                    field(
+                        "allowed_origins",
+                        Kind::Texts,
+                        "Set them in the node's configuration.",
+                    )
+                    .rejected_by_handler(),
+                    field("allowed_headers", Kind::Texts, "The allowed headers are fixed.")
+                        .rejected_by_handler(),
+                    field(
+                        "enable",
+                        Kind::Flag,
+                        "CORS is on if the node's configuration lists origins.",
+                    )
+                    .rejected_by_handler(),
+                ]),
         ),
         ("/sys/config/ui/headers", headers().list(List, no_header)),
         ("/sys/config/ui/headers/", headers().list(List, no_header)),
@@ -42,7 +58,11 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             headers()
                 .read(Info, no_header)
                 .write(Put, refuse_header)
-                .delete(Put, no_header_any_more),
+                .delete(Put, no_header_any_more)
+                .fields(&[
+                    field("values", Kind::Texts, "There is no UI.").rejected_by_handler(),
+                    field("multivalue", Kind::Flag, "There is no UI.").rejected_by_handler(),
+                ]),
         ),
     ]
 }

@@ -76,6 +76,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             openapi::ROUTE,
             At::new("What can be done at every mount where the token may do anything, as an OpenAPI document.")
                 .read(Info, openapi::read)
+                .fields(&openapi::FIELDS)
                 .on(Terms::FOR_ALL),
         ),
     ];

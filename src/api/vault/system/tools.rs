@@ -32,6 +32,12 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         Kind::Integer,
         "How many, where the path does not say it; else 32.",
     );
+    const DRBG: Field = field(
+        "drbg",
+        Kind::Text,
+        "The bytes always come from the operating system's generator.",
+    )
+    .informational();
     const INPUT: Field = field("input", Kind::Text, "What is hashed, in base64.");
     const ALGORITHM: Field = field(
         "algorithm",
@@ -41,7 +47,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     let random = || {
         At::new("Random bytes. The path may say from where, and how many: `platform/32`.")
             .write(Action::Info, random)
-            .fields(&[BYTES, FORMAT])
+            .fields(&[BYTES, FORMAT, DRBG])
             .on(Terms::UNRECORDED)
     };
     let hash = || {

@@ -103,6 +103,7 @@ async fn create(
             mount_accessor: &address.mounted.mount.accessor,
             name: &alias,
             metadata: &BTreeMap::new(),
+            role_metadata: &BTreeMap::new(),
             groups: &[],
         };
         new.content.entity = Some(identity::entity(edge, caller, home, met, deadline).await?);

@@ -3,8 +3,11 @@
 use super::super::{
     super::{
         errors::{Refusal, invalid},
-        fields::Fields,
-        routes::{Field, Kind, field},
+        fields::{
+            Field, Fields, Kind, Setting, Table,
+            codec::{Codec, Count, Flag, Millis},
+            field, setting,
+        },
     },
     Former, TokenParameters, networks,
 };
@@ -17,7 +20,7 @@ use conclave_cluster::model::LeaseId;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap};
 use zeroize::Zeroizing;
 
 /// A role as it is kept. What a later build adds has a default.
@@ -48,26 +51,36 @@ pub(super) struct RoleOfId {
     pub(super) role: String,
 }
 
-macro_rules! kept_as_json {
-    ($($record:ty: $kind:literal;)*) => {$(
-        impl Record for $record {
-            const KIND: &'static str = $kind;
-            const ARE_MANY: bool = true;
+impl Record for Role {
+    const KIND: &'static str = "approle role";
+    const ARE_MANY: bool = true;
 
-            fn write(&self) -> Zeroizing<Vec<u8>> {
-                plaintext::json(self)
-            }
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
 
-            fn read(bytes: &[u8]) -> Option<Self> {
-                serde_json::from_slice(bytes).ok()
-            }
-        }
-    )*};
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
 }
 
-kept_as_json! {
-    Role: "approle role";
-    RoleOfId: "approle role-id";
+impl Record for RoleOfId {
+    const KIND: &'static str = "approle role-id";
+    const ARE_MANY: bool = true;
+
+    /// The name is the mount's accessor and the role ID, which can be a whole credential.
+    fn audit_name(name: &str) -> Cow<'_, str> {
+        let accessor = name.split('/').next().unwrap_or_default();
+        format!("{accessor}/(redacted)").into()
+    }
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
 }
 
 /// The names without `token_` that are known here too.
@@ -81,38 +94,64 @@ const TTL: &str = "secret_id_ttl";
 const LOCAL: &str = "local_secret_ids";
 pub(super) const ROLE_ID: &str = "role_id";
 
-/// What is said of a role, beside what is said of its tokens.
-const OWN_FIELDS: [Field; 7] = [
-    field(
+/// Clients such as Terraform repeat the path's parameter in the body.
+pub(super) const ROLE_NAME: Field =
+    field("role_name", Kind::Text, "Not read: the path names the role.").informational();
+
+/// The role's settings other than those of its tokens.
+const SETTINGS: Table<Role> = Table::new(&[
+    setting!(
         BIND_SECRET_ID,
-        Kind::Flag,
-        "Whether a secret-id has to be presented.",
+        Flag,
+        Role.binds_secret_id,
+        "Whether a login needs a secret ID."
     ),
-    field(BOUND_CIDRS, Kind::Texts, "From which networks one can log in."),
-    field(BOUND_CIDR_LIST, Kind::Texts, "The former name of that."),
-    field(
+    setting!(
+        BOUND_CIDR_LIST,
+        Networks,
+        Role.bound_to,
+        "Deprecated name of `secret_id_bound_cidrs`."
+    )
+    .write_only(),
+    setting!(
+        BOUND_CIDRS,
+        Networks,
+        Role.bound_to,
+        "The networks from which logins are allowed."
+    ),
+    setting!(
         NUM_USES,
-        Kind::Integer,
-        "How often a secret-id can be used; 0: without limit.",
+        Count,
+        Role.secret_id_uses,
+        "How many logins a secret ID allows; 0 means no limit."
     ),
-    field(TTL, Kind::Duration, "How long a secret-id lives; 0: without end."),
-    field(
+    setting!(
+        TTL,
+        Millis,
+        Role.secret_id_ttl_ms,
+        "A secret ID's TTL; 0 means that it does not expire."
+    ),
+    setting!(
         LOCAL,
-        Kind::Flag,
-        "That secret-ids stay in this cluster, as all do.",
-    ),
-    field(
+        Flag,
+        Role.are_secret_ids_local,
+        "Secret IDs are never replicated to another cluster."
+    )
+    .informational(),
+    setting!(
         ROLE_ID,
-        Kind::Text,
-        "By which programs name the role. Random where nothing is said.",
-    ),
-];
+        RoleId,
+        Role.id,
+        "The ID that a login presents. Random by default."
+    )
+    .write_only(),
+    Setting::unstored(ROLE_NAME),
+]);
 
 impl Role {
-    /// What bodies say of it.
+    /// The request fields.
     pub(super) fn fields() -> Vec<Field> {
-        let own = OWN_FIELDS.into_iter();
-        own.chain(TokenParameters::fields(&FORMER)).collect()
+        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
     }
 
     /// A new one, of which nothing is said yet.
@@ -145,46 +184,17 @@ impl Role {
     }
 
     fn take(&mut self, fields: &Fields, is_new: bool) -> Result<(), Refusal> {
-        if let Some(binds) = fields.flag(BIND_SECRET_ID)? {
-            self.binds_secret_id = binds;
+        if !is_new && fields.has(LOCAL) {
+            return Err(Refusal::field(LOCAL, "it can only be said when the role is made"));
         }
-        let bound_to = networks::read(fields, BOUND_CIDRS)?;
-        if let Some(bound_to) = bound_to.or(networks::read(fields, BOUND_CIDR_LIST)?) {
-            self.bound_to = bound_to;
-        }
-        if let Some(uses) = fields.integer(NUM_USES)? {
-            let wrong = |_| Refusal::field(NUM_USES, "it cannot be negative, nor above 4294967295");
-            self.secret_id_uses = u32::try_from(uses).map_err(wrong)?;
-        }
-        if fields.duration(TTL)?.is_some() {
-            self.secret_id_ttl_ms = ms(fields.lifetime(TTL)?);
-        }
-        match fields.flag(LOCAL)? {
-            Some(are_local) if is_new => self.are_secret_ids_local = are_local,
-            Some(_) => return Err(Refusal::field(LOCAL, "it can only be said when the role is made")),
-            None => {}
-        }
-        match fields.string(ROLE_ID)? {
-            Some(id) if id.trim().is_empty() || id.len() > ID_BYTES_MAX || id.contains(char::is_control) => {
-                let reason = "it is empty, has more than 4096 bytes, or control characters";
-                return Err(Refusal::field(ROLE_ID, reason));
-            }
-            Some(id) => id.trim().clone_into(&mut self.id),
-            None => {}
-        }
+        SETTINGS.update(self, fields)?;
         self.parameters.update(fields, &FORMER)
     }
 
     /// As a reading shows it.
     pub(super) fn shown(&self) -> BTreeMap<&'static str, Value> {
         let mut shown = self.parameters.shown();
-        shown.extend([
-            (BIND_SECRET_ID, json!(self.binds_secret_id)),
-            (BOUND_CIDRS, shown_networks(&self.bound_to)),
-            (NUM_USES, json!(self.secret_id_uses)),
-            (TTL, json!(self.secret_id_ttl_ms / 1_000)),
-            (LOCAL, json!(self.are_secret_ids_local)),
-        ]);
+        shown.extend(SETTINGS.render(self));
         shown
     }
 
@@ -206,16 +216,47 @@ impl Role {
 /// The longest id of a role, in bytes.
 const ID_BYTES_MAX: usize = 4096;
 
-/// As networks are shown that were said in full: with their masks. None is `null`, as ever.
-pub(super) fn shown_networks(networks: &[IpNet]) -> Value {
-    match networks {
-        [] => Value::Null,
-        networks => networks.iter().map(ToString::to_string).collect(),
+/// A role ID, without the white space around it.
+struct RoleId;
+
+impl Codec for RoleId {
+    type Stored = String;
+
+    const KIND: Kind = Kind::Text;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+        match fields.string(name)? {
+            Some(id) if id.trim().is_empty() || id.len() > ID_BYTES_MAX || id.contains(char::is_control) => {
+                let reason = "it is empty, has more than 4096 bytes, or control characters";
+                Err(Refusal::field(name, reason))
+            }
+            id => Ok(id.map(|id| id.trim().to_owned())),
+        }
+    }
+
+    fn render(stored: &String) -> Value {
+        json!(stored)
     }
 }
 
-pub(super) fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+/// A list of networks as AppRole renders it: always with prefix lengths, and `null` if it is empty.
+struct Networks;
+
+impl Codec for Networks {
+    type Stored = Vec<IpNet>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
+        networks::read(fields, name)
+    }
+
+    fn render(stored: &Vec<IpNet>) -> Value {
+        if stored.is_empty() {
+            return Value::Null;
+        }
+        stored.iter().map(ToString::to_string).collect()
+    }
 }
 
 /// A part of a role that has a path of its own.
@@ -323,7 +364,7 @@ impl Part {
     /// What a role says of it.
     pub(super) fn shown(&self, role: &Role) -> BTreeMap<&'static str, Value> {
         let mut shown = role.shown();
-        shown.insert(BOUND_CIDR_LIST, shown_networks(&role.bound_to));
+        shown.insert(BOUND_CIDR_LIST, Networks::render(&role.bound_to));
         shown.retain(|name, _| self.names.contains(name));
         shown
     }

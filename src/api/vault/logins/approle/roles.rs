@@ -98,8 +98,7 @@ async fn look(call: &Call, name: &Rest) -> Result<Arc<Role>, Refusal> {
 async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     change(&call, &name, &fields, IfMissing::Make).await?;
-    let known: Vec<&str> = Role::fields().iter().map(|field| field.name).collect();
-    Ok(envelope::done(&call.caller, &fields.unknown(&known)))
+    Ok(envelope::done(&call.caller, &fields.warnings(&Role::fields())))
 }
 
 async fn write_id(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {

@@ -4,13 +4,16 @@ use super::{
     super::{
         super::{
             errors::{Refusal, invalid},
-            fields::Fields,
+            fields::{
+                Fields,
+                codec::{Codec, Count, Millis},
+            },
             routes::{Field, Kind, field},
             times,
         },
         networks,
     },
-    role::{Role, ms},
+    role::{ROLE_NAME, Role},
 };
 use crate::leases::{Kept, Lease};
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -42,7 +45,8 @@ const NUM_USES: &str = "num_uses";
 const TTL: &str = "ttl";
 
 /// What bodies say of a new one.
-pub(super) const FIELDS: [Field; 5] = [
+pub(super) const FIELDS: [Field; 6] = [
+    ROLE_NAME,
     field(
         METADATA,
         Kind::Text,
@@ -84,18 +88,12 @@ pub(super) struct Said {
 
 impl Said {
     pub(super) fn read(fields: &Fields) -> Result<Self, Refusal> {
-        let negative = |_| Refusal::field(NUM_USES, "num_uses cannot be negative, nor above 4294967295");
-        let uses = fields.integer(NUM_USES)?.map(u32::try_from).transpose();
-        let ttl_ms = match fields.duration(TTL)? {
-            None => None,
-            Some(_) => Some(ms(fields.lifetime(TTL)?)),
-        };
         Ok(Self {
             metadata: metadata(&fields.string(METADATA)?.unwrap_or_default())?,
             bound_to: networks::read(fields, CIDR_LIST)?.unwrap_or_default(),
             tokens_bound_to: networks::read(fields, TOKEN_BOUND_CIDRS)?.unwrap_or_default(),
-            uses: uses.map_err(negative)?,
-            ttl_ms,
+            uses: Count::parse(fields, NUM_USES)?,
+            ttl_ms: Millis::parse(fields, TTL)?,
         })
     }
 

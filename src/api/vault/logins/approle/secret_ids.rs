@@ -40,8 +40,6 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             .write(Grant, make)
             .fields(&secret_id::FIELDS)
     };
-    let mut of_chosen = vec![SECRET_ID];
-    of_chosen.extend(secret_id::FIELDS);
     vec![
         ("/approle/role/{name}/secret-id", all()),
         ("/approle/role/{name}/secret-id/", all()),
@@ -49,7 +47,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/approle/role/{name}/custom-secret-id",
             At::new("Makes a secret-id of somebody's choice.")
                 .write(Grant, make_chosen)
-                .fields(&of_chosen),
+                .fields(&chosen_fields()),
         ),
         (
             "/approle/role/{name}/secret-id/lookup",
@@ -83,21 +81,26 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 const SECRET_ID: Field = field("secret_id", Kind::Text, "The secret-id.");
 const ACCESSOR: Field = field("secret_id_accessor", Kind::Text, "Its accessor.");
 
+fn chosen_fields() -> Vec<Field> {
+    [SECRET_ID].into_iter().chain(secret_id::FIELDS).collect()
+}
+
 async fn make(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let (fields, secret_id) = (Fields::read(&body)?, Zeroizing::new(random_uuid()));
-    grant(&call, &name, &fields, secret_id).await
+    grant(&call, &name, &fields, &secret_id::FIELDS, secret_id).await
 }
 
 async fn make_chosen(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let secret_id = secret_id::chosen(&fields)?;
-    grant(&call, &name, &fields, secret_id).await
+    grant(&call, &name, &fields, &chosen_fields(), secret_id).await
 }
 
 async fn grant(
     call: &Call,
     name: &Rest,
     fields: &Fields,
+    known: &[Field],
     secret_id: Zeroizing<String>,
 ) -> Result<Answer, Refusal> {
     #[derive(Serialize)]
@@ -118,7 +121,18 @@ async fn grant(
     if !role.binds_secret_id {
         return Err(invalid("bind_secret_id is not set on the role"));
     }
-    let (content, uses) = said.within(&role)?;
+    let (mut content, uses) = said.within(&role)?;
+    // As in Vault, the mount's limit shortens a TTL but does not give one to a secret ID that has none.
+    let mount_max_ms = call
+        .address
+        .mounted
+        .mount
+        .config
+        .max_lease_ttl
+        .saturating_mul(1_000);
+    if mount_max_ms > 0 {
+        content.ttl_ms = content.ttl_ms.min(mount_max_ms);
+    }
     let names = Names {
         bearer: role.bearer(&secret_id),
         ..Names::random("")
@@ -147,7 +161,11 @@ async fn grant(
         secret_id_num_uses: uses,
         secret_id_ttl: ttl_ms / 1_000,
     };
-    Ok(envelope::answer(&call.caller, &made))
+    Ok(envelope::answer_with_warnings(
+        &call.caller,
+        &made,
+        &fields.warnings(known),
+    ))
 }
 
 async fn list(call: Call, name: Rest) -> Result<Answer, Refusal> {

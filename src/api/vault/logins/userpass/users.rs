@@ -26,8 +26,6 @@ use zeroize::Zeroizing;
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let all = || At::new("The names of all users.").list(List, records::list::<User>);
-    let mut of_user = vec![PASSWORD, PASSWORD_HASH];
-    of_user.extend(TokenParameters::fields(&FORMER));
     vec![
         ("/userpass/users", all()),
         ("/userpass/users/", all()),
@@ -37,7 +35,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read)
                 .write(Put, write)
                 .delete(Delete, delete)
-                .fields(&of_user)
+                .fields(&user_fields())
                 .on(Terms::making(records::is_there::<User>)),
         ),
         (
@@ -66,6 +64,13 @@ const PASSWORD_HASH: Field = field(
 );
 /// The names without `token_` that are known here too.
 const FORMER: [Former; 4] = [Former::BoundCidrs, Former::MaxTtl, Former::Policies, Former::Ttl];
+
+fn user_fields() -> Vec<Field> {
+    let username = field("username", Kind::Text, "Not read: the path names the user.").informational();
+    let mut fields = vec![PASSWORD, PASSWORD_HASH, username];
+    fields.extend(TokenParameters::fields(&FORMER));
+    fields
+}
 
 /// A user. What a later build adds has a default.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -114,9 +119,7 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
         Ok(user)
     };
     records::change(&call, &named(&name)?, made).await?;
-    let mut known = vec![PASSWORD.name, PASSWORD_HASH.name];
-    known.extend(TokenParameters::fields(&FORMER).iter().map(|field| field.name));
-    Ok(envelope::done(&call.caller, &fields.unknown(&known)))
+    Ok(envelope::done(&call.caller, &fields.warnings(&user_fields())))
 }
 
 async fn write_password(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {

@@ -50,7 +50,10 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                     "policy",
                     Kind::Text,
                     "`length`, and a `rule \"charset\"` for each set of characters; in HCL or JSON, or that in base64.",
-                )]),
+                ),
+                field("entropy_source", Kind::Text, "Passwords always come from the operating system's generator.")
+                    .rejected_unless(&["platform"]),
+                ]),
         ),
     ]
 }

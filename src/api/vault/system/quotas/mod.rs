@@ -30,20 +30,34 @@ use super::super::{
     listing,
     logins::names,
     paths::Rest,
-    routes::{At, Kind, field},
+    routes::{At, Field, Kind, field},
 };
 use crate::{api::Answer, name::NamespacePath, operations::OperationError, registry::Record};
 use conclave_cluster::model::Action;
-use quota::{Quota, Scope};
+use quota::{Quota, SETTINGS, Scope};
 use serde_json::json;
 use std::sync::Arc;
 
 const PATH: &str = "path";
 const ROLE: &str = "role";
-const RATE: &str = "rate";
-const INTERVAL: &str = "interval";
-const BLOCK_INTERVAL: &str = "block_interval";
-const INHERITABLE: &str = "inheritable";
+
+/// The fields that select a quota's requests, and its settings.
+fn request_fields() -> Vec<Field> {
+    let mut fields = vec![
+        field(
+            PATH,
+            Kind::Text,
+            "The namespace, mount or path; a final `*` makes it a prefix. Empty: everything.",
+        ),
+        field(
+            ROLE,
+            Kind::Text,
+            "Counts only logins with this role, at the mount that `path` names.",
+        ),
+    ];
+    fields.extend(SETTINGS.fields());
+    fields
+}
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
@@ -57,30 +71,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         .read(Info, read)
         .write(Put, write)
         .delete(Delete, delete)
-        .fields(&[
-            field(
-                PATH,
-                Kind::Text,
-                "For which namespace, mount or path; a `*` at its end stands for any end. Empty: everything.",
-            ),
-            field(
-                ROLE,
-                Kind::Text,
-                "For logins as this role, at the mount that `path` names.",
-            ),
-            field(RATE, Kind::Any, "How many requests: a number above 0."),
-            field(INTERVAL, Kind::Duration, "In which time; else in a second."),
-            field(
-                BLOCK_INTERVAL,
-                Kind::Duration,
-                "For how long all is refused to whoever asked more often.",
-            ),
-            field(
-                INHERITABLE,
-                Kind::Flag,
-                "Whether a namespace's quota holds in those below it that have none.",
-            ),
-        ])
+        .fields(&request_fields())
         .only_in_root();
     vec![
         settings::route(),
@@ -112,16 +103,13 @@ async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
     call.look(&told(name)).await?;
     let quota = present(&call, name).await?.ok_or(Refusal::Nothing)?;
     let path = path(&call, &quota.scope).await?.ok_or(Refusal::Nothing)?;
-    let shown = json!({
-        "type": "rate-limit",
-        "name": name,
-        PATH: path,
-        ROLE: quota.scope.role,
-        RATE: quota.rate(),
-        INTERVAL: quota.interval_s,
-        BLOCK_INTERVAL: quota.block_s,
-        INHERITABLE: quota.is_inheritable,
-    });
+    let mut shown = SETTINGS.render(&quota);
+    shown.extend([
+        ("type", json!("rate-limit")),
+        ("name", json!(name)),
+        (PATH, json!(path)),
+        (ROLE, json!(quota.scope.role)),
+    ]);
     Ok(envelope::answer(&call.caller, &shown))
 }
 
@@ -145,7 +133,7 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
         Ok(draft.put(&root, name, &quota)?)
     });
     putting.await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::done(&call.caller, &fields.warnings(&request_fields())))
 }
 
 async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {

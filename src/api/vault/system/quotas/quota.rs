@@ -1,11 +1,12 @@
 //! What a quota is, and for what.
 
-use super::{
-    super::super::{
-        errors::{Refusal, invalid},
-        fields::Fields,
+use super::super::super::{
+    errors::{Refusal, invalid},
+    fields::{
+        Fields, Kind, Setting, Table,
+        codec::{Codec, Flag},
+        field, setting,
     },
-    BLOCK_INTERVAL, INHERITABLE, INTERVAL, RATE,
 };
 use crate::{plaintext, registry::Record, seal::random_bytes};
 use serde::{Deserialize, Serialize};
@@ -55,24 +56,83 @@ impl Record for Quota {
     }
 }
 
-impl Quota {
-    /// What a body says of one.
-    pub(super) fn read(scope: Scope, fields: &Fields) -> Result<Self, Refusal> {
-        let rate = fields.string(RATE)?.and_then(|said| said.parse::<f64>().ok());
-        let rate = rate.filter(|rate| rate.is_finite() && *rate > 0.0);
-        let seconds = |name: &'static str| match fields.lifetime(name)?.as_secs() {
+pub(super) const SETTINGS: Table<Quota> = Table::new(&[
+    Setting::new(
+        field(
+            "rate",
+            Kind::Any,
+            "How many requests one address may make per interval: a number above 0.",
+        ),
+        Quota::set_rate,
+        Quota::rate,
+    ),
+    setting!(
+        "interval",
+        Seconds,
+        Quota.interval_s,
+        "The interval; one second by default."
+    ),
+    setting!(
+        "block_interval",
+        Seconds,
+        Quota.block_s,
+        "How long an address that exceeded the rate is blocked."
+    ),
+    setting!(
+        "inheritable",
+        Flag,
+        Quota.is_inheritable,
+        "Whether it applies to child namespaces without a quota."
+    ),
+    Setting::unstored(
+        field("group_by", Kind::Text, "Requests are always grouped by `ip`.").rejected_unless(&["ip"]),
+    ),
+    Setting::unstored(field("secondary_rate", Kind::Integer, "It needs grouping by entity.").rejected()),
+    Setting::unstored(field("name", Kind::Text, "Not read: the path names the quota.").informational()),
+    Setting::unstored(field("type", Kind::Text, "Not read: the path gives the type.").informational()),
+]);
+
+/// A duration of at most a year, in whole seconds.
+struct Seconds;
+
+impl Codec for Seconds {
+    type Stored = u64;
+
+    const KIND: Kind = Kind::Duration;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u64>, Refusal> {
+        match fields.lifetime(name)?.as_secs() {
             seconds if seconds > LONGEST_S => Err(Refusal::field(name, "it is longer than a year")),
-            seconds => Ok(seconds),
-        };
-        let is_of_all = scope.namespace == "root" && scope.mount.is_none();
-        Ok(Self {
+            seconds => Ok(fields.has(name).then_some(seconds)),
+        }
+    }
+
+    fn render(stored: &u64) -> Value {
+        (*stored).into()
+    }
+}
+
+impl Quota {
+    /// The quota that a request describes. A write replaces all settings, as in Vault.
+    pub(super) fn read(scope: Scope, fields: &Fields) -> Result<Self, Refusal> {
+        let mut quota = Self {
             id: u64::from_be_bytes(random_bytes()),
-            rate: rate.ok_or_else(|| invalid("'rate' is invalid: it must be a number above 0"))?,
-            interval_s: seconds(INTERVAL)?.max(1),
-            block_s: seconds(BLOCK_INTERVAL)?,
-            is_inheritable: fields.flag(INHERITABLE)?.unwrap_or(is_of_all),
+            rate: 0.0,
+            interval_s: 0,
+            block_s: 0,
+            is_inheritable: scope.namespace == "root" && scope.mount.is_none(),
             scope,
-        })
+        };
+        SETTINGS.update(&mut quota, fields)?;
+        quota.interval_s = quota.interval_s.max(1);
+        Ok(quota)
+    }
+
+    fn set_rate(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        let rate = fields.string(name)?.and_then(|text| text.parse::<f64>().ok());
+        let rate = rate.filter(|rate| rate.is_finite() && *rate > 0.0);
+        self.rate = rate.ok_or_else(|| invalid("'rate' is invalid: it must be a number above 0"))?;
+        Ok(())
     }
 
     /// How many requests are served in an interval.
@@ -82,7 +142,7 @@ impl Quota {
     }
 
     /// The rate as JSON has it: whole numbers without a fraction, as Go writes them.
-    pub(super) fn rate(&self) -> Value {
+    fn rate(&self) -> Value {
         let whole = self.rate as u64;
         if whole as f64 == self.rate {
             whole.into()

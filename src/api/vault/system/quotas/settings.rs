@@ -5,8 +5,12 @@ use super::super::super::{
     call::Call,
     envelope,
     errors::Refusal,
-    fields::Fields,
-    routes::{At, Kind, field},
+    fields::{
+        Fields, Table,
+        codec::{Flag, Texts},
+        setting,
+    },
+    routes::At,
 };
 use crate::{
     api::Answer,
@@ -17,7 +21,6 @@ use crate::{
 };
 use conclave_cluster::model::Action;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -30,6 +33,9 @@ pub(super) struct Settings {
     pub(super) tells_limits: bool,
     /// Paths that no quota counts, by how they begin. Those that begin with `!` it counts all the same.
     pub(super) exempt_paths: Vec<String>,
+    /// Like `exempt_paths`, but matched only against the full path, which starts with the namespace.
+    #[serde(default)]
+    pub(super) absolute_exempt_paths: Vec<String>,
 }
 
 impl Default for Settings {
@@ -48,6 +54,7 @@ impl Default for Settings {
             records_refusals: false,
             tells_limits: false,
             exempt_paths: paths.map(str::to_owned).to_vec(),
+            absolute_exempt_paths: Vec::new(),
         }
     }
 }
@@ -75,8 +82,36 @@ impl Settings {
 }
 
 const EXEMPT_PATHS: &str = "rate_limit_exempt_paths";
-const RECORDS_REFUSALS: &str = "enable_rate_limit_audit_logging";
-const TELLS_LIMITS: &str = "enable_rate_limit_response_headers";
+const ABSOLUTE_EXEMPT_PATHS: &str = "absolute_rate_limit_exempt_paths";
+
+const SETTINGS: Table<Settings> = Table::new(&[
+    setting!(
+        EXEMPT_PATHS,
+        Texts,
+        Settings.exempt_paths,
+        "Path prefixes that no quota counts, in every namespace."
+    ),
+    setting!(
+        ABSOLUTE_EXEMPT_PATHS,
+        Texts,
+        Settings.absolute_exempt_paths,
+        "Path prefixes that no quota counts, each starting with its namespace."
+    )
+    .omitted_if_empty(),
+    setting!(
+        "enable_rate_limit_audit_logging",
+        Flag,
+        Settings.records_refusals,
+        "Whether requests that a quota rejects are audited."
+    ),
+    setting!(
+        "enable_rate_limit_response_headers",
+        Flag,
+        Settings.tells_limits,
+        "Whether responses have `X-Ratelimit-` headers."
+    ),
+]);
+
 /// The most paths, and the most bytes of all.
 const PATHS_MAX: usize = 1_024;
 const PATH_BYTES_MAX: usize = 64 * 1024;
@@ -85,23 +120,7 @@ pub(super) fn route() -> (&'static str, At) {
     let at = At::new("What holds for all quotas.")
         .read(Action::Info, read)
         .write(Action::Put, write)
-        .fields(&[
-            field(
-                EXEMPT_PATHS,
-                Kind::Texts,
-                "Paths that no quota counts, by how they begin. What is not said is none.",
-            ),
-            field(
-                RECORDS_REFUSALS,
-                Kind::Flag,
-                "Whether the audit has what quotas refuse.",
-            ),
-            field(
-                TELLS_LIMITS,
-                Kind::Flag,
-                "Whether answers say in `X-Ratelimit-` headers how much is left.",
-            ),
-        ])
+        .fields(&SETTINGS.fields())
         .only_in_root();
     ("/sys/quotas/config", at)
 }
@@ -110,33 +129,34 @@ async fn read(call: Call) -> Result<Answer, Refusal> {
     let operations = &call.edge.operations;
     let records = operations.see_records(&call.caller, call.home(), Settings::KIND, call.deadline());
     let settings = Settings::of(&*records.await?).map_err(OperationError::from)?;
-    let shown = json!({
-        EXEMPT_PATHS: settings.exempt_paths,
-        RECORDS_REFUSALS: settings.records_refusals,
-        TELLS_LIMITS: settings.tells_limits,
-    });
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::answer(&call.caller, &SETTINGS.render(&settings)))
 }
 
 async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    let settings = Settings {
-        records_refusals: fields.flag(RECORDS_REFUSALS)?.unwrap_or_default(),
-        tells_limits: fields.flag(TELLS_LIMITS)?.unwrap_or_default(),
-        exempt_paths: fields.strings(EXEMPT_PATHS)?.unwrap_or_default(),
+    // A write replaces all settings, as in Vault.
+    let mut settings = Settings {
+        exempt_paths: Vec::new(),
+        ..Settings::default()
     };
-    let bytes: usize = settings.exempt_paths.iter().map(String::len).sum();
-    if settings.exempt_paths.len() > PATHS_MAX || bytes > PATH_BYTES_MAX {
-        let reason = format!(
-            "there are more than {PATHS_MAX}, or more than {} KiB",
-            PATH_BYTES_MAX / 1024
-        );
-        return Err(Refusal::field(EXEMPT_PATHS, reason));
+    SETTINGS.update(&mut settings, &fields)?;
+    for (name, paths) in [
+        (EXEMPT_PATHS, &settings.exempt_paths),
+        (ABSOLUTE_EXEMPT_PATHS, &settings.absolute_exempt_paths),
+    ] {
+        let bytes: usize = paths.iter().map(String::len).sum();
+        if paths.len() > PATHS_MAX || bytes > PATH_BYTES_MAX {
+            let reason = format!(
+                "there are more than {PATHS_MAX}, or more than {} KiB",
+                PATH_BYTES_MAX / 1024
+            );
+            return Err(Refusal::field(name, reason));
+        }
     }
     let root = NamespacePath::root();
     let putting = call.change(Settings::KIND, |draft| {
         Ok(draft.put(&root, Settings::NAME, &settings)?)
     });
     putting.await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::done(&call.caller, &fields.warnings(&SETTINGS.fields())))
 }

@@ -10,12 +10,34 @@ use std::{
 /// All quotas, as they were at one index.
 pub(super) struct Table {
     pub(super) settings: Arc<Settings>,
-    /// How paths begin that are not counted, or (`false`) are all the same.
-    exempt: BTreeMap<String, bool>,
+    exempt: Exemptions,
+    absolute_exempt: Exemptions,
     /// By the ids of their namespaces.
     of_namespaces: HashMap<String, Arc<Quota>>,
     /// By the accessors of their mounts.
     of_mounts: HashMap<String, OfMount>,
+}
+
+/// Path prefixes that are not counted (`true`), or are counted although a shorter prefix is exempt.
+struct Exemptions(BTreeMap<String, bool>);
+
+impl Exemptions {
+    fn new(paths: &[String]) -> Self {
+        let prefixes = paths.iter().map(|path| {
+            let (path, is_exempt) = match path.strip_prefix('!') {
+                Some(path) => (path, false),
+                None => (path.as_str(), true),
+            };
+            (path.strip_suffix('*').unwrap_or(path).to_owned(), is_exempt)
+        });
+        Self(prefixes.filter(|(path, _)| !path.is_empty()).collect())
+    }
+
+    fn contain(&self, path: &str) -> bool {
+        let matching = self.0.iter().filter(|(prefix, _)| path.starts_with(*prefix));
+        let longest = matching.max_by_key(|(prefix, _)| prefix.len());
+        longest.is_some_and(|(_, is_exempt)| *is_exempt)
+    }
 }
 
 /// The quotas of one mount.
@@ -37,15 +59,9 @@ impl Table {
 
     fn read(records: &Records) -> Result<Self, DamagedRecord> {
         let settings = Settings::of(records)?;
-        let exempt = settings.exempt_paths.iter().map(|path| {
-            let (path, is_exempt) = match path.strip_prefix('!') {
-                Some(path) => (path, false),
-                None => (path.as_str(), true),
-            };
-            (path.strip_suffix('*').unwrap_or(path).to_owned(), is_exempt)
-        });
         let mut table = Self {
-            exempt: exempt.filter(|(path, _)| !path.is_empty()).collect(),
+            exempt: Exemptions::new(&settings.exempt_paths),
+            absolute_exempt: Exemptions::new(&settings.absolute_exempt_paths),
             settings,
             of_namespaces: HashMap::new(),
             of_mounts: HashMap::new(),
@@ -83,12 +99,10 @@ impl Table {
 
     /// Whether no quota counts what goes there: by the path in its namespace, or by the whole one.
     pub(super) fn exempts(&self, way: &Way) -> bool {
-        let is_exempt = |path: &str| {
-            let beginnings = self.exempt.iter().filter(|(begins, _)| path.starts_with(*begins));
-            let longest = beginnings.max_by_key(|(begins, _)| begins.len());
-            longest.is_some_and(|(_, is_exempt)| *is_exempt)
-        };
-        is_exempt(&way.path) || !way.namespace.is_root() && is_exempt(&way.namespace.path_of(&way.path))
+        let absolute = way.namespace.path_of(&way.path);
+        self.exempt.contain(&way.path)
+            || self.exempt.contain(&absolute)
+            || self.absolute_exempt.contain(&absolute)
     }
 
     /// Whether it matters as which role somebody wants to log in there.
