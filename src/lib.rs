@@ -12,6 +12,7 @@
 //! | `command`    | the `conclave` command                                            |
 //! | `config`     | the configuration file, environment and flags                     |
 //! | `config_check` | what is wrong with a configuration, before a node starts with it |
+//! | `credential` | the reader of tokens, keys and JWTs that users supply as text     |
 //! | `dev`        | a whole cluster on one machine                                    |
 //! | `go_json`    | how Go reads JSON, which setec's clients and policies rely on     |
 //! | `grants`     | principals and what they may do                                   |
@@ -28,6 +29,7 @@
 //! | `object`     | values as objects with fields, for APIs that know nothing else    |
 //! | `operations` | the one small set of operations that every dialect maps to        |
 //! | `operator`   | what operators do: checked, recorded and done in one              |
+//! | `outbound`   | the HTTP client: trusted CAs, proxies, timeouts, retries, errors  |
 //! | `pki`        | certificate authorities and certificates for people without them  |
 //! | `plaintext`  | a value in clear: zeroized, never printed                         |
 //! | `proofs`     | what a node does by itself so that the audit can be proven        |
@@ -44,6 +46,7 @@ pub mod client;
 pub mod command;
 pub mod config;
 pub mod config_check;
+mod credential;
 pub mod dev;
 pub mod devices;
 mod go_json;
@@ -60,6 +63,7 @@ pub mod node;
 pub mod object;
 pub mod operations;
 pub mod operator;
+mod outbound;
 pub mod pki;
 pub mod plaintext;
 pub mod proofs;

@@ -51,7 +51,7 @@ const WORDS: [&str; 9] = [
 ];
 
 /// What lies in `src`, the uppermost first: each may import what comes after it.
-const SRC: [&str; 33] = [
+const SRC: [&str; 35] = [
     "main",
     "command",
     "dev",
@@ -74,6 +74,7 @@ const SRC: [&str; 33] = [
     "registry",
     "metadata",
     "identity",
+    "outbound",
     "telemetry",
     "config",
     "seal",
@@ -82,6 +83,7 @@ const SRC: [&str; 33] = [
     "name",
     "hardening",
     "go_json",
+    "credential",
     "object",
     "plaintext",
     "lib",

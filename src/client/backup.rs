@@ -3,8 +3,8 @@
 use super::{
     Client, ClientError,
     follow::{SILENCE, connect},
-    transport::chain,
 };
+use crate::outbound;
 use bytes::Bytes;
 use reqwest::Response;
 use tokio::time::timeout;
@@ -25,6 +25,6 @@ impl Download {
         let chunk = timeout(SILENCE, self.0.chunk()).await;
         let chunk =
             chunk.map_err(|_| ClientError::Unavailable("the node sends nothing any more".to_owned()))?;
-        chunk.map_err(|error| ClientError::Unavailable(chain(&error.without_url())))
+        chunk.map_err(|error| ClientError::Unavailable(outbound::describe(error)))
     }
 }

@@ -7,9 +7,12 @@ use super::{
     Client, ClientError,
     own::{ROOT, failure},
     refused_certificate::Refusal,
-    transport::{FIRST_PAUSE, LONGEST_PAUSE, asks_to_try_again, chain, origin},
+    transport::{FIRST_PAUSE, LONGEST_PAUSE, asks_to_try_again, origin},
 };
-use crate::api::conclave::events::{ClosingEvent, ClosingReason, CloudEvent, StreamRequest};
+use crate::{
+    api::conclave::events::{ClosingEvent, ClosingReason, CloudEvent, StreamRequest},
+    outbound,
+};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use reqwest::{Response, StatusCode, Url};
@@ -188,7 +191,7 @@ async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, 
     let url = address
         .join(&format!("{ROOT}/{target}"))
         .expect("an origin and an absolute path are a URL");
-    let refused = |error: reqwest::Error| Refused::Here(chain(&error.without_url()));
+    let refused = |error: reqwest::Error| Refused::Here(outbound::describe(error));
     let slow = |_| Refused::Here("it does not answer".to_owned());
     let asking = timeout(OPENING, client.http.get(url).send());
     let mut response = match asking.await.map_err(slow)? {
@@ -197,7 +200,7 @@ async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, 
             return Err(match client.refusal(address, &error).await {
                 Some(Refusal::Ours(reason)) => Refused::Certificate(reason),
                 Some(Refusal::Nodes(reason)) => Refused::Here(reason),
-                None => Refused::Here(chain(&error.without_url())),
+                None => Refused::Here(outbound::describe(error)),
             });
         }
     };

@@ -1,7 +1,10 @@
 //! A machine that joins, and stays.
 
-use super::{Client, ClientError, Repetition, SettingsError, settings::parse_address, transport::connecting};
-use crate::api::conclave::messages::{Authorities, Join, JoinAnswer, MachineCertificate, OwnDevice, Renew};
+use super::{Client, ClientError, Repetition, SettingsError, settings::parse_address};
+use crate::{
+    api::conclave::messages::{Authorities, Join, JoinAnswer, MachineCertificate, OwnDevice, Renew},
+    outbound::{self, ServerTrust},
+};
 use std::time::Duration;
 
 impl Client {
@@ -10,9 +13,7 @@ impl Client {
     pub fn of_anybody(addresses: &[String], timeout: Duration) -> Result<Self, SettingsError> {
         let addresses = addresses.iter().map(|address| parse_address(address));
         let addresses: Vec<_> = addresses.collect::<Result<_, _>>()?;
-        // reqwest asks the process for it. It may be there already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let http = connecting().tls_danger_accept_invalid_certs(true).no_proxy();
+        let http = outbound::to_nodes(ServerTrust::unverified().tls());
         Self::with(http, addresses.into(), None, timeout)
     }
 

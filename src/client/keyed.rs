@@ -2,11 +2,13 @@
 
 use super::{
     Client, ClientError, Repetition, SettingsError,
-    setec_server::trusting,
     settings::parse_server,
-    transport::{Accept, Request, connecting},
+    transport::{Accept, Request},
 };
-use crate::plaintext;
+use crate::{
+    outbound::{self, ServerTrust},
+    plaintext,
+};
 use bytes::Bytes;
 use reqwest::{
     Method, StatusCode,
@@ -40,7 +42,7 @@ impl KeyedClient {
         timeout: Duration,
     ) -> Result<Self, SettingsError> {
         let address = parse_server(address, allow_http)?;
-        let http = trusting(connecting().https_only(address.scheme() == "https"), authority)?;
+        let http = outbound::to_server(&address, ServerTrust::from_file(authority)?);
         Ok(Self {
             client: Client::with(http, [address].into(), None, timeout)?,
             headers: HeaderMap::new(),

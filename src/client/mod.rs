@@ -25,5 +25,4 @@ pub use follow::{Followed, Follower, Received};
 pub use keyed::{KeyedAnswer, KeyedClient};
 pub use setec::{SecretInfo, SecretValue};
 pub use settings::{Settings, SettingsError};
-pub(crate) use transport::chain;
 pub use transport::{Client, Repetition};

@@ -4,12 +4,14 @@
 //! lost with the connection, since the request is on its way by then. So a connection that was closed without a word
 //! is made once more, and nothing is sent on it.
 
-use crate::identity::ClientCertificate;
-use jiff::Timestamp;
+use crate::{
+    identity::ClientCertificate,
+    outbound::{certificate_problem, format_time, tls_error},
+};
 use reqwest::Url;
-use rustls::{AlertDescription, CertificateError, ClientConfig, Error as TlsError, SignatureScheme};
+use rustls::{AlertDescription, ClientConfig, Error as TlsError, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use std::{error::Error, io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 use tokio_rustls::TlsConnector;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -40,7 +42,7 @@ pub(super) async fn explain(
     match said? {
         TlsError::AlertReceived(alert) => what_node_says(alert, own.as_ref()).map(Refusal::Ours),
         TlsError::InvalidCertificate(error) => {
-            let reason = what_is_wrong_with_node(&error);
+            let reason = certificate_problem(&error);
             Some(Refusal::Nodes(format!("the server's certificate {reason}")))
         }
         _ => None,
@@ -59,20 +61,6 @@ async fn listen(address: &Url, tls: Arc<ClientConfig>) -> Option<TlsError> {
     };
     let error = timeout(PATIENCE, listening).await.ok()?.err()?;
     tls_error(&error)
-}
-
-/// What TLS said, however deep it lies in an error.
-fn tls_error(error: &(dyn Error + 'static)) -> Option<TlsError> {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(said) = error.downcast_ref::<TlsError>() {
-            return Some(said.clone());
-        }
-        // An I/O error does not name what it holds as its source, but that one's source.
-        let held = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-        next = held.map(|held| held as &(dyn Error + 'static)).or(error.source());
-    }
-    None
 }
 
 fn own_certificate(tls: &ClientConfig) -> Option<CertificateDer<'static>> {
@@ -124,39 +112,12 @@ fn out_of_date(certificate: &X509Certificate<'_>) -> Option<String> {
         certificate.validity().not_after.timestamp(),
     );
     if now_s > until {
-        Some(format!("expired on {}", written(until)))
+        Some(format!("expired on {}", format_time(until)))
     } else if now_s < from {
-        Some(format!("is not valid before {}", written(from)))
+        Some(format!("is not valid before {}", format_time(from)))
     } else {
         None
     }
-}
-
-fn what_is_wrong_with_node(error: &CertificateError) -> String {
-    let seconds = |time: &UnixTime| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-    match error {
-        CertificateError::Expired => "has expired".to_owned(),
-        CertificateError::ExpiredContext { not_after, .. } => {
-            format!("expired on {}", written(seconds(not_after)))
-        }
-        CertificateError::NotValidYet => "is not valid yet".to_owned(),
-        CertificateError::NotValidYetContext { not_before, .. } => {
-            format!("is not valid before {}", written(seconds(not_before)))
-        }
-        CertificateError::Revoked => "was revoked".to_owned(),
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is of another CA than the given one".to_owned()
-        }
-        CertificateError::NotValidForName => "is for another host".to_owned(),
-        CertificateError::NotValidForNameContext { presented, .. } => {
-            format!("is for other hosts: {}", presented.join(", "))
-        }
-        other => format!("cannot be trusted: {other}"),
-    }
-}
-
-fn written(time_s: i64) -> String {
-    Timestamp::from_second(time_s).map_or_else(|_| format!("{time_s} s after 1970"), |time| time.to_string())
 }
 
 #[cfg(test)]
@@ -173,14 +134,6 @@ mod tests {
         let name = ClientName::parse("cn:app").expect("a name");
         let issued = authority.issue_client(&name, validity).expect("a certificate");
         CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).expect("a certificate")
-    }
-
-    #[test]
-    fn what_tls_said_is_found_in_whatever_it_is_wrapped() {
-        let said = TlsError::AlertReceived(AlertDescription::CertificateRevoked);
-        let wrapped = io::Error::other(io::Error::new(io::ErrorKind::InvalidData, said.clone()));
-        assert_eq!(tls_error(&wrapped), Some(said));
-        assert_eq!(tls_error(&io::Error::other("closed")), None);
     }
 
     #[test]

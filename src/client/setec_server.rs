@@ -1,8 +1,7 @@
 //! setec's own server, to read from. It knows its callers by their tailnet addresses: they show no certificate.
 
-use super::{Client, SettingsError, settings::parse_address, transport::connecting};
-use conclave_raft::files::pem;
-use reqwest::{Certificate, ClientBuilder};
+use super::{Client, SettingsError, settings::parse_address};
+use crate::outbound::{self, ServerTrust};
 use std::{path::Path, time::Duration};
 
 impl Client {
@@ -15,29 +14,9 @@ impl Client {
         timeout: Duration,
     ) -> Result<Self, SettingsError> {
         let address = parse_address(address)?;
-        Self::with(
-            trusting(connecting(), authority)?,
-            [address].into(),
-            None,
-            timeout,
-        )
+        let http = outbound::to_server(&address, ServerTrust::from_file(authority)?);
+        Self::with(http, [address].into(), None, timeout)
     }
-}
-
-/// Has servers believed whose certificate is of this authority, or of one that this system trusts.
-pub(super) fn trusting(
-    http: ClientBuilder,
-    authority: Option<&Path>,
-) -> Result<ClientBuilder, SettingsError> {
-    // reqwest asks the process for it. It may be there already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let Some(path) = authority else { return Ok(http) };
-    let authorities = pem::certificates(path)?.into_iter();
-    let authorities: Result<Vec<_>, _> = authorities
-        .map(|certificate| Certificate::from_der(&certificate))
-        .collect();
-    let authorities = authorities.map_err(|error| SettingsError(format!("{}: {error}", path.display())))?;
-    Ok(http.tls_certs_only(authorities))
 }
 
 #[cfg(test)]

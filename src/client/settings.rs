@@ -2,9 +2,9 @@
 //! and our own certificate.
 
 use super::own_certificate::OwnCertificate;
-use crate::identity::jwt::is_of_this_machine;
-use conclave_raft::files::{FileFault, pem};
-use rustls::{ClientConfig, RootCertStore};
+use crate::outbound::{ServerTrust, is_loopback};
+use conclave_raft::files::FileFault;
+use rustls::ClientConfig;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 /// What a [`super::Client`] is made from.
@@ -31,27 +31,10 @@ impl Settings {
 
     /// TLS's side of the settings.
     pub fn tls(&self) -> Result<ClientConfig, SettingsError> {
-        let mut roots = RootCertStore::empty();
-        for certificate in pem::certificates(&self.authority)? {
-            roots.add(certificate).map_err(|error| {
-                SettingsError(format!(
-                    "{}: not usable as a CA: {error}",
-                    self.authority.display()
-                ))
-            })?;
+        let mut config = ServerTrust::from_file(Some(&self.authority))?.tls();
+        if let Some((certificate, key)) = &self.identity {
+            config.client_auth_cert_resolver = Arc::new(OwnCertificate::read(certificate, key)?);
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| SettingsError(format!("TLS: {error}")))?
-            .with_root_certificates(roots);
-        let mut config = match &self.identity {
-            None => builder.with_no_client_auth(),
-            Some((certificate, key)) => {
-                builder.with_client_cert_resolver(Arc::new(OwnCertificate::read(certificate, key)?))
-            }
-        };
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(config)
     }
 
@@ -80,7 +63,7 @@ pub(super) fn parse_address(address: &str) -> Result<reqwest::Url, SettingsError
 /// The address of another server than ours. Without TLS that has to be on this machine, unless somebody asks for it.
 pub(super) fn parse_server(address: &str, allow_http: bool) -> Result<reqwest::Url, SettingsError> {
     let url = parse(address, &["https", "http"])?;
-    if url.scheme() == "https" || is_of_this_machine(&url) || allow_http {
+    if url.scheme() == "https" || is_loopback(&url) || allow_http {
         return Ok(url);
     }
     let reason = "without TLS everybody on the way reads its secrets: use https, or --allow-http";

@@ -5,7 +5,10 @@ use super::{
     keyed::told,
     refused_certificate::{self, Refusal},
 };
-use crate::api::conclave::messages::{ErrorBody, ErrorCode};
+use crate::{
+    api::conclave::messages::{ErrorBody, ErrorCode},
+    outbound::{self, Backoff, chain},
+};
 use bytes::Bytes;
 use reqwest::{
     ClientBuilder, Method, StatusCode, Url,
@@ -93,7 +96,7 @@ impl Client {
     /// When an address or a PEM file cannot be used; the message names it.
     pub fn new(settings: &Settings) -> Result<Self, SettingsError> {
         let tls = settings.tls()?;
-        let http = connecting().tls_backend_preconfigured(tls.clone()).no_proxy();
+        let http = outbound::to_nodes(tls.clone());
         let tls = settings.identity.is_some().then(|| Arc::new(tls));
         Self::with(http, settings.base_urls()?.into(), tls, settings.timeout)
     }
@@ -149,12 +152,12 @@ impl Client {
     pub(super) async fn send(&self, request: Request) -> Result<Response, ClientError> {
         let deadline = Instant::now() + self.timeout;
         let first = self.preferred.load(Ordering::Relaxed);
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         let mut perhaps_done = false;
         // Why each node did not serve, as it last said itself.
         let mut reasons = BTreeMap::new();
         loop {
-            let mut wait = pause;
+            let mut wait = backoff.pause();
             // Those that do not take our certificate: only where no other is left is it hopeless.
             let mut refusals = Vec::new();
             for offset in 0..self.addresses.len() {
@@ -209,7 +212,6 @@ impl Client {
                 });
             }
             tokio::time::sleep(wait).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 
@@ -235,32 +237,23 @@ impl Client {
             .body(request.body.clone())
             .timeout(time)
             .send();
-        let mut response = match sending.await {
+        let response = match sending.await {
             Ok(response) => response,
             Err(error) => return self.not_answered(address, error).await,
         };
         self.has_answer.store(true, Ordering::Relaxed);
         let status = response.status();
-        let retry_after = response.headers().get(RETRY_AFTER).map(|value| {
-            value
-                .to_str()
-                .ok()
-                .and_then(|text| text.parse().ok())
-                .map_or(FIRST_PAUSE, Duration::from_secs)
-        });
-        let mut body = Zeroizing::new(Vec::new());
-        loop {
-            match response.chunk().await {
-                Ok(Some(chunk)) if body.len() + chunk.len() > LARGEST_RESPONSE_BYTES => {
-                    return Attempt::Unknown(format!(
-                        "the answer has more than {LARGEST_RESPONSE_BYTES} bytes"
-                    ));
-                }
-                Ok(Some(chunk)) => body.extend_from_slice(&chunk),
-                Ok(None) => break,
-                Err(error) => return Attempt::Unknown(chain(&error.without_url())),
+        let headers = response.headers();
+        let retry_after = headers
+            .contains_key(RETRY_AFTER)
+            .then(|| outbound::retry_after(headers).unwrap_or(FIRST_PAUSE));
+        let body = match outbound::read_body(response, LARGEST_RESPONSE_BYTES).await {
+            Ok(Some(body)) => body,
+            Ok(None) => {
+                return Attempt::Unknown(format!("the answer has more than {LARGEST_RESPONSE_BYTES} bytes"));
             }
-        }
+            Err(error) => return Attempt::Unknown(outbound::describe(error)),
+        };
         if request.accept == Accept::Any || !asks_to_try_again(status, retry_after.is_some()) {
             return Attempt::Answered(Response { status, body });
         }
@@ -292,9 +285,9 @@ impl Client {
             }
             Some(Refusal::Nodes(reason)) => Attempt::NotDone(reason, None),
             None if error.is_connect() || error.is_builder() => {
-                Attempt::NotDone(chain(&error.without_url()), None)
+                Attempt::NotDone(outbound::describe(error), None)
             }
-            None => Attempt::Unknown(chain(&error.without_url())),
+            None => Attempt::Unknown(outbound::describe(error)),
         }
     }
 
@@ -304,17 +297,6 @@ impl Client {
     }
 }
 
-/// What all our clients have in common.
-pub(super) fn connecting() -> ClientBuilder {
-    reqwest::Client::builder()
-        .https_only(true)
-        .redirect(reqwest::redirect::Policy::none())
-        .connect_timeout(CONNECT_TIMEOUT)
-        .user_agent(concat!("conclave/", env!("CARGO_PKG_VERSION")))
-}
-
-/// For one node: on one machine or within a site.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const SHORTEST_ATTEMPT: Duration = Duration::from_secs(1);
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(50);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -336,23 +318,6 @@ pub(super) fn asks_to_try_again(status: StatusCode, has_retry_after: bool) -> bo
 
 pub(super) fn origin(address: &Url) -> &str {
     address.as_str().trim_end_matches('/')
-}
-
-/// An error with its causes, without the URL, which the caller adds.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = String::new();
-    let mut next: Option<&dyn std::error::Error> = Some(error);
-    while let Some(error) = next {
-        let part = error.to_string();
-        if !text.contains(&part) {
-            if !text.is_empty() {
-                text.push_str(": ");
-            }
-            text.push_str(&part);
-        }
-        next = error.source();
-    }
-    text
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! A development cluster that shares open. They lie in its folder, so that it is opened with them whenever it is started.
 
 use super::{DevError, Layout, NodeLayout, Seal, readiness, write_for_owner};
+use crate::outbound;
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -73,11 +74,7 @@ impl Operator {
     fn of(layout: &Layout) -> Result<Self, DevError> {
         let settings = readiness::settings(layout);
         let tls = settings.tls().map_err(|error| DevError(error.to_string()))?;
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .no_proxy()
-            .timeout(super::PATIENCE)
-            .build();
+        let client = outbound::to_nodes(tls).timeout(super::PATIENCE).build();
         client.map(Self).map_err(|error| DevError(error.to_string()))
     }
 
@@ -104,7 +101,7 @@ impl Operator {
     async fn ask(&self, node: &NodeLayout, path: &str, body: Value) -> Result<Value, String> {
         let url = format!("{}/v1/sys/{path}", node.api());
         let answer = self.0.put(url).json(&body).send().await;
-        let answer = answer.map_err(|error| format!("{}: {error}", node.name))?;
+        let answer = answer.map_err(|error| format!("{}: {}", node.name, outbound::describe(error)))?;
         let is_done = answer.status().is_success();
         let said: Value = answer.json().await.map_err(|error| error.to_string())?;
         if is_done {

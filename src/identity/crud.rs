@@ -5,8 +5,12 @@ use super::{
     PolicyPoint,
     jwt::{Published, Site},
 };
-use crate::config::{Config, CrudSection};
-use conclave_raft::files::{Exposure, text};
+use crate::{
+    config::{Config, CrudSection},
+    credential,
+    pki::certificate_pem,
+};
+use conclave_raft::files::{Exposure, pem, text};
 use std::{fs, path::Path, sync::Arc, time::Duration};
 use zeroize::Zeroizing;
 
@@ -174,7 +178,7 @@ fn decision_point(crud: &CrudSection) -> Result<Option<PolicyPoint>, CrudFault> 
     let token = token.map(read_token).transpose()?;
     Ok(Some(PolicyPoint {
         site: site("crud.decision_point", address, &authority)?,
-        token: token.map(|token| Arc::new(Zeroizing::new(token.trim().to_owned()))),
+        token: token.map(|token| Arc::new(Zeroizing::new(credential::trim(&token).to_owned()))),
         timeout: Duration::from_millis(crud.decision_timeout_ms),
         retries: crud.decision_retries,
         advisory: crud.advisory_obligations.clone(),
@@ -185,19 +189,14 @@ fn site(key: &'static str, address: &str, authority: &str) -> Result<Site, CrudF
     Site::new(address, authority).map_err(|error| CrudFault::new(key, error.to_string()))
 }
 
-fn authority(key: &'static str, path: Option<&Path>) -> Result<Zeroizing<String>, CrudFault> {
+fn authority(key: &'static str, path: Option<&Path>) -> Result<String, CrudFault> {
     let Some(path) = path else {
-        return Ok(Zeroizing::default());
+        return Ok(String::new());
     };
-    let authority = read(key, path)?;
-    // A site is to blame for its address alone.
-    match Site::new("https://localhost", &authority) {
-        Ok(_) if !authority.trim().is_empty() => Ok(authority),
-        _ => Err(CrudFault::of_file(
-            key,
-            format!("{} has no certificate in PEM", path.display()),
-        )),
-    }
+    let certificates = pem::certificates(path).map_err(|fault| CrudFault::of_file(key, fault.to_string()))?;
+    let bundle: String = certificates.iter().map(|der| certificate_pem(der)).collect();
+    Site::check_ca_bundle(&bundle).map_err(|fault| CrudFault::of_file(key, fault.of(path).to_string()))?;
+    Ok(bundle)
 }
 
 fn read_token(path: &Path) -> Result<Zeroizing<String>, CrudFault> {
@@ -216,7 +215,7 @@ fn read(key: &'static str, path: &Path) -> Result<Zeroizing<String>, CrudFault> 
     text.map_err(|fault| CrudFault::of_file(key, fault.to_string()))
 }
 
-/// Bundles of authorities have some 200 KiB.
+/// Far more than any token.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! An authority and what it signs.
 
-use super::{ClientName, DeviceName, NodeName, RequestedKey, write_certificate, write_private_key};
-use conclave_raft::{files::text, runtime::Runtime};
+use super::{
+    ClientName, DeviceName, NodeName, RequestedKey, certificate_pem, write_certificate, write_private_key,
+};
+use conclave_raft::{files::pem, runtime::Runtime};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PublicKeyData, SanType, SerialNumber, string::Ia5String,
@@ -101,8 +103,14 @@ impl Authority {
 
     /// Reads an authority from its PEM files.
     pub fn load(kind: AuthorityKind, certificate: &Path, private_key: &Path) -> Result<Self, PkiError> {
-        let read = |path: &Path| text::read(path, 1 << 20).map_err(io::Error::other);
-        Self::from_pem(kind, read(certificate)?, Zeroizing::new(read(private_key)?))
+        let chain = pem::certificates(certificate).map_err(io::Error::other)?;
+        let chain = chain.iter().map(|der| certificate_pem(der)).collect();
+        let key = Zeroizing::new(pem::private_key(private_key).map_err(io::Error::other)?);
+        Self::from_pem(
+            kind,
+            chain,
+            Zeroizing::new(KeyPair::try_from(&*key)?.serialize_pem()),
+        )
     }
 
     /// The authority that has this certificate and private key.

@@ -1,11 +1,11 @@
 //! A key pair that somebody wants a certificate for, and what its authority learns of it. Of a request for a certificate nothing else is read: what names
 //! and rights the certificate has, its authority says.
 
+use conclave_raft::files::pem::parse_blocks;
 use rcgen::{
     CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384,
     PKCS_ED25519, PublicKeyData, SubjectPublicKeyInfo,
 };
-use rustls_pki_types::{CertificateSigningRequestDer, pem::PemObject};
 use x509_parser::{
     certification_request::X509CertificationRequest, oid_registry::OID_SIG_ED25519, prelude::FromDer,
 };
@@ -62,8 +62,8 @@ impl NewKeyPair {
 impl RequestedKey {
     /// Reads a request by PEM, and checks that its sender has the private key.
     pub fn of_request(pem: &str) -> Result<Self, RequestError> {
-        let request = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes());
-        let request = request.map_err(|_| RequestError::Malformed)?;
+        let request = parse_blocks(pem, &["CERTIFICATE REQUEST"]).into_iter().next();
+        let (_, request) = request.and_then(Result::ok).ok_or(RequestError::Malformed)?;
         let (rest, request) =
             X509CertificationRequest::from_der(&request).map_err(|_| RequestError::Malformed)?;
         if !rest.is_empty() {
@@ -100,6 +100,7 @@ mod tests {
     use super::*;
     use base64::{Engine, prelude::BASE64_STANDARD};
     use rcgen::{BasicConstraints, CustomExtension, IsCa};
+    use rustls_pki_types::{CertificateSigningRequestDer, pem::PemObject};
 
     fn request(key: &KeyPair, params: CertificateParams) -> String {
         params.serialize_request(key).unwrap().pem().unwrap()

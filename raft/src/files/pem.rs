@@ -62,6 +62,25 @@ pub fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<
     read(path, revocation_lists_in)
 }
 
+/// All certificates in a text, such as a field of a request; at least one.
+///
+/// # Errors
+/// As [`certificates`], and also if a block that may be meant as a certificate would be skipped.
+pub fn parse_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Fault> {
+    let (certificates, skipped) = certificates_in(text.as_bytes())?;
+    skipped.into_iter().next().map_or(Ok(certificates), Err)
+}
+
+/// The decoded blocks of a text that have one of these labels, in order, and an error for each damaged block.
+pub fn parse_blocks(text: &str, labels: &[&str]) -> Vec<Result<(SectionKind, Vec<u8>), Fault>> {
+    let decode = |part: Result<Part<'_>, Fault>| match part {
+        Ok(Part::Block(block)) if labels.contains(&block.label) => Some(block.decode(block.label)),
+        Ok(Part::Block(_) | Part::StrayEnd(_)) => None,
+        Ok(Part::EndAlone(fault)) | Err(fault) => Some(Err(fault)),
+    };
+    Parts::of(text.as_bytes()).filter_map(decode).collect()
+}
+
 impl<T> Found<T> {
     fn of(path: &Path, wanted: T, left_out: Vec<Fault>) -> Self {
         let left_out = left_out.into_iter().map(|fault| fault.of(path)).collect();

@@ -13,11 +13,12 @@ use crate::{
     identity::{ClientCertificate, Revoked},
     operator::Revoking,
 };
+use conclave_raft::files::pem;
 use conclave_raft::transport::{
     certificates::{Fingerprint, ShownBy, ShownCertificate},
     tls::certified_name,
 };
-use rustls_pki_types::{CertificateDer, pem::PemObject};
+use rustls_pki_types::CertificateDer;
 use std::{
     collections::BTreeMap,
     time::{SystemTime, UNIX_EPOCH},
@@ -81,9 +82,10 @@ impl Meant {
         let invalid =
             |reason: &str| Failure::new(ErrorCode::InvalidRequest, format!("invalid request: {reason}"));
         match (&request.certificate, &request.fingerprint) {
-            (Some(pem), None) => {
-                let leaf = CertificateDer::from_pem_slice(pem.as_bytes())
-                    .map_err(|_| invalid("certificate: holds no certificate by PEM"))?;
+            (Some(text), None) => {
+                let chain = pem::parse_certificates(text)
+                    .map_err(|fault| invalid(&format!("certificate: {fault}")))?;
+                let leaf = chain[0].clone();
                 let (_, parsed) = X509Certificate::from_der(&leaf)
                     .map_err(|_| invalid("certificate: it cannot be parsed"))?;
                 if parsed.is_ca() {
@@ -97,9 +99,7 @@ impl Meant {
                 Ok(Self {
                     fingerprint: Fingerprint::of(&leaf),
                     name: node.ok().or_else(|| client().ok()),
-                    chain: CertificateDer::pem_slice_iter(pem.as_bytes())
-                        .filter_map(Result::ok)
-                        .collect(),
+                    chain,
                 })
             }
             (None, Some(fingerprint)) => Ok(Self {
@@ -169,6 +169,7 @@ fn since_1970_ms(time: SystemTime) -> u64 {
 mod tests {
     use super::*;
     use crate::pki::{Authority, AuthorityKind, ClientName, NodeName, Validity};
+    use rustls_pki_types::pem::PemObject;
 
     #[test]
     fn the_first_certificate_of_a_file_is_meant_and_never_an_authority() {

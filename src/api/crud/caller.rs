@@ -149,6 +149,7 @@ async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Cl
     };
     let now_s = Timestamp::now().as_second();
     expected.check(&claims, now_s).map_err(|error| invalid(&error))?;
+    claims.require_expiry().map_err(|error| invalid(&error))?;
     let subject = claims.text("sub").unwrap_or_default();
     let principal = Principal::new(PrincipalKind::Jwt, subject);
     let principal = principal.map_err(|error| invalid(&format!("invalid subject (sub) claim: {error}")))?;

@@ -3,20 +3,17 @@
 //! Invariant: an event is posted until it was accepted, under an id that is its own, and no other one meanwhile.
 
 use crate::{
-    client::{Received, chain},
+    client::Received,
     command::{Failure, output::say},
-    seal::random_bytes,
+    credential,
+    outbound::{self, Backoff, ServerTrust, chain, retry_after},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
-use conclave_raft::files::{pem, text};
+use conclave_raft::files::text;
 use hmac::{Hmac, Mac};
-use jiff::{Timestamp, fmt::rfc2822};
-use reqwest::{
-    Certificate, Response, StatusCode, Url,
-    header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER},
-    redirect::Policy,
-};
+use jiff::Timestamp;
+use reqwest::{Response, StatusCode, Url, header::CONTENT_TYPE};
 use sha2::Sha256;
 use std::{
     fmt, fs,
@@ -64,18 +61,11 @@ impl WebhookOptions {
         let Some((address, secret)) = self.webhook.clone().zip(self.webhook_secret.as_deref()) else {
             return Ok(None);
         };
-        // reqwest asks the process for it, as it does for the CAs that this system trusts. It may be there already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let mut http = reqwest::Client::builder()
-            .https_only(true)
+        let trust = ServerTrust::from_file(self.webhook_ca.as_deref());
+        let trust = trust.map_err(|fault| Failure::Invalid(fault.to_string()))?;
+        let http = outbound::to_server(&address, trust)
             .no_proxy()
-            .redirect(Policy::none())
             .timeout(timeout)
-            .user_agent(concat!("conclave/", env!("CARGO_PKG_VERSION")));
-        if let Some(path) = &self.webhook_ca {
-            http = http.tls_certs_only(read_authorities(path)?);
-        }
-        let http = http
             .build()
             .map_err(|error| Failure::Other(format!("webhook: {}", chain(&error))))?;
         let secret = Secret::read(secret)?;
@@ -94,7 +84,7 @@ impl Webhook {
     /// The receiver says that it never will (410).
     pub async fn deliver(&self, received: &Received) -> Result<(), Failure> {
         let number = &received.event.id;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let (reason, asked_for) = match self.post(received).await {
                 Ok(response) if response.status().is_success() => return Ok(()),
@@ -103,15 +93,16 @@ impl Webhook {
                     return Err(Failure::Invalid(refused));
                 }
                 Ok(response) => (response.status().to_string(), retry_after(response.headers())),
-                Err(error) => (chain(&error.without_url()), None),
+                Err(error) => (outbound::describe(error), None),
             };
-            let wait = shortened(pause).max(asked_for.unwrap_or_default());
+            let wait = backoff
+                .pause()
+                .max(asked_for.unwrap_or_default().min(LONGEST_RETRY_AFTER));
             let seconds = wait.as_secs_f32();
             say(&format!(
                 "Event {number} was not accepted: {reason}. It is posted again in {seconds:.1} s."
             ));
             sleep(wait).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 
@@ -139,7 +130,8 @@ impl Secret {
         }
         let text = text::read(path, 4096).map(Zeroizing::new);
         let text = text.map_err(|fault| Failure::Invalid(fault.to_string()))?;
-        Self::parse(text.trim()).ok_or_else(|| invalid(path, &"not whsec_ and 24 to 64 bytes in base64"))
+        Self::parse(credential::trim(&text))
+            .ok_or_else(|| invalid(path, &"not whsec_ and 24 to 64 bytes in base64"))
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -173,41 +165,13 @@ fn parse_address(text: &str) -> Result<Url, String> {
     }
 }
 
-fn read_authorities(path: &Path) -> Result<Vec<Certificate>, Failure> {
-    let certificates = pem::certificates(path).map_err(|fault| Failure::Invalid(fault.to_string()))?;
-    let certificates = certificates.iter().map(|der| Certificate::from_der(der));
-    certificates
-        .collect::<Result<_, _>>()
-        .map_err(|error| invalid(path, &error))
-}
-
 fn invalid(path: &Path, reason: &dyn fmt::Display) -> Failure {
     Failure::Invalid(format!("{}: {reason}", path.display()))
-}
-
-/// Between half of a pause and all of it, so that those who failed together do not come back together.
-fn shortened(pause: Duration) -> Duration {
-    let [random] = random_bytes();
-    pause.mul_f32(0.5 + f32::from(random) / 512.0)
-}
-
-/// How long the receiver wants to be left alone: so many seconds, or until a time.
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    let asked_for = match text.parse() {
-        Ok(seconds) => Duration::from_secs(seconds),
-        Err(_) => {
-            let time = rfc2822::parse(text).ok()?.timestamp();
-            time.duration_since(Timestamp::now()).try_into().ok()?
-        }
-    };
-    Some(asked_for.min(LONGEST_RETRY_AFTER))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use reqwest::header::HeaderValue;
 
     /// Computed by Python's `hmac`.
     #[test]
@@ -226,34 +190,6 @@ mod tests {
         ] {
             assert!(Secret::parse(wrong).is_none(), "{wrong}");
         }
-    }
-
-    #[test]
-    fn a_receiver_says_for_how_long_it_wants_to_be_left_alone() {
-        let asked_for = |text: &str| {
-            let text = HeaderValue::from_str(text).expect("a header");
-            retry_after(&HeaderMap::from_iter([(RETRY_AFTER, text)]))
-        };
-        assert_eq!(asked_for("7"), Some(Duration::from_secs(7)));
-        assert_eq!(asked_for("99999999"), Some(LONGEST_RETRY_AFTER));
-        assert_eq!(
-            asked_for("Thu, 31 Dec 9998 23:59:59 GMT"),
-            Some(LONGEST_RETRY_AFTER)
-        );
-        for nothing in ["Fri, 31 Dec 1999 23:59:59 GMT", "soon", "-1", ""] {
-            assert_eq!(asked_for(nothing), None, "{nothing}");
-        }
-    }
-
-    #[test]
-    fn pauses_differ_and_are_not_cut_to_nothing() {
-        let pauses: Vec<_> = (0..100).map(|_| shortened(LONGEST_PAUSE)).collect();
-        assert!(
-            pauses
-                .iter()
-                .all(|pause| (LONGEST_PAUSE / 2..=LONGEST_PAUSE).contains(pause))
-        );
-        assert!(pauses.iter().any(|pause| *pause != pauses[0]));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! What the other server knows the caller by: from a file or a variable, and never from an argument, which others see.
 
-use crate::command::Failure;
+use crate::{command::Failure, credential};
 use conclave_raft::files::text;
 use std::{env, path::Path};
 use zeroize::Zeroizing;
@@ -28,12 +28,10 @@ pub(super) fn read(file: Option<&Path>, option: &str, variable: &str) -> Result<
             )
         }
     };
-    let key = text.trim();
-    if key.is_empty() || key.contains(|letter: char| !letter.is_ascii_graphic()) {
-        // It may be somebody's private key.
+    let Some(key) = credential::parse(&text) else {
         let reason = format!("{from}: it does not hold one key and nothing else; nothing was sent");
         return Err(Failure::Invalid(reason));
-    }
+    };
     Ok(Zeroizing::new(key.to_owned()))
 }
 

@@ -330,8 +330,8 @@ fn read_key(path: &Path) -> Result<Key, Failure> {
         let text = text::read(path, LARGEST_KEY_BYTES).map(Zeroizing::new);
         text.map_err(|fault| Failure::Invalid(fault.to_string()))?
     };
-    let key = text.trim();
-    if !key.starts_with("tskey-") || key.contains(|c: char| !c.is_ascii_graphic()) {
+    let key = crate::credential::parse(&text).unwrap_or_default();
+    if !key.starts_with("tskey-") {
         let path = path.display();
         return Err(Failure::Invalid(format!(
             "{path}: it does not hold one key (tskey-auth-…) and nothing else; nothing was sent"

@@ -7,7 +7,6 @@ use crate::{
 };
 use clap::Args;
 use conclave_raft::{files::pem, transport::certificates::Fingerprint};
-use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::{path::PathBuf, time::Duration};
 
 /// The nodes' CA.
@@ -37,9 +36,7 @@ impl Trust {
             (None, Some(_)) => {
                 let told = Client::of_anybody(servers, timeout)?.authorities().await?;
                 let told = told.authorities.unwrap_or_default();
-                CertificateDer::pem_slice_iter(told.as_bytes())
-                    .filter_map(Result::ok)
-                    .collect()
+                pem::parse_certificates(&told).unwrap_or_default()
             }
             (None, None) => {
                 let message = "by what are the nodes to be known? Give --ca (their CA's PEM file) or --ca-sha256 (its \

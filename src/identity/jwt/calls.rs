@@ -5,18 +5,16 @@
 //! answer is. Nobody is sent elsewhere by a redirect, and nothing of an answer stands in a message: who may configure a
 //! provider does not read by it what lies at other addresses.
 
-use reqwest::{
-    Certificate, Client, Method, RequestBuilder, StatusCode, Url, header::ACCEPT, redirect::Policy,
-};
+use crate::outbound::{self, ServerTrust, is_loopback};
+use conclave_raft::files::{Fault as PemFault, pem};
+use lru::LruCache;
+use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, header::ACCEPT};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde::de::DeserializeOwned;
 use std::{
-    collections::HashMap,
-    error::Error,
     fmt,
-    net::IpAddr,
+    num::NonZeroUsize,
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
 };
 use tokio::{sync::Semaphore, time::Instant};
 use zeroize::Zeroizing;
@@ -27,6 +25,8 @@ pub struct Site {
     url: Url,
     /// In PEM. `None`: the authorities that this system trusts.
     authority: Option<Arc<str>>,
+    /// Part of the key under which the provider's keys are cached.
+    revision: u64,
 }
 
 /// Why a text is no site.
@@ -68,8 +68,13 @@ pub struct Answered {
 }
 
 /// The connections to providers.
-#[derive(Default)]
-pub struct Calls(Mutex<HashMap<Line, Arc<Provider>>>);
+pub struct Calls(Mutex<LruCache<Line, Arc<Provider>>>);
+
+impl Default for Calls {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(PROVIDERS_MAX)))
+    }
+}
 
 /// What connections are shared by.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -93,12 +98,26 @@ impl Site {
         }
         let authority = authority.trim();
         if !authority.is_empty() {
-            certificates(authority).ok_or(SiteError::Authority)?;
+            trust(authority).map_err(|_| SiteError::Authority)?;
         }
         Ok(Self {
             url,
             authority: (!authority.is_empty()).then(|| authority.into()),
+            revision: 0,
         })
+    }
+
+    /// Checks a CA bundle that is about to be stored: every certificate in it must be usable. It may be empty.
+    pub(crate) fn check_ca_bundle(text: &str) -> Result<(), PemFault> {
+        if text.trim().is_empty() {
+            return Ok(());
+        }
+        ServerTrust::only(pem::parse_certificates(text)?).map(drop)
+    }
+
+    /// The same site in another revision of its configuration. Revisions do not share cached keys.
+    pub(crate) fn in_revision(self, revision: u64) -> Self {
+        Self { revision, ..self }
     }
 
     /// Another address with the same authority, as a provider names it: one that is asked by TLS does not send anybody
@@ -106,20 +125,14 @@ impl Site {
     pub fn elsewhere(&self, address: &str) -> Option<Self> {
         let url = Url::parse(address).ok()?;
         let is_safe = url.scheme() == "https" || (url.scheme() == "http" && !self.is_encrypted());
-        (is_safe && url.has_host()).then(|| Self {
-            url,
-            authority: self.authority.clone(),
-        })
+        (is_safe && url.has_host()).then(|| Self { url, ..self.clone() })
     }
 
     /// A path below it.
     pub fn below(&self, path: &str) -> Self {
         let mut url = self.url.clone();
         url.set_path(&format!("{}/{path}", self.url.path().trim_end_matches('/')));
-        Self {
-            url,
-            authority: self.authority.clone(),
-        }
+        Self { url, ..self.clone() }
     }
 
     /// Its address, with these besides in its query.
@@ -137,7 +150,7 @@ impl Site {
     /// Whether others may be on the way there, and read and answer what is asked: it is neither asked by TLS nor on this
     /// machine.
     pub fn is_open_to_others(&self) -> bool {
-        !self.is_encrypted() && !is_of_this_machine(&self.url)
+        !self.is_encrypted() && !is_loopback(&self.url)
     }
 
     pub(super) fn unusable(&self, why: &'static str) -> ProviderError {
@@ -197,15 +210,14 @@ impl Answered {
     }
 }
 
-/// How long a question may take in all, so that some of a request's time is left for what follows.
-const TIME_MAX: Duration = Duration::from_secs(3);
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 /// Questions to one provider at once. Each keeps a request waiting: an eighth of all that a node works on.
 const WAITING_MAX: usize = 128;
 /// The longest answer. Large sets of keys have some 100 KiB.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Providers whose connections are kept. Beyond, all are made anew.
-const PROVIDERS_MAX: usize = 256;
+/// Providers whose connections are kept open.
+const PROVIDERS_MAX: NonZeroUsize = NonZeroUsize::new(256).unwrap();
+/// Kubernetes serves its keys only as a JWK set (RFC 7517, section 8.5), and other providers use further types.
+const ACCEPTED_TYPES: &str = "application/json, application/jwk-set+json, */*;q=0.1";
 
 impl Calls {
     /// Reads what lies there.
@@ -226,27 +238,19 @@ impl Calls {
         let _waiting = waiting.map_err(|_| site.error(Fault::Busy))?;
         let left = deadline.saturating_duration_since(Instant::now());
         let request = provider.http.request(method, site.url.clone());
-        let request = with(request.header(ACCEPT, "application/json")).timeout(left.min(TIME_MAX));
+        let request = with(request.header(ACCEPT, ACCEPTED_TYPES)).timeout(left);
         let unanswered = |error: reqwest::Error| {
             if error.is_timeout() {
                 return site.error(Fault::Late);
             }
-            // The innermost reason says most, and nothing of the request.
-            let first = error.source();
-            let reasons = std::iter::successors(first, |reason| (*reason).source());
-            let reason = reasons
-                .last()
-                .map_or_else(|| "no reason is known".to_owned(), ToString::to_string);
-            site.error(Fault::Unreachable(reason.into()))
+            site.error(Fault::Unreachable(outbound::describe(error).into()))
         };
-        let mut response = request.send().await.map_err(unanswered)?;
-        let (status, mut body) = (response.status(), Zeroizing::new(Vec::new()));
-        while let Some(chunk) = response.chunk().await.map_err(unanswered)? {
-            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-                return Err(site.error(Fault::TooLong));
-            }
-            body.extend_from_slice(&chunk);
-        }
+        let response = request.send().await.map_err(unanswered)?;
+        let status = response.status();
+        let body = outbound::read_body(response, ANSWER_BYTES_MAX)
+            .await
+            .map_err(unanswered)?;
+        let body = body.ok_or_else(|| site.error(Fault::TooLong))?;
         Ok(Answered { status, body })
     }
 
@@ -259,48 +263,30 @@ impl Calls {
         if let Some(provider) = providers.get(&line) {
             return Ok(provider.clone());
         }
-        if providers.len() >= PROVIDERS_MAX {
-            providers.clear();
-        }
         let http = connecting(site).map_err(|reason| site.error(Fault::Unreachable(reason.into())))?;
         let provider = Arc::new(Provider {
             http,
             waiting: Semaphore::new(WAITING_MAX),
         });
-        providers.insert(line, provider.clone());
+        providers.put(line, provider.clone());
         Ok(provider)
     }
 }
 
 fn connecting(site: &Site) -> Result<Client, String> {
-    // reqwest asks the process for it. It may be there already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut http = Client::builder()
-        .redirect(Policy::none())
-        .connect_timeout(CONNECT_TIME_MAX)
-        .user_agent(concat!("conclave/", env!("CARGO_PKG_VERSION")));
-    // Some sites reach other networks only by a proxy, which the environment names as ever.
-    if is_of_this_machine(&site.url) {
-        http = http.no_proxy();
-    }
-    if let Some(authority) = &site.authority {
-        let certificates = certificates(authority).ok_or("its authority is no certificate")?;
-        http = http.tls_certs_only(certificates);
-    }
-    http.build().map_err(|error| error.to_string())
+    let trust = match &site.authority {
+        Some(authority) => trust(authority).map_err(|fault| fault.to_string())?,
+        None => ServerTrust::system(),
+    };
+    let http = outbound::to_server(&site.url, trust).build();
+    http.map_err(|error| outbound::chain(&error))
 }
 
-/// `None`: there is none, or something else.
-fn certificates(pem: &str) -> Option<Vec<Certificate>> {
-    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes());
-    let certificates = certificates.map(|certificate| Certificate::from_der(&certificate.ok()?).ok());
-    let certificates: Option<Vec<_>> = certificates.collect();
-    certificates.filter(|certificates| !certificates.is_empty())
-}
-
-/// Whether an address is one of this very machine.
-pub fn is_of_this_machine(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default();
-    let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
-    host == "localhost" || address.is_some_and(|address| address.is_loopback())
+fn trust(bundle: &str) -> Result<ServerTrust, PemFault> {
+    let certificates = pem::parse_certificates(bundle).or_else(|fault| {
+        // A stored bundle may contain blocks that `check_ca_bundle` rejects. Its plain certificates keep working.
+        let plain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bundle.as_bytes()).collect();
+        plain.ok().filter(|plain| !plain.is_empty()).ok_or(fault)
+    })?;
+    ServerTrust::only(certificates)
 }

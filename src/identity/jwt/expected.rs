@@ -56,6 +56,16 @@ pub enum ClaimsError {
     /// Nobody can have made it yet.
     #[error("invalid issued at (iat) claim: token issued in the future")]
     FromTheFuture,
+    /// The token has no `exp` claim, and needs one.
+    #[error("missing expiration time (exp) claim")]
+    NoExpiry,
+}
+
+impl Claims {
+    /// Rejects a token without `exp`, which access tokens (RFC 9068) and ID tokens must have.
+    pub fn require_expiry(&self) -> Result<(), ClaimsError> {
+        time(self, "exp")?.map(drop).ok_or(ClaimsError::NoExpiry)
+    }
 }
 
 impl Expected<'_> {

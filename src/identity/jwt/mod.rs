@@ -28,8 +28,9 @@ mod stand_in;
 mod tests;
 mod token;
 
+pub use crate::outbound::is_loopback as is_of_this_machine;
 pub use algorithm::{Algorithm, UnknownAlgorithm};
-pub use calls::{Answered, Calls, ProviderError, Site, SiteError, is_of_this_machine};
+pub use calls::{Answered, Calls, ProviderError, Site, SiteError};
 pub use claims::{Claims, Comparison, each, matches_glob};
 pub use code_flow::{Attempt, Client, DeviceLogin, FlowError, Tokens};
 pub use expected::{ClaimsError, Expected, Leeways};

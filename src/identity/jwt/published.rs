@@ -182,7 +182,7 @@ impl Source {
         };
         if held.read.elapsed() >= FRESH && self.asking.try_lock().is_ok() {
             let (source, read) = (self.clone(), held.read);
-            tokio::spawn(async move { source.read_after(Some(read), Instant::now() + TIME_MAX).await });
+            tokio::spawn(async move { source.read_after(Some(read), Instant::now() + REFRESH_TIMEOUT).await });
         }
         Ok(held)
     }
@@ -219,8 +219,7 @@ impl Source {
             begun: Some(now),
             failed: None,
         };
-        let until = deadline.min(now + TIME_MAX);
-        let read = timeout_at(until, self.at.read(&self.calls, until)).await;
+        let read = timeout_at(deadline, self.at.read(&self.calls, deadline)).await;
         match read.unwrap_or_else(|_| Err(site.error(Fault::Late))) {
             Ok(held) => {
                 let held = Arc::new(held);
@@ -240,8 +239,8 @@ impl Source {
     }
 }
 
-/// How long a provider may take to say all that is asked for.
-const TIME_MAX: Duration = Duration::from_secs(3);
+/// The timeout of a refresh that no request waits for.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Published {
     pub(super) fn site(&self) -> &Site {

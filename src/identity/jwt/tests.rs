@@ -29,7 +29,7 @@ fn verified(text: &str, keys: &[PublicKey]) -> Result<Claims, JwtError> {
 }
 
 fn in_deadline() -> Instant {
-    Instant::now() + Duration::from_secs(5)
+    Instant::now() + Duration::from_secs(4)
 }
 
 #[test]

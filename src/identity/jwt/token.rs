@@ -2,6 +2,7 @@
 //! ([RFC 7515](https://www.rfc-editor.org/rfc/rfc7515#section-7.1)).
 
 use super::{Algorithm, Claims, PublicKey};
+use crate::credential;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::Deserialize;
 use serde_json::Value;
@@ -53,8 +54,9 @@ struct Header {
 }
 
 impl<'a> Jwt<'a> {
-    /// Takes one apart.
+    /// Parses a JWT. White space and a byte-order mark around it are ignored.
     pub fn read(text: &'a str) -> Result<Self, JwtError> {
+        let text = credential::trim(text);
         if text.len() > BYTES_MAX {
             return Err(JwtError::TooLong);
         }
