@@ -10,9 +10,10 @@ use crate::seal::random_bytes;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use form_urlencoded::{Serializer, byte_serialize};
-use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
+use reqwest::{Method, RequestBuilder, StatusCode, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
+use std::time::Duration;
 use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
@@ -129,7 +130,7 @@ impl Client<'_> {
         Ok(address.with_query(&said))
     }
 
-    /// Exchanges the code with which somebody came back.
+    /// Exchanges an authorization code for tokens. The token endpoint gets at least 20 s, even past the deadline.
     pub async fn exchange(
         &self,
         providers: &Providers,
@@ -203,9 +204,9 @@ impl Client<'_> {
         };
         let checked = expected.check(&claims, now_s);
         checked.map_err(|error: ClaimsError| FlowError::Token(error.to_string()))?;
-        if claims.named("exp").is_none() {
-            return Err(wrong("it has no end (exp)"));
-        }
+        claims
+            .require_expiry()
+            .map_err(|error| wrong(&error.to_string()))?;
         if claims.text("sub").is_none_or(str::is_empty) {
             return Err(wrong("it says of nobody who it is (sub)"));
         }
@@ -268,40 +269,96 @@ impl Client<'_> {
     ) -> Result<Tokens, FlowError> {
         let endpoints = providers.endpoints(self.at, deadline).await?;
         let site = self.endpoint(endpoints.token.clone(), "no code can be exchanged there")?;
+        let deadline = deadline.max(Instant::now() + TOKEN_ENDPOINT_TIMEOUT);
         self.post(providers, &endpoints, &site, said, deadline).await
     }
 
-    /// Asks as this client.
+    /// Sends an authenticated request to the issuer.
+    ///
+    /// Whether the secret goes into the form or into basic authentication is registered per client (OpenID Connect
+    /// Core, section 9), so discovery cannot tell. If one method is rejected the other is tried, and the one that
+    /// worked is used first from then on.
     async fn post<T: DeserializeOwned>(
         &self,
         providers: &Providers,
         endpoints: &Endpoints,
         site: &Site,
-        said: &[(&str, &str)],
+        parameters: &[(&str, &str)],
         deadline: Instant,
     ) -> Result<T, FlowError> {
-        let form = self.form(endpoints, said);
-        let with = |request: RequestBuilder| {
-            let request = request
-                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-                .body(Bytes::from_owner(form));
-            if endpoints.wants_secret_in_body {
-                return request;
+        let in_form = providers
+            .secret_in_form(self.at)
+            .unwrap_or(endpoints.wants_secret_in_body);
+        let mut answer = self.send(providers, site, parameters, in_form, deadline).await?;
+        if may_reject_client(&answer) {
+            let second = self.send(providers, site, parameters, !in_form, deadline).await?;
+            if !may_reject_client(&second) {
+                providers.set_secret_in_form(self.at, !in_form);
+                answer = second;
+            } else {
+                self.log_rejection(site, &second, parameters);
             }
-            request.basic_auth(&*encoded(self.id), Some(&*encoded(self.secret)))
-        };
-        let answer = providers.calls().ask(site, Method::POST, with, deadline).await?;
+        }
+        self.log_rejection(site, &answer, parameters);
         if let Some(refusal) = refusal(&answer) {
             return Err(FlowError::Refused(refusal));
         }
         Ok(answer.read(site)?)
     }
 
-    fn form(&self, endpoints: &Endpoints, said: &[(&str, &str)]) -> Zeroizing<String> {
-        let secret = ("client_secret", self.secret);
-        let secret = endpoints.wants_secret_in_body.then_some(secret);
-        let own = [("client_id", self.id)].into_iter().chain(secret);
-        let said: Vec<(&str, &str)> = said.iter().copied().chain(own).collect();
+    async fn send(
+        &self,
+        providers: &Providers,
+        site: &Site,
+        parameters: &[(&str, &str)],
+        secret_in_form: bool,
+        deadline: Instant,
+    ) -> Result<Answered, ProviderError> {
+        let form = self.form(parameters, secret_in_form);
+        let with = |request: RequestBuilder| {
+            let request = request
+                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(Bytes::from_owner(form));
+            if secret_in_form {
+                return request;
+            }
+            request.basic_auth(&*encoded(self.id), Some(&*encoded(self.secret)))
+        };
+        let answer = providers.calls().ask(site, Method::POST, with, deadline).await;
+        answer.inspect_err(|error| tracing::warn!(%error, "a request to an OIDC provider failed"))
+    }
+
+    /// Logs why the issuer rejected a request. Some issuers quote the request, so its secrets are removed.
+    fn log_rejection(&self, site: &Site, answer: &Answered, parameters: &[(&str, &str)]) {
+        let error = refusal(answer).unwrap_or_default();
+        if answer.status.is_success() || matches!(error, "authorization_pending" | "slow_down") {
+            return;
+        }
+        let response = serde_json::from_slice::<ErrorResponse>(&answer.body).ok();
+        let description = response.and_then(|response| response.error_description);
+        let mut description = Zeroizing::new(description.unwrap_or_default());
+        // The client secret comes first: the caller chooses the code, and could otherwise split it.
+        let mut secrets = vec![self.secret];
+        for (name, value) in parameters {
+            if matches!(*name, "code" | "code_verifier" | "device_code") {
+                secrets.push(value);
+            }
+        }
+        for secret in secrets.into_iter().filter(|secret| !secret.is_empty()) {
+            description = Zeroizing::new(description.replace(secret, "*"));
+            description = Zeroizing::new(description.replace(encoded(secret).as_str(), "*"));
+        }
+        let description: String = description.chars().take(DESCRIPTION_CHARACTERS_MAX).collect();
+        let (host, status) = (site.host(), answer.status.as_u16());
+        tracing::warn!(%host, status, error, ?description, "an OIDC provider rejected a request");
+    }
+
+    /// With basic authentication the form must not name the client: Okta takes that for a second credential.
+    fn form(&self, parameters: &[(&str, &str)], secret_in_form: bool) -> Zeroizing<String> {
+        let mut said = parameters.to_vec();
+        if secret_in_form {
+            said.extend([("client_id", self.id), ("client_secret", self.secret)]);
+        }
         let pair_bytes_max = |(name, text): &(&str, &str)| ENCODED_BYTES_MAX * (name.len() + text.len()) + 2;
         let bytes_max = said.iter().map(pair_bytes_max).sum();
         let mut form = Zeroizing::new(String::with_capacity(bytes_max));
@@ -341,16 +398,38 @@ const REFUSALS: [&str; 11] = [
     "unsupported_grant_type",
 ];
 
+/// An authorization code can be exchanged only once, so a timeout costs the user the whole login.
+const TOKEN_ENDPOINT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How much of an `error_description` is logged.
+const DESCRIPTION_CHARACTERS_MAX: usize = 300;
+
+/// An error of the token endpoint (RFC 6749, section 5.2).
+#[derive(Deserialize)]
+struct ErrorResponse {
+    error: String,
+    error_description: Option<String>,
+}
+
 fn refusal(answer: &Answered) -> Option<&'static str> {
-    #[derive(Deserialize)]
-    struct Refused {
-        error: String,
-    }
     if answer.status.is_success() {
         return None;
     }
-    let refused: Refused = serde_json::from_slice(&answer.body).ok()?;
-    REFUSALS.into_iter().find(|known| *known == refused.error)
+    let response: ErrorResponse = serde_json::from_slice(&answer.body).ok()?;
+    REFUSALS.into_iter().find(|known| *known == response.error)
+}
+
+/// Whether an error may be about the client's authentication and not about the grant.
+fn may_reject_client(answer: &Answered) -> bool {
+    match answer.status {
+        StatusCode::UNAUTHORIZED => true,
+        StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN => {
+            matches!(
+                refusal(answer),
+                None | Some("invalid_client" | "invalid_request" | "unauthorized_client")
+            )
+        }
+        _ => false,
+    }
 }
 
 /// The one that the protocol demands, and these.

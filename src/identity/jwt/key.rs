@@ -3,13 +3,14 @@
 
 use super::Algorithm;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use conclave_raft::files::{Fault, pem};
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
     RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256,
     RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents,
     UnparsedPublicKey, VerificationAlgorithm,
 };
-use rustls_pki_types::pem::{PemObject, SectionKind};
+use rustls_pki_types::pem::SectionKind;
 use serde::Deserialize;
 use x509_parser::{
     oid_registry::{OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_NIST_EC_P384, OID_SIG_ED25519},
@@ -52,24 +53,40 @@ pub enum KeyError {
 }
 
 impl PublicKey {
-    /// Reads a key, or that of a certificate, from PEM.
+    /// Reads the first public key or certificate in a PEM text.
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
-        let sections = <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes());
-        for section in sections {
-            let (kind, der) = section.map_err(|_| KeyError::NoPem)?;
-            match kind {
-                SectionKind::PublicKey => {
-                    let (_, key) = SubjectPublicKeyInfo::from_der(&der).map_err(|_| KeyError::NoPem)?;
-                    return Self::from_info(&key);
-                }
-                SectionKind::Certificate => {
-                    let (_, certificate) = X509Certificate::from_der(&der).map_err(|_| KeyError::NoPem)?;
-                    return Self::from_info(certificate.public_key());
-                }
-                _ => {}
+        match pem::parse_blocks(text, &PEM_LABELS).into_iter().flatten().next() {
+            Some((SectionKind::Certificate, der)) => Self::from_certificate(&der),
+            Some((_, der)) => {
+                let (_, key) = SubjectPublicKeyInfo::from_der(&der).map_err(|_| KeyError::NoPem)?;
+                Self::from_info(&key)
+            }
+            None => Err(KeyError::NoPem),
+        }
+    }
+
+    /// Checks keys that are about to be stored, and returns a warning for each entry that holds more than one.
+    pub(crate) fn check_pem_entries(entries: &[String]) -> Result<Vec<String>, Fault> {
+        let mut warnings = Vec::new();
+        for (index, entry) in entries.iter().enumerate() {
+            let blocks: Vec<_> = pem::parse_blocks(entry, &PEM_LABELS)
+                .into_iter()
+                .collect::<Result<_, _>>()?;
+            if blocks.len() > 1 {
+                warnings.push(format!(
+                    "public key {} has {} PEM blocks and only the first is used; give each key as its own list entry",
+                    index + 1,
+                    blocks.len()
+                ));
             }
         }
-        Err(KeyError::NoPem)
+        Ok(warnings)
+    }
+
+    /// The key of a certificate in DER.
+    pub(crate) fn from_certificate(der: &[u8]) -> Result<Self, KeyError> {
+        let (_, certificate) = X509Certificate::from_der(der).map_err(|_| KeyError::NoPem)?;
+        Self::from_info(certificate.public_key())
     }
 
     /// Reads a set of keys as providers publish them. Keys for something else, or of unknown kinds, are left out.
@@ -171,6 +188,8 @@ impl PublicKey {
         })
     }
 }
+
+const PEM_LABELS: [&str; 2] = ["PUBLIC KEY", "CERTIFICATE"];
 
 /// The most keys of a provider that are looked at.
 const KEYS_MAX: usize = 256;

@@ -5,9 +5,11 @@
 //! is not known yet, by one question for all of them.
 
 use super::{Algorithm, Calls, Claims, Jwt, JwtError, ProviderError, PublicKey, Site, calls::Fault};
+use futures::{StreamExt, stream::FuturesUnordered};
+use lru::LruCache;
 use serde::Deserialize;
 use std::{
-    collections::HashMap,
+    num::NonZeroUsize,
     sync::{Arc, Mutex, PoisonError, RwLock},
     time::Duration,
 };
@@ -22,6 +24,8 @@ pub enum Keys {
     Given(Vec<PublicKey>),
     /// Those that a provider publishes.
     Published(Published),
+    /// Those that any of several providers publishes.
+    AnyPublished(Vec<Published>),
 }
 
 /// Where a provider publishes its keys.
@@ -69,10 +73,9 @@ pub enum VerifyError {
 }
 
 /// The providers that this node asks.
-#[derive(Default)]
 pub struct Providers {
     calls: Arc<Calls>,
-    sources: Mutex<HashMap<Published, Arc<Source>>>,
+    sources: Mutex<LruCache<Published, Arc<Source>>>,
 }
 
 /// One provider's keys.
@@ -83,6 +86,8 @@ struct Source {
     /// One question at a time: others wait for what it brings.
     asking: Turn<Asked>,
     waiting: Semaphore,
+    /// Whether the issuer last accepted the client secret in the form. `None` until it has accepted it.
+    secret_in_form: Mutex<Option<bool>>,
 }
 
 #[derive(Default)]
@@ -99,8 +104,20 @@ const FRESH: Duration = Duration::from_secs(5 * 60);
 const VALID: Duration = Duration::from_secs(60 * 60);
 /// Logins that wait for one provider's keys at once.
 const WAITING_MAX: usize = 64;
-/// Providers whose keys are held. Beyond, all are asked again.
-const SOURCES_MAX: usize = 1024;
+/// Providers whose keys are cached.
+const SOURCES_MAX: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
+/// A signature that fails under a known key ID refreshes the keys at most this often. The provider may have
+/// replaced the key and kept its ID.
+const REPLACED_KEY_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Default for Providers {
+    fn default() -> Self {
+        Self {
+            calls: Arc::default(),
+            sources: Mutex::new(LruCache::new(SOURCES_MAX)),
+        }
+    }
+}
 
 impl Providers {
     /// For other questions to them.
@@ -116,10 +133,20 @@ impl Providers {
         algorithms: &[Algorithm],
         deadline: Instant,
     ) -> Result<Claims, VerifyError> {
-        let at = match keys {
-            Keys::Given(keys) => return Ok(jwt.verify(keys, algorithms)?),
-            Keys::Published(at) => at,
-        };
+        match keys {
+            Keys::Given(keys) => Ok(jwt.verify(keys, algorithms)?),
+            Keys::Published(at) => self.verify_published(jwt, at, algorithms, deadline).await,
+            Keys::AnyPublished(all) => self.verify_any_published(jwt, all, algorithms, deadline).await,
+        }
+    }
+
+    async fn verify_published(
+        &self,
+        jwt: &Jwt<'_>,
+        at: &Published,
+        algorithms: &[Algorithm],
+        deadline: Instant,
+    ) -> Result<Claims, VerifyError> {
         let source = self.source(at);
         let held = source.held_or_read(deadline).await?;
         match jwt.verify(&held.keys, algorithms) {
@@ -128,18 +155,55 @@ impl Providers {
                 let later = source.read_after(Some(held.read), deadline).await?;
                 Ok(jwt.verify(&later.keys, algorithms)?)
             }
+            Err(JwtError::Signature) if !source.was_just_asked() => {
+                let later = source.read_after(Some(held.read), deadline).await;
+                Ok(jwt.verify(&later.map_err(|_| JwtError::Signature)?.keys, algorithms)?)
+            }
             verified => Ok(verified?),
         }
     }
 
+    /// Tries all cached keys first, and then asks the providers concurrently, so that one that is down does not delay
+    /// the tokens of the others.
+    async fn verify_any_published(
+        &self,
+        jwt: &Jwt<'_>,
+        all: &[Published],
+        algorithms: &[Algorithm],
+        deadline: Instant,
+    ) -> Result<Claims, VerifyError> {
+        let mut attempts = FuturesUnordered::new();
+        for at in all {
+            if let Some(held) = self.source(at).valid_keys()
+                && let Ok(claims) = jwt.verify(&held.keys, algorithms)
+            {
+                return Ok(claims);
+            }
+            attempts.push(self.verify_published(jwt, at, algorithms, deadline));
+        }
+        let mut failure = VerifyError::Jwt(JwtError::UnknownKey);
+        while let Some(result) = attempts.next().await {
+            match result {
+                Ok(claims) => return Ok(claims),
+                // An unreachable provider may have the key, so its error takes precedence.
+                Err(_) if matches!(failure, VerifyError::Provider(_)) => {}
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
     /// Whether a JWT names a key that is held: for any other its provider is asked.
     pub fn hold_key_of(&self, jwt: &Jwt<'_>, keys: &Keys) -> bool {
+        let holds = |at: &Published| {
+            self.source(at)
+                .held()
+                .is_some_and(|held| jwt.names_one_of(&held.keys))
+        };
         match keys {
             Keys::Given(_) => true,
-            Keys::Published(at) => self
-                .source(at)
-                .held()
-                .is_some_and(|held| jwt.names_one_of(&held.keys)),
+            Keys::Published(at) => holds(at),
+            Keys::AnyPublished(all) => all.iter().any(holds),
         }
     }
 
@@ -155,13 +219,27 @@ impl Providers {
         self.source(at).held_or_read(deadline).await.map(drop)
     }
 
+    /// How the issuer last accepted the client secret: in the form, or by basic authentication.
+    pub(super) fn secret_in_form(&self, at: &Published) -> Option<bool> {
+        let source = self.source(at);
+        *source
+            .secret_in_form
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_secret_in_form(&self, at: &Published, in_form: bool) {
+        let source = self.source(at);
+        *source
+            .secret_in_form
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(in_form);
+    }
+
     fn source(&self, at: &Published) -> Arc<Source> {
         let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(source) = sources.get(at) {
             return source.clone();
-        }
-        if sources.len() >= SOURCES_MAX {
-            sources.clear();
         }
         let source = Arc::new(Source {
             at: at.clone(),
@@ -169,22 +247,43 @@ impl Providers {
             held: RwLock::default(),
             asking: Turn::default(),
             waiting: Semaphore::new(WAITING_MAX),
+            secret_in_form: Mutex::default(),
         });
-        sources.insert(at.clone(), source.clone());
+        sources.put(at.clone(), source.clone());
         source
     }
 }
 
 impl Source {
     async fn held_or_read(self: &Arc<Self>, deadline: Instant) -> Result<Arc<Held>, ProviderError> {
-        let Some(held) = self.held().filter(|held| held.read.elapsed() < VALID) else {
-            return self.read_after(None, deadline).await;
+        match self.valid_keys() {
+            Some(held) => Ok(held),
+            None => self.read_after(None, deadline).await,
+        }
+    }
+
+    /// Whether a request is in flight or began within [`REPLACED_KEY_INTERVAL`].
+    fn was_just_asked(&self) -> bool {
+        let Ok(asked) = self.asking.try_lock() else {
+            return true;
         };
+        asked
+            .begun
+            .is_some_and(|begun| begun.elapsed() < REPLACED_KEY_INTERVAL)
+    }
+
+    /// The cached keys unless they have expired. Starts a background refresh if they are due for one.
+    fn valid_keys(self: &Arc<Self>) -> Option<Arc<Held>> {
+        let held = self.held().filter(|held| held.read.elapsed() < VALID)?;
         if held.read.elapsed() >= FRESH && self.asking.try_lock().is_ok() {
             let (source, read) = (self.clone(), held.read);
-            tokio::spawn(async move { source.read_after(Some(read), Instant::now() + REFRESH_TIMEOUT).await });
+            tokio::spawn(async move {
+                source
+                    .read_after(Some(read), Instant::now() + REFRESH_TIMEOUT)
+                    .await
+            });
         }
-        Ok(held)
+        Some(held)
     }
 
     /// What the provider says later than then: as somebody has just read it, or read now.

@@ -182,6 +182,27 @@ async fn published_keys_are_held_and_asked_for_again_at_a_bounded_rate() {
 }
 
 #[tokio::test]
+async fn a_key_that_is_replaced_under_its_id_is_fetched_at_a_bounded_rate() {
+    let (old, new) = (Signer::new("same"), Signer::new("same"));
+    let set = Set::of(&[&old]);
+    let provider = set.published().await;
+    let (providers, keys) = (Providers::default(), jwks_at(&provider));
+    let (by_old, by_new) = (old.sign(&json!({})), new.sign(&json!({})));
+    asked(&providers, &keys, &by_old).await.unwrap();
+    *set.0.lock().unwrap() = Set::keys(&[&new]);
+
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(11)).await;
+    tokio::time::resume();
+    asked(&providers, &keys, &by_new).await.unwrap();
+    for _ in 0..20 {
+        let withdrawn = asked(&providers, &keys, &by_old).await;
+        assert!(matches!(withdrawn, Err(VerifyError::Jwt(JwtError::Signature))));
+    }
+    assert_eq!(provider.asked(), 2);
+}
+
+#[tokio::test]
 async fn providers_that_misbehave_are_named_and_nothing_of_their_answers_is() {
     let hidden = "what lies at an inner address";
     for (reply, words) in [

@@ -75,7 +75,7 @@ pub(super) async fn poll(
                 .unwrap_or_default(),
         )
     };
-    let login = Login::find(edge, caller, address, &text("state")?).await?;
+    let mut login = Login::find(edge, caller, address, &text("state")?).await?;
     let Way::Device(code) = &login.begun.content.way else {
         return Err(expired());
     };
@@ -87,7 +87,10 @@ pub(super) async fn poll(
     let at = config.published()?;
     let client = client(&config, &at)?;
     let providers = login.edge.identifier.providers();
-    match client.exchange_device(providers, code, login.deadline).await {
+    let exchanged = client.exchange_device(providers, code, login.deadline).await;
+    // The token endpoint may have used up the request's time.
+    login.deadline = login.edge.deadline();
+    match exchanged {
         // Programs know these words, and ask again.
         Err(FlowError::Refused(pending @ ("authorization_pending" | "slow_down"))) => Err(invalid(pending)),
         Err(FlowError::Provider(_)) => Err(unanswered()),
@@ -215,6 +218,8 @@ impl Login {
             (_, tokens) => tokens.ok_or_else(expired)?,
         };
         let attempt = code.map(|(attempt, _)| attempt);
+        // The token endpoint may have used up the request's time.
+        let deadline = self.edge.deadline();
         let now = (Timestamp::now().as_second(), deadline);
         let verified = client
             .verify(providers, &tokens, attempt, &role.bound_audiences, now)
