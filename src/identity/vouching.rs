@@ -8,6 +8,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
 use std::{collections::BTreeSet, sync::Arc};
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter};
 use x509_parser::{
     prelude::{FromDer, X509Certificate},
     time::ASN1Time,
@@ -27,6 +28,7 @@ pub const CHAIN_MAX: usize = 8;
 pub struct Vouchers {
     /// `None`: there are none.
     authorities: Option<Arc<dyn ClientCertVerifier>>,
+    roots: Arc<RootCertStore>,
     single: BTreeSet<Fingerprint>,
 }
 
@@ -40,10 +42,11 @@ impl Vouchers {
             }
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let authorities =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider).build();
+        let roots = Arc::new(authorities);
+        let authorities = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider).build();
         Self {
             authorities: authorities.ok(),
+            roots,
             single,
         }
     }
@@ -59,7 +62,56 @@ impl Vouchers {
             return check_use(own, now).map_err(Error::from);
         }
         let authorities = self.authorities.as_ref().ok_or_else(unknown)?;
-        authorities.verify_client_cert(own, others, now).map(drop)
+        match authorities.verify_client_cert(own, others, now) {
+            Err(Error::InvalidCertificate(
+                CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
+            )) if self.verifies_with_any_usage(own, others, now) => Ok(()),
+            verified => verified.map(drop),
+        }
+    }
+
+    /// Verifies a chain as rustls does, but also accepts `anyExtendedKeyUsage`, as Vault does.
+    fn verifies_with_any_usage(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> bool {
+        let algorithms = rustls::crypto::ring::default_provider()
+            .signature_verification_algorithms
+            .all;
+        let Ok(leaf) = EndEntityCert::try_from(leaf) else {
+            return false;
+        };
+        leaf.verify_for_usage(
+            algorithms,
+            &self.roots.roots,
+            intermediates,
+            now,
+            ClientOrAnyUsage,
+            None,
+            None,
+        )
+        .is_ok()
+    }
+}
+
+/// Accepts a certificate that has no extended key usage, or has `clientAuth` or `anyExtendedKeyUsage`.
+struct ClientOrAnyUsage;
+
+impl ExtendedKeyUsageValidator for ClientOrAnyUsage {
+    fn validate(&self, usages: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        // 1.3.6.1.5.5.7.3.2 and 2.5.29.37.0 in DER.
+        let accepted = [
+            KeyPurposeId::new(&[0x2b, 6, 1, 5, 5, 7, 3, 2]),
+            KeyPurposeId::new(&[0x55, 29, 37, 0]),
+        ];
+        let usages: Vec<_> = usages.collect::<Result<_, _>>()?;
+        if usages.is_empty() || usages.iter().any(|usage| accepted.contains(usage)) {
+            return Ok(());
+        }
+        // The caller reports the error of rustls, not this one.
+        Err(webpki::Error::UnknownIssuer)
     }
 }
 
@@ -163,6 +215,22 @@ mod tests {
         assert!(!speak(&[single.der()], &[&below, single.der()]));
         // As `openssl req -x509` makes them.
         assert!(speak(&[self_signed.der()], &[self_signed.der()]));
+    }
+
+    #[test]
+    fn any_extended_key_usage_is_accepted_only_in_a_valid_chain() {
+        let any =
+            |params: &mut CertificateParams| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
+        let (ours, namesake) = (issuer("ours", authority), issuer("ours", authority));
+        assert!(speak(&[ours.der()], &[&issued(&ours, any)]));
+        assert!(!speak(&[namesake.der()], &[&issued(&ours, any)]));
+
+        let for_servers = params("between", |params| {
+            authority(params);
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        });
+        let between = CertifiedIssuer::signed_by(for_servers, KeyPair::generate().unwrap(), &ours).unwrap();
+        assert!(!speak(&[ours.der()], &[&issued(&between, any), between.der()]));
     }
 
     #[test]
