@@ -8,9 +8,12 @@ use bytes::Bytes;
 use pgp::{
     composed::{Deserializable, MessageBuilder, SignedPublicKey, SignedPublicSubKey},
     crypto::sym::SymmetricKeyAlgorithm,
-    packet::{PublicKey, PublicSubkey, Signature, SignatureType},
+    packet::{Packet, PacketParser, PublicKey, PublicSubkey, Signature, SignatureType},
     ser::Serialize,
-    types::{EncryptionKey, KeyDetails, KeyVersion, PublicParams, Tag, Timestamp},
+    types::{
+        EcdhPublicParams, EcdsaPublicParams, EncryptionKey, KeyDetails, KeyVersion, PublicParams, Tag,
+        Timestamp,
+    },
 };
 use rand_core::OsRng;
 use zeroize::Zeroizing;
@@ -61,6 +64,9 @@ pub enum PgpKeyError {
     /// It only signs, or what would do has ended, or is of a kind that is too weak or unknown.
     #[error("nothing in it is fit to encrypt for")]
     Unfit,
+    /// The key, or every subkey that could be used, has an algorithm that is not implemented.
+    #[error("it uses {0}, which is not supported; use an RSA, Curve25519 or NIST P-256, P-384 or P-521 key")]
+    UnsupportedAlgorithm(&'static str),
 }
 
 /// Shorter keys of RSA are within reach of whoever wants to read much.
@@ -69,7 +75,8 @@ const RSA_BYTES_MIN: usize = 256;
 impl PgpKey {
     /// Takes a public key as its owner exports it, and tries it.
     pub fn read(bytes: &[u8]) -> Result<Self, PgpKeyError> {
-        let mut keys = SignedPublicKey::from_bytes_many(bytes).map_err(|_| PgpKeyError::Unreadable)?;
+        let bytes = without_trust_packets(bytes);
+        let mut keys = SignedPublicKey::from_bytes_many(&bytes[..]).map_err(|_| PgpKeyError::Unreadable)?;
         let key = keys.next().and_then(Result::ok).ok_or(PgpKeyError::Unreadable)?;
         if keys.next().is_some() {
             return Err(PgpKeyError::Several);
@@ -83,7 +90,8 @@ impl PgpKey {
         if revocations.any(|revocation| revocation.verify_key(primary).is_ok()) {
             return Err(PgpKeyError::Revoked);
         }
-        let said = said_of_itself(&key).ok_or(PgpKeyError::Unreadable)?;
+        let said =
+            said_of_itself(&key).ok_or_else(|| unsupported(primary).unwrap_or(PgpKeyError::Unreadable))?;
         if has_ended(primary, said, now) {
             return Err(PgpKeyError::Expired);
         }
@@ -91,12 +99,13 @@ impl PgpKey {
         let mut subkeys = key.public_subkeys;
         subkeys.retain(|subkey| is_fit(subkey, primary, now));
         subkeys.sort_by_key(|subkey| std::cmp::Reverse(subkey.key.created_at()));
+        let unusable = subkeys.iter().find_map(|subkey| unsupported(&subkey.key));
         let fingerprint = primary.fingerprint().to_string();
         let parts = subkeys.into_iter().map(|subkey| Part::Subkey(subkey.key));
         let itself = is_for_all.then_some(Part::Primary(key.primary_key));
         // Tried now, for once keys are in force nothing may go wrong any more.
         let part = parts.chain(itself).find(|part| part.encrypt(b"").is_some());
-        let part = part.ok_or(PgpKeyError::Unfit)?;
+        let part = part.ok_or(unusable.unwrap_or(PgpKeyError::Unfit))?;
         Ok(Self { fingerprint, part })
     }
 
@@ -121,6 +130,40 @@ impl Part {
             Self::Subkey(key) => encrypt(key, plaintext),
         }
     }
+}
+
+/// Removes the trust packets that `gpg --export-options backup` adds. They describe the exporter's keyring, and
+/// readers should ignore them (RFC 9580, section 5.10). All other bytes are kept.
+fn without_trust_packets(bytes: &[u8]) -> Vec<u8> {
+    let (mut kept, mut rest) = (Vec::with_capacity(bytes.len()), bytes);
+    loop {
+        let before = rest;
+        let packet = PacketParser::new(&mut rest).next();
+        let read = &before[..before.len() - rest.len()];
+        if packet.is_none() || read.is_empty() {
+            kept.extend_from_slice(before);
+            return kept;
+        }
+        if !matches!(packet, Some(Ok(Packet::Trust(_)))) {
+            kept.extend_from_slice(read);
+        }
+    }
+}
+
+/// The error for a key whose algorithm the library can parse but not use.
+fn unsupported(key: &impl KeyDetails) -> Option<PgpKeyError> {
+    let algorithm = match key.public_params() {
+        PublicParams::Elgamal(_) => "ElGamal",
+        PublicParams::ECDH(
+            EcdhPublicParams::Brainpool256 { .. }
+            | EcdhPublicParams::Brainpool384 { .. }
+            | EcdhPublicParams::Brainpool512 { .. },
+        ) => "a Brainpool curve",
+        PublicParams::ECDSA(EcdsaPublicParams::Unsupported { .. })
+        | PublicParams::ECDH(EcdhPublicParams::Unsupported { .. }) => "a Brainpool or other uncommon curve",
+        _ => return None,
+    };
+    Some(PgpKeyError::UnsupportedAlgorithm(algorithm))
 }
 
 /// `None`: it is too weak, or of a kind that the library does not know.
@@ -287,6 +330,20 @@ mod tests {
             ("weak", PgpKeyError::Unfit),
         ] {
             assert_eq!(read(name).err(), Some(refused), "{name}");
+        }
+    }
+
+    #[test]
+    fn backup_exports_are_read_and_unsupported_algorithms_are_named() {
+        let read = |name| PgpKey::read(&line_of(include_str!("pgp_keys.txt"), name));
+        read("backup").unwrap().encrypt("a share").unwrap();
+        for (name, algorithm) in [
+            ("brainpool", "Brainpool"),
+            ("brainpool_subkey", "Brainpool"),
+            ("elgamal", "ElGamal"),
+        ] {
+            let message = read(name).err().unwrap().to_string();
+            assert!(message.contains(algorithm), "{name}: {message}");
         }
     }
 }
