@@ -8,6 +8,7 @@
 //! | `api`        | the dialects of clients                                           |
 //! | `audit`      | records in clear: made, committed to, sealed, queried             |
 //! | `bench`      | load on a cluster, and how it bore it                             |
+//! | `cache`      | a cache bounded in bytes, with least-recently-used eviction       |
 //! | `client`     | the client of a cluster                                           |
 //! | `command`    | the `conclave` command                                            |
 //! | `config`     | the configuration file, environment and flags                     |
@@ -42,6 +43,7 @@
 pub mod api;
 pub mod audit;
 pub mod bench;
+mod cache;
 pub mod client;
 pub mod command;
 pub mod config;

@@ -51,7 +51,7 @@ const WORDS: [&str; 9] = [
 ];
 
 /// What lies in `src`, the uppermost first: each may import what comes after it.
-const SRC: [&str; 35] = [
+const SRC: [&str; 36] = [
     "main",
     "command",
     "dev",
@@ -86,6 +86,7 @@ const SRC: [&str; 35] = [
     "credential",
     "object",
     "plaintext",
+    "cache",
     "lib",
 ];
 
