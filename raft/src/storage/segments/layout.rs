@@ -5,7 +5,7 @@ use super::{
     super::durable_directory::{replace_file, sync_directory},
     ahead::UNFINISHED,
     segment::{Segment, named, numbers_in, path_of},
-    takeover,
+    started, takeover,
     writer::Sizes,
 };
 use crate::runtime::Runtime;
@@ -110,6 +110,7 @@ fn holds_anything(directory: &Path) -> io::Result<bool> {
 }
 
 fn remove_segments(directory: &Path) -> io::Result<()> {
+    started::remove_marker(directory)?;
     for number in numbers_in(directory)? {
         let path = path_of(directory, number);
         fs::remove_file(&path).map_err(|error| named(&path, &error))?;

@@ -6,7 +6,7 @@ use super::{
     frame::{HEADER_BYTES, Record, WholeFrame, synced_by_later_frames},
     layout::Layout,
     segment::{Segment, named, numbers_in, path_of, remove},
-    takeover,
+    started, takeover,
 };
 use bytes::Bytes;
 use std::{fs, io, path::Path};
@@ -71,6 +71,11 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
         }
     }
     let newest = newest.ok_or_else(|| lost(directory, last + 1))?;
+    if let Some(marked) = started::marked(directory)?
+        && (marked > newest.segment.number || marked == newest.segment.number && newest.end() == 0)
+    {
+        return Err(emptied(directory, marked));
+    }
     if content.oldest < first && first > 1 {
         return Err(lost(directory, first - 1));
     }
@@ -202,5 +207,16 @@ fn lost(directory: &Path, number: u32) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("{} is missing: acknowledged entries are lost", path.display()),
+    )
+}
+
+fn emptied(directory: &Path, number: u32) -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!(
+            "{} held synced writes and is now empty or missing: refusing to start, because acknowledged entries \
+             would be lost. Set this data directory aside; the node then joins again as new",
+            path_of(directory, number).display()
+        ),
     )
 }

@@ -266,6 +266,10 @@ impl Machine {
             };
             kept.insert(name.clone(), content);
         }
+        // The crash may have come before any segment that was begun since the last sync was marked.
+        kept.retain(|name, _| !name.ends_with(".started"));
+        let markers = self.durable.keys().filter(|name| name.ends_with(".started"));
+        kept.extend(markers.map(|name| (name.clone(), Vec::new())));
         for (name, bytes) in &self.removed {
             if !present.contains_key(name) && name.ends_with(".segment") && self.random.random() {
                 kept.insert(name.clone(), bytes.clone());
@@ -323,6 +327,69 @@ fn write_image(directory: &Path, files: &Image) {
     }
     for (name, bytes) in files {
         fs::write(directory.join(name), bytes).unwrap();
+    }
+}
+
+/// The files of a closed log with this many synced entries, and the name of its newest segment.
+fn log_of(entries: usize) -> (Machine, Image, String) {
+    let mut machine = Machine::new(1);
+    for _ in 0..entries {
+        machine.step(&Step::Append {
+            count: 1,
+            bytes: 700,
+            synced: true,
+        });
+    }
+    machine.engine = None;
+    let files = image(machine.directory.path());
+    let newest = files.keys().rfind(|name| name.ends_with(".segment"));
+    let newest = newest.unwrap().clone();
+    (machine, files, newest)
+}
+
+#[test]
+fn an_emptied_or_zeroed_newest_segment_is_corruption() {
+    // One entry lies in the first segment; twenty need several.
+    for entries in [1, 20] {
+        let (machine, files, newest) = log_of(entries);
+        for length in [0, files[&newest].len()] {
+            let mut damaged = files.clone();
+            damaged.insert(newest.clone(), vec![0; length]);
+            write_image(machine.directory.path(), &damaged);
+            // The first attempt must not remove the evidence.
+            for _ in 0..2 {
+                let opened = SegmentEngine::open_with(machine.directory.path(), SMALL);
+                let error = opened.err().expect("the log is rejected");
+                assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+                assert!(error.to_string().contains(&newest), "{error}");
+            }
+        }
+    }
+}
+
+/// A crash between two segments leaves the marker at the closed one. A version without markers leaves none, or one
+/// that is several segments behind.
+#[test]
+fn an_empty_segment_that_was_never_marked_is_a_crash_between_segments() {
+    let (mut machine, mut files, newest) = log_of(20);
+    let number: u32 = newest.trim_end_matches(".segment").parse().unwrap();
+    assert!(number > 2);
+    files.retain(|name, _| !name.ends_with(".started"));
+    files.insert(newest, Vec::new());
+    for marked in [None, Some(1), Some(number - 1)] {
+        let mut crashed = files.clone();
+        crashed.extend(marked.map(|marked| (format!("{marked:010}.started"), Vec::new())));
+        write_image(machine.directory.path(), &crashed);
+        machine.open();
+        assert!(machine.found().contains_key(&entry_key(0)));
+        let mut batch = Batch::default();
+        batch.put("vote", "v");
+        let engine = machine.engine.take().unwrap();
+        engine.write(batch, Durability::Buffered).unwrap();
+        drop(engine);
+        let names = image(machine.directory.path()).into_keys();
+        let markers: Vec<String> = names.filter(|name| name.ends_with(".started")).collect();
+        assert_eq!(markers, [format!("{number:010}.started")]);
     }
 }
 

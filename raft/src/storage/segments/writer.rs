@@ -6,6 +6,7 @@ use super::{
     content::Content,
     frame::{Frame, HEADER_BYTES, Record},
     segment::Segment,
+    started,
 };
 use std::{
     io,
@@ -46,6 +47,8 @@ pub(super) struct Writer {
     synced_bytes: u32,
     /// Whether it was filled with zeros before.
     is_prepared: bool,
+    /// Whether this process has marked it as started.
+    is_marked: bool,
     ahead: Ahead,
     frame: Frame,
     /// A write has failed: what is on the disk is unknown, and nothing more is written while the process ends.
@@ -73,6 +76,7 @@ impl Writer {
             at,
             synced_bytes: at,
             is_prepared: false,
+            is_marked: false,
             ahead: Ahead::new(directory, sizes.segment_bytes, segment.number.saturating_add(1)),
             segment,
             frame: Frame::default(),
@@ -129,8 +133,12 @@ impl Writer {
             self.append(&mut head)?;
         }
         let frame_at = self.append(frame)?;
-        if durability == Durability::Synced {
+        if durability == Durability::Synced || !self.is_marked {
             self.sync()?;
+        }
+        if !self.is_marked {
+            started::mark(&self.directory, self.segment.number)?;
+            self.is_marked = true;
         }
         self.take_in(frame, frame_at)?;
         self.has_failed = false;
@@ -156,6 +164,7 @@ impl Writer {
         }
         self.sync()?;
         self.segment = next;
+        self.is_marked = false;
         (self.at, self.synced_bytes, self.is_prepared) = (0, 0, is_prepared);
         Ok(())
     }
