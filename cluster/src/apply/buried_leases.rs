@@ -1,5 +1,5 @@
-//! Which leases live on where a cluster is founded on a state: those without an end and without counted uses. What
-//! became of the others where the state is from, nobody knows.
+//! Removes the leases that do not survive a restore or a recovery. Leases with counted uses never survive, because
+//! nobody knows how many uses were spent after that state. The caller selects among the others.
 
 use crate::{
     model::{LeaseId, LeaseRecord, LeaseState},
@@ -7,24 +7,32 @@ use crate::{
 };
 use std::{io, ops::ControlFlow};
 
-/// The tables that [`bury_mortal`] goes through.
-pub(crate) const MORTAL: [Table; 3] = [Table::LeaseEnd, Table::EndedLease, Table::Lease];
+/// Rows per write.
+const BATCH_ROWS: usize = 4096;
 
-/// So many rows are gone through at once.
-const TOGETHER: usize = 4096;
+/// Whether a lease survives: `selects` must accept it and all its ancestors.
+pub(crate) fn survives(
+    rows: &impl Rows,
+    record: &LeaseRecord,
+    selects: &dyn Fn(&LeaseRecord) -> bool,
+) -> io::Result<bool> {
+    let is_kept = |record: &LeaseRecord| qualifies(record, selects);
+    Ok(is_kept(record) && all_above(rows, record, is_kept)?)
+}
 
-/// Removes those that do not live on: goes through some rows of one of [`MORTAL`] after the key `after`, and tells the
-/// last of them and how many leases live on. Those have no row in the order of what is due.
-pub(crate) fn bury_mortal(
+/// Processes one batch of `table` after the key `after`. Of [`Table::Lease`] the survivors stay; of any other table
+/// nothing does. Returns the batch's last key and its number of survivors.
+pub(crate) fn remove_unselected(
     rows: &mut Transaction<'_>,
     table: Table,
     after: Option<&[u8]>,
+    selects: &dyn Fn(&LeaseRecord) -> bool,
 ) -> io::Result<(Option<Vec<u8>>, u64)> {
     let start = after.map_or_else(Vec::new, |after| [after, &[0]].concat());
     let mut found: Vec<Vec<u8>> = Vec::new();
     rows.scan(table, &KeyRange::from(start), Direction::Ascending, |key, _| {
         found.push(key.to_vec());
-        Ok(if found.len() < TOGETHER {
+        Ok(if found.len() < BATCH_ROWS {
             ControlFlow::Continue(())
         } else {
             ControlFlow::Break(())
@@ -36,49 +44,59 @@ pub(crate) fn bury_mortal(
         if table != Table::Lease {
             rows.delete(table, &key);
         } else if let Ok(lease) = key.as_slice().try_into() {
-            living += u64::from(lives_on(rows, LeaseId(lease))?);
+            living += u64::from(keep_or_remove(rows, LeaseId(lease), selects)?);
         }
     }
     Ok((last, living))
 }
 
-/// Removes a lease unless it lives on.
-fn lives_on(rows: &mut Transaction<'_>, lease: LeaseId) -> io::Result<bool> {
+/// Removes a lease unless it survives, and returns whether it does.
+fn keep_or_remove(
+    rows: &mut Transaction<'_>,
+    lease: LeaseId,
+    selects: &dyn Fn(&LeaseRecord) -> bool,
+) -> io::Result<bool> {
     let Some(record) = rows.get::<LeaseRecord>(Table::Lease, &lease.0)? else {
         return Ok(false);
     };
-    let is_living = record.state == LeaseState::Living;
-    if is_immortal(&record) && all_above(rows, &record, is_immortal)? {
+    if survives(&*rows, &record, selects)? {
         return Ok(true);
     }
     rows.delete(Table::LeaseContent, &lease.0);
-    if is_living {
+    if record.state == LeaseState::Living {
         let handle_key = keys::lease_handle_key(record.store, record.handle);
         rows.delete(Table::LeaseByHandle, &handle_key);
+    }
+    if let Some(ends_ms) = record.ends_ms {
+        rows.delete(Table::LeaseEnd, &keys::due_lease_key(ends_ms, lease));
     }
     if let Some(parent) = record.parent {
         rows.delete(Table::LeaseBelow, &keys::lease_below_key(parent, lease));
     }
     let is_released = matches!(record.state, LeaseState::Released { .. });
-    if !(is_released && has_immortal_below(rows, lease)?) {
+    if !(is_released && has_surviving_child(rows, lease, selects)?) {
         rows.delete(Table::Lease, &lease.0);
     }
     Ok(false)
 }
 
-fn is_immortal(record: &LeaseRecord) -> bool {
-    record.state == LeaseState::Living && record.ends_ms.is_none() && record.uses_left.is_none()
+fn qualifies(record: &LeaseRecord, selects: &dyn Fn(&LeaseRecord) -> bool) -> bool {
+    record.state == LeaseState::Living && record.uses_left.is_none() && selects(record)
 }
 
-/// Whether something lives on that hung on a released lease, and has to be told by its row that it hangs on nothing.
-fn has_immortal_below(rows: &Transaction<'_>, lease: LeaseId) -> io::Result<bool> {
+/// Whether a child of a released lease survives. It needs its parent's row to be recognised as an orphan.
+fn has_surviving_child(
+    rows: &Transaction<'_>,
+    lease: LeaseId,
+    selects: &dyn Fn(&LeaseRecord) -> bool,
+) -> io::Result<bool> {
     let mut is_any = false;
     let below = KeyRange::prefix(&lease.0);
     rows.scan(Table::LeaseBelow, &below, Direction::Ascending, |key, _| {
         let below = keys::lease_of_below_key(key);
         let below = below.ok_or_else(|| rows.damage(Table::LeaseBelow, "a key is malformed"))?;
         let record: Option<LeaseRecord> = rows.get(Table::Lease, &below.0)?;
-        is_any = record.as_ref().is_some_and(is_immortal);
+        is_any = record.is_some_and(|record| qualifies(&record, selects));
         Ok(if is_any {
             ControlFlow::Break(())
         } else {

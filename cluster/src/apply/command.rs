@@ -200,7 +200,7 @@ fn perform_step(
         Operation::Revoke { lease, release } => leases::revoke(machine, *lease, *release),
         Operation::Tick => Ok(Done::Done),
         Operation::MapPlaces => {
-            machine.growth.map_places = true;
+            machine.growth.map_places += 1;
             Ok(Done::Done)
         }
         Operation::KeepRoots => {

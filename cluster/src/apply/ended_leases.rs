@@ -5,19 +5,17 @@
 //! and of the entries that ended them, say what is due. What hangs on it is ended then too, as by the same entry: it
 //! was dead since, so that no later outcome is about it.
 
-use super::machine::Machine;
+use super::{machine::Machine, portions::Portions};
 use crate::{
     model::{LeaseId, LeaseRecord, LeaseState},
     state::{Direction, KeyRange, LEASES_KEY, LeaseMeta, Rows, Table, keys},
 };
 use std::{io, ops::ControlFlow};
 
-/// So many leases end, and so many are removed, in one entry, beside twice as many as it granted.
-const DUE_PER_ENTRY: usize = 1024;
-
 /// Ends what is due, and removes what ended so long ago that no remembered outcome needs it.
 pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
-    let most = DUE_PER_ENTRY.saturating_add(machine.granted.saturating_mul(2));
+    let portion = Portions::of(machine.meta.rules_version).leases;
+    let most = portion.saturating_add(machine.granted.saturating_mul(2));
     end_due(machine, most)?;
     remove_ended(machine, most)
 }

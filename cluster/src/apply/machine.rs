@@ -55,8 +55,8 @@ pub(super) struct Growth {
     pub(super) changed_places: u64,
     /// Whether both roots are to be kept as they are after the entry.
     pub(super) keep_roots: bool,
-    /// Whether some more places are to be brought up to date.
-    pub(super) map_places: bool,
+    /// How many portions of places are to be updated in the map.
+    pub(super) map_places: u64,
     /// State time in milliseconds of the last record that was pruned, if any was.
     pub(super) pruned_until_ms: Option<u64>,
 }

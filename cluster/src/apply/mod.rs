@@ -27,6 +27,7 @@
 //! | `reseal`       | the same plaintext under another key term                         |
 //! | `cluster`      | Raft ids, rules, retention                                        |
 //! | `rules`        | what each version of the rules brought                            |
+//! | `portions`     | how much maintenance one entry does                               |
 //! | `recording`    | audit records, their chains, and pruning                          |
 //! | `tree`         | the audit's Merkle tree and the map of places grow                |
 //! | `unrecorded`   | what may be done without an audit record                          |
@@ -48,6 +49,7 @@ mod lingering;
 mod look;
 mod machine;
 mod numbers;
+mod portions;
 mod precondition;
 mod put;
 mod recording;
@@ -68,14 +70,14 @@ pub(crate) mod tests;
 
 pub use answers::COMMAND_ANSWER_BYTES_MAX;
 pub(crate) use answers::RunAnswers;
-pub(crate) use buried_leases::{MORTAL, bury_mortal};
+pub(crate) use buried_leases::{remove_unselected, survives};
 pub use cluster::{first_rules, first_rules_of_command};
 pub use command::{DESCRIPTION_BYTES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
+pub(crate) use portions::{MAPPED_PER_ENTRY_MAX, Portions};
 pub use put::VERSIONS_MAX;
 pub use recording::AUDIT_LIMIT_BYTES_MIN;
 pub(crate) use rules::LAST_PRUNED;
 pub use rules::{CHECKED_RETENTION, FETCH, NEWEST_RULES};
-pub(crate) use tree::MAPPED_TOGETHER;
 pub use versions::CHANGED_VERSIONS_MAX;
 pub use window::{WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES};
 
@@ -204,6 +206,7 @@ fn apply_proposals(
         machine.meta.time_ms = machine.meta.time_ms.max(entry.stamp.time_ms);
     }
     window::expire(machine)?;
+    let audit_bytes_before = machine.meta.audit.bytes;
     let mut outcomes = vec![None; entry.proposals.len()];
     for position in order.of(entry.proposals.len()) {
         let proposal = &entry.proposals[position];
@@ -213,7 +216,8 @@ fn apply_proposals(
     window::write_outcomes(machine);
     lingering::write(machine);
     ended_leases::expire(machine)?;
-    recording::prune(machine)?;
+    let recorded_bytes = machine.meta.audit.bytes.saturating_sub(audit_bytes_before);
+    recording::prune(machine, recorded_bytes)?;
     tree::grow(machine)?;
     Ok(outcomes)
 }

@@ -3,7 +3,8 @@
 
 use super::{
     machine::Machine,
-    rules::{AUDIT_TREE, LAST_PRUNED, RESIDENTS},
+    portions::Portions,
+    rules::{AUDIT_TREE, CHECKED_RETENTION, LAST_PRUNED, RESIDENTS},
     subject::Subject,
     tree,
 };
@@ -22,8 +23,6 @@ pub const AUDIT_LIMIT_BYTES_MIN: u64 = 16 * 1024;
 /// Once the limit is reached, the audit is pruned until this part of the limit is free again, so
 /// that gaps are few and large.
 const FREE_PART: u64 = 16;
-/// So many records are pruned in one entry, beside twice as many as it wrote.
-const PRUNED_PER_ENTRY: u64 = 2048;
 /// So often it is looked for records that are too old, so that gaps are few and large for them too.
 const LOOK_EVERY_MS: u64 = 60 * 60 * 1000;
 
@@ -133,7 +132,8 @@ pub(super) fn keeping(machine: &Machine<'_, '_>) -> io::Result<AuditKeeping> {
 }
 
 /// Prunes the oldest records when the audit is at its limit, or they are too old, and records the gap.
-pub(super) fn prune(machine: &mut Machine<'_, '_>) -> io::Result<()> {
+/// `recorded_bytes` is what the current entry added to the audit log.
+pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::Result<()> {
     let (now_ms, entry_index) = (machine.now_ms(), machine.position.index);
     let keeping = keeping(machine)?;
     let kept_from_ms = keeping.keep_ms.filter(|_| keeping.look_ms <= now_ms);
@@ -149,7 +149,16 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         AtAuditLimit::PruneArchived => entry_index.min(keeping.archived_before),
         AtAuditLimit::PruneOldest | AtAuditLimit::RefuseDisclosures => entry_index,
     };
-    let most = PRUNED_PER_ENTRY + 2 * machine.recorded;
+    let rules = machine.meta.rules_version;
+    let portion = Portions::of(rules).pruned + 2 * machine.recorded;
+    // New records may be far larger than old ones, so a small portion must also keep up in bytes.
+    let portion_bytes = if rules >= CHECKED_RETENTION {
+        2 * recorded_bytes
+    } else {
+        0
+    };
+    let is_portion_done = |records: usize, bytes: u64| records as u64 >= portion && bytes >= portion_bytes;
+    let mut pruned_bytes = 0;
     let mut pruned: Vec<(AuditKey, AuditRecord, u64)> = Vec::new();
     machine.rows.scan(
         Table::Audit,
@@ -163,16 +172,17 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>) -> io::Result<()> {
             // An entry's records go together: the indexes name entries.
             let begins_entry = pruned.last().is_none_or(|(last, ..)| last.index != key.index);
             let is_young = kept_from_ms.is_none_or(|from_ms| record.time_ms >= from_ms);
-            let is_enough = (excess_bytes == 0 && is_young) || pruned.len() as u64 >= most;
+            let is_enough = (excess_bytes == 0 && is_young) || is_portion_done(pruned.len(), pruned_bytes);
             if begins_entry && (is_enough || key.index >= first_kept) {
                 return Ok(ControlFlow::Break(()));
             }
             excess_bytes = excess_bytes.saturating_sub(size_bytes);
+            pruned_bytes += size_bytes;
             pruned.push((key, record, size_bytes));
             Ok(ControlFlow::Continue(()))
         },
     )?;
-    let is_all = (pruned.len() as u64) < most;
+    let is_all = !is_portion_done(pruned.len(), pruned_bytes);
     // For its age a record of a gap goes only with others: else the one that takes its place would go next.
     if is_all && excess_at_first == 0 && pruned.iter().all(|(_, record, _)| record.action == Action::Prune) {
         pruned.clear();

@@ -7,7 +7,8 @@
 
 use super::{
     machine::Machine,
-    rules::{AUDIT_TREE, FETCH, RESIDENTS},
+    portions::{MAPPED_PER_ENTRY_MAX, Portions},
+    rules::{AUDIT_TREE, CHECKED_RETENTION, FETCH, RESIDENTS},
 };
 use crate::{
     audit::{
@@ -25,12 +26,10 @@ use tlog_tiles::Tile;
 const YOUNG_AUDIT_BYTES: u64 = 4 * 1024 * 1024;
 /// So many places at most have records that the map does not have: from these rules on.
 const CHANGED_PLACES_MAX: [(u32, u64); 3] = [(RESIDENTS, 24 * 1024), (FETCH, 16 * 1024), (AUDIT_TREE, 1024)];
-/// So many places are brought up to date in one entry that is asked for it.
-pub(crate) const MAPPED_TOGETHER: u64 = 1024;
 /// So many pairs of roots are kept.
 const ROOTS_KEPT: u64 = 1024;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-/// So many leaves of pruned records are removed together, at least.
+/// Leaves of pruned records are removed once there are this many.
 const PRUNED_LEAVES: u64 = 16 * TILE_HASHES;
 
 /// Begins the tree, with what a young audit holds already.
@@ -100,7 +99,7 @@ pub(super) fn add(
 /// Ends an entry: what it adds becomes part of the tree and of the map.
 pub(super) fn grow(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let growth = std::mem::take(&mut machine.growth);
-    let is_asked = growth.keep_roots || growth.map_places;
+    let is_asked = growth.keep_roots || growth.map_places > 0;
     if growth.leaves.is_empty() && growth.changed_places == 0 && !is_asked {
         return Ok(());
     }
@@ -117,7 +116,8 @@ pub(super) fn grow(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         tree.changed_places
     } else {
         let excess = tree.changed_places.saturating_sub(most);
-        let asked = if growth.map_places { MAPPED_TOGETHER } else { 0 };
+        let portion = Portions::of(machine.meta.rules_version).mapped;
+        let asked = (growth.map_places * portion).min(MAPPED_PER_ENTRY_MAX);
         excess.max(asked).min(tree.changed_places)
     };
     // A hash begins anywhere, so that places with a record in every entry are not the first each time.
@@ -267,6 +267,12 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
     if first_left < tree.first_leaf + PRUNED_LEAVES {
         return Ok(());
     }
+    // Only the oldest tile goes each time. All of them together would be thousands of rows in one entry.
+    let first_left = if machine.meta.rules_version >= CHECKED_RETENTION {
+        first_left - (PRUNED_LEAVES - TILE_HASHES)
+    } else {
+        first_left
+    };
     let gone = stored.entries_before(first_left)?;
     let mut kept = BTreeMap::new();
     for (_, roots) in kept_roots(machine)? {

@@ -5,7 +5,8 @@ use super::format::{Header, LENGTH_BYTES, Pair, Part, TITLE};
 use crate::{
     apply::NEWEST_RULES,
     audit::KeptRoots,
-    state::{Digest as StateDigest, META_KEY, Meta, Table},
+    model::{Place, Sealed, SecretId, SecretRecord},
+    state::{Digest as StateDigest, META_KEY, Meta, PlaceRow, StoredValue, Table, keys},
 };
 use conclave_raft::{
     codec::{self, RECORD_LIMIT_BYTES},
@@ -33,6 +34,8 @@ pub struct Contents {
     pub sha256: [u8; 32],
     /// What the node that wrote it says of that.
     pub statement: String,
+    /// The stored keyring, still encrypted. `None` if the state has none.
+    pub keyring: Option<Sealed>,
     pub(crate) digest: StateDigest,
 }
 
@@ -93,6 +96,7 @@ pub(crate) fn read(
                     roots: seen.roots,
                     sha256,
                     statement,
+                    keyring: seen.keyring.value,
                     digest: seen.digest,
                 });
             }
@@ -109,6 +113,34 @@ struct Seen {
     last: Option<Pair>,
     meta: Option<Meta>,
     roots: Option<KeptRoots>,
+    keyring: KeyringRows,
+}
+
+/// Follows the keyring's place to its secret and to that secret's active value. The tables come in this order.
+#[derive(Default)]
+struct KeyringRows {
+    secret: Option<SecretId>,
+    value_key: Option<Vec<u8>>,
+    value: Option<Sealed>,
+}
+
+impl KeyringRows {
+    fn note(&mut self, pair: &Pair) -> Result<(), BackupError> {
+        match (pair.table, self.secret) {
+            (Table::Place, _) if pair.key[..] == Place::KEYRING.to_key()[..] => {
+                self.secret = PlaceRow::decode(&pair.value).map_err(unreadable)?.record.secret;
+            }
+            (Table::Secret, Some(secret)) if pair.key[..] == secret.0[..] => {
+                let record: SecretRecord = decode(pair)?;
+                self.value_key = record.active.map(|active| keys::version_key(secret, active));
+            }
+            (Table::Value, _) if self.value_key.as_deref() == Some(&pair.key[..]) => {
+                self.value = Some(decode::<StoredValue>(pair)?.sealed);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
 }
 
 impl Seen {
@@ -125,6 +157,7 @@ impl Seen {
         } else if pair.table == Table::AuditRoots && pair.key[..] == header.position.index.to_be_bytes() {
             self.roots = Some(decode(pair)?);
         }
+        self.keyring.note(pair)?;
         self.last = Some(pair.clone());
         Ok(())
     }
@@ -146,7 +179,11 @@ impl Seen {
 }
 
 fn decode<T: DeserializeOwned>(pair: &Pair) -> Result<T, BackupError> {
-    codec::decode(&pair.value).map_err(|error| unsound(format!("its state cannot be read: {error}")))
+    codec::decode(&pair.value).map_err(unreadable)
+}
+
+fn unreadable(error: codec::CodecError) -> BackupError {
+    unsound(format!("its state cannot be read: {error}"))
 }
 
 /// Reads parts.

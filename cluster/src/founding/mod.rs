@@ -10,15 +10,18 @@
 //! |-----------|------------------------------------------------------------------|
 //! | `restore` | on a backup                                                      |
 //! | `recover` | on what the last node has                                        |
+//! | `selection` | which leases survive                                           |
 //! | `note`    | what was done, until the node has keys and records it            |
 
 mod note;
 mod recover;
 mod restore;
+mod selection;
 #[cfg(test)]
 mod tests;
 
 pub use recover::Survivor;
+pub use selection::LeaseSelection;
 
 pub(crate) use note::{read_note, remove_note};
 
@@ -62,8 +65,7 @@ pub struct Founded {
     pub time_ms: u64,
     /// The digest of that state, by a scan of what is stored now.
     pub digest: [u8; 32],
-    /// How many leases live on, for they have neither an end nor counted uses. All others are gone: what became of them
-    /// after that state, nobody knows.
+    /// How many leases survive, including internal ones.
     pub living_leases: u64,
     /// Where lies what the data directory held before, if that was anything.
     pub set_aside: Option<PathBuf>,
@@ -81,7 +83,14 @@ impl Founder {
     }
 
     /// Founds a cluster on a state that lies in the folder of `founding`.
-    fn found(&self, founding: Founding<'_>, store: Store, dev: bool, note: &str) -> io::Result<Founded> {
+    fn found(
+        &self,
+        founding: Founding<'_>,
+        store: Store,
+        leases: &LeaseSelection,
+        dev: bool,
+        note: &str,
+    ) -> io::Result<Founded> {
         let (last, raft_id, digest, time_ms) = {
             let view = store.view();
             view.check_digest()?;
@@ -102,15 +111,20 @@ impl Founder {
             answered: false,
         };
         store.apply(vec![founding_entry])?;
-        let living_leases = store.bury_mortal_leases()?;
+        let mut revoked = 0_u64;
+        leases.preview(&store.view(), time_ms, |_, _, survives| {
+            revoked += u64::from(!survives);
+            Ok(())
+        })?;
+        let living_leases = store.keep_selected_leases(&*leases.0)?;
         let cluster_id = ClusterId(Runtime::random_16_bytes());
         store.note_founding(cluster_id, now_us())?;
         store.flush()?;
         drop(store);
         // Whoever was refused since then may be let in again: that has to be looked at.
-        let revived = match living_leases {
-            0 => String::new(),
-            some => format!("; leases without an end that live as they did then: {some}"),
+        let revived = match (revoked, living_leases) {
+            (0, 0) => String::new(),
+            _ => format!("; leases revoked: {revoked}; leases that live as they did then: {living_leases}"),
         };
         note::leave(founding.folder(), &format!("{note}{revived}"))?;
         let formation = Formation {

@@ -3,8 +3,8 @@
 //! Everything in the node's log counts, also what is perhaps on no other: an acknowledged write may be there alone, and
 //! of one that was not acknowledged nobody was told that it was not done.
 
-use super::{Founded, Founder, read_note};
-use crate::state::{self, Store};
+use super::{Founded, Founder, LeaseSelection, read_note};
+use crate::state::{self, StateView, Store};
 use conclave_raft::{
     formation::{Founding, finish_founding},
     identity::ClusterId,
@@ -94,11 +94,23 @@ impl Survivor {
         self.log.committed().map_or(0, |committed| committed.index)
     }
 
-    /// Founds a new cluster on all that it has. Its data is set aside.
+    /// Founds a new cluster on all that it has. Its data is set aside. Only leases without an expiry survive.
     ///
     /// # Errors
     /// Damage, or a directory that cannot be written. It is as before then.
     pub fn recover(self) -> io::Result<Founded> {
+        self.recover_reviewed(|_| Ok(LeaseSelection::without_expiry()))
+    }
+
+    /// Like [`Self::recover`], but `review` sees a copy of the state with the whole log applied, and selects the leases
+    /// that survive.
+    ///
+    /// # Errors
+    /// As for [`Self::recover`], or that of `review`. The directory is unchanged then.
+    pub fn recover_reviewed<E: From<io::Error>>(
+        self,
+        review: impl FnOnce(&StateView) -> Result<LeaseSelection, E>,
+    ) -> Result<Founded, E> {
         let Self {
             founder,
             directory,
@@ -120,6 +132,7 @@ impl Survivor {
         if let Some(before) = read_note(&founder.data_dir)? {
             note = format!("{before}, then {note}");
         }
-        founder.found(founding, store, was.dev, &note)
+        let leases = review(&store.view())?;
+        Ok(founder.found(founding, store, &leases, was.dev, &note)?)
     }
 }

@@ -1,9 +1,9 @@
 //! Founds a cluster on a backup, in a data directory that belongs to no cluster.
 
-use super::{Founded, Founder};
+use super::{Founded, Founder, LeaseSelection};
 use crate::{
     backup::{self, BackupError, Contents, Header},
-    state::{self, Filling, Store},
+    state::{self, Filling, StateView, Store},
 };
 use conclave_raft::{
     formation::{Founding, finish_founding},
@@ -15,11 +15,14 @@ use conclave_raft::{
         segments::SegmentDisk,
     },
 };
-use std::io::{self, Read};
+use std::{
+    convert::Infallible,
+    io::{self, Read},
+};
 
 impl Founder {
     /// Founds a new cluster on a backup. `tell` hears how far it is, as of [`backup::verify`]; `accept` looks at what
-    /// was read before anything counts, and says why it is not to be used.
+    /// was read before anything counts, and says why it is not to be used. Only leases without an expiry survive.
     ///
     /// # Errors
     /// The backup is not whole or not accepted, the directory belongs to a cluster, or it cannot be written. It is as
@@ -30,6 +33,23 @@ impl Founder {
         tell: impl FnMut(&Header, u64),
         accept: impl FnOnce(&Contents) -> Result<(), String>,
     ) -> Result<Founded, BackupError> {
+        let review = |_: &StateView| Ok::<_, Infallible>(LeaseSelection::without_expiry());
+        let Ok(founded) = self.restore_reviewed(source, tell, accept, review)?;
+        Ok(founded)
+    }
+
+    /// Like [`Self::restore`], but `review` sees the restored state before it takes effect, and selects the leases that
+    /// survive. If `review` fails, its error is the inner one, and the directory is unchanged.
+    ///
+    /// # Errors
+    /// As for [`Self::restore`].
+    pub fn restore_reviewed<E>(
+        &self,
+        source: impl Read,
+        tell: impl FnMut(&Header, u64),
+        accept: impl FnOnce(&Contents) -> Result<(), String>,
+        review: impl FnOnce(&StateView) -> Result<LeaseSelection, E>,
+    ) -> Result<Result<Founded, E>, BackupError> {
         let directory = DirectoryLock::take(&self.data_dir)?;
         finish_founding(&directory)?;
         self.check_that_it_is_nobodys()?;
@@ -50,7 +70,12 @@ impl Founder {
             ..
         } = &contents.header;
         let note = format!("restore of cluster {cluster_id} up to entry {}", position.index);
-        Ok(self.found(founding, Store::open(&state)?, *dev, &note)?)
+        let store = Store::open(&state)?;
+        let reviewed = review(&store.view());
+        match reviewed {
+            Ok(leases) => Ok(Ok(self.found(founding, store, &leases, *dev, &note)?)),
+            Err(error) => Ok(Err(error)),
+        }
     }
 
     fn check_that_it_is_nobodys(&self) -> io::Result<()> {

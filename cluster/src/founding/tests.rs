@@ -1,11 +1,11 @@
 //! What is founded holds what its state held, and nothing of the data directory is lost.
 
-use super::{Founded, Founder, note::read_note};
+use super::{Founded, Founder, LeaseSelection, note::read_note};
 use crate::{
-    apply::tests::fixtures::{Bench, at, grant, lease, pairs_of, put},
+    apply::tests::fixtures::{Bench, at, grant, lease, pairs_of, put, tick},
     backup::{Backup, BackupError},
     command::{Grant, Operation, Which},
-    state::{self, Store, Table},
+    state::{self, StateView, Store, Table},
 };
 use conclave_raft::{
     identity::ClusterId,
@@ -185,6 +185,82 @@ fn of_leases_only_those_live_again_that_have_neither_an_end_nor_counted_uses() {
     bench.store = store;
     bench.run(Operation::Grant(mortal(2)));
     bench.scanned_digest();
+}
+
+#[test]
+fn selected_leases_survive_as_previewed_and_still_expire() {
+    const HOUR_MS: u64 = 3_600_000;
+    let (mut bench, directory) = (filled(), tempfile::tempdir().unwrap());
+    let expiring = |byte, parent: Option<u8>| Grant {
+        lifetime_ms: Some(HOUR_MS),
+        parent: parent.map(lease),
+        ..grant(byte)
+    };
+    let counted = Grant {
+        uses: Some(2),
+        ..expiring(3, None)
+    };
+    for grant in [
+        expiring(1, None),
+        expiring(2, Some(1)),
+        counted,
+        expiring(4, Some(3)),
+        // Not selected, and so its child is revoked too.
+        grant(5),
+        expiring(6, Some(5)),
+        // The child of a released lease is an orphan.
+        expiring(7, None),
+        expiring(8, Some(7)),
+        expiring(9, None),
+    ] {
+        bench.run(Operation::Grant(grant));
+    }
+    for (byte, release) in [(7, true), (9, false)] {
+        let lease = lease(byte);
+        bench.run(Operation::Revoke { lease, release });
+    }
+    let last = bench.store.applied().unwrap().position.unwrap();
+    let mut previewed = Vec::new();
+    let review = |view: &StateView| {
+        let selection = LeaseSelection::new(|lease| lease.ends_ms.is_some());
+        let preview = selection.preview(view, 0, |lease, _, survives| {
+            previewed.push((lease, survives));
+            Ok(())
+        });
+        preview.map(|()| selection)
+    };
+    let backup = backup_of(&bench);
+    let founded = founder(&directory).restore_reviewed(&backup[..], |_, _| {}, |_| Ok(()), review);
+    let founded = founded.unwrap().unwrap();
+    let expected = [1, 2, 3, 4, 5, 6, 8].map(|byte| (lease(byte), [1, 2, 8].contains(&byte)));
+    assert_eq!(previewed, expected);
+    assert_eq!(founded.living_leases, 3);
+
+    bench.store = check_founded(directory.path(), &founded, last);
+    bench.index = last.index + 2;
+    for (lease, survives) in expected {
+        let found = bench.store.view().lease(lease, 0).unwrap();
+        assert_eq!(found.map(|found| found.is_living), survives.then_some(true));
+    }
+    bench.time_ms += HOUR_MS;
+    for _ in 0..3 {
+        bench.command(&tick());
+    }
+    assert_eq!(bench.store.view().lease_rows().unwrap(), 0);
+    bench.scanned_digest();
+}
+
+#[test]
+fn a_failed_review_leaves_nothing() {
+    let (bench, directory) = (filled(), tempfile::tempdir().unwrap());
+    let backup = backup_of(&bench);
+    let rejected = founder(&directory).restore_reviewed(&backup[..], |_, _| {}, |_| Ok(()), |_| Err("no"));
+    assert_eq!(rejected.unwrap().unwrap_err(), "no");
+    assert_eq!(
+        fs::read_dir(directory.path()).unwrap().count(),
+        1,
+        "only the lock"
+    );
 }
 
 #[test]

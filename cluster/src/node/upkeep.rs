@@ -5,7 +5,7 @@
 use super::{Inner, Leadership, Rejoin, joins};
 use crate::{
     agreement::{Fault, looking_twice},
-    apply::{AUDIT_LIMIT_BYTES_MIN, LAST_PRUNED, first_rules},
+    apply::{AUDIT_LIMIT_BYTES_MIN, CHECKED_RETENTION, LAST_PRUNED, first_rules},
     command::Operation,
     state::{Meta, StateView},
 };
@@ -19,6 +19,12 @@ use tokio::time::Instant;
 
 /// How often it is looked whether there is anything to do.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// While maintenance is behind, the leader proposes a tick whenever no entry was applied for this long.
+const BACKLOG_PAUSE: Duration = Duration::from_millis(5);
+
+/// How long the leader works on that backlog before it looks at its other duties again.
+const BACKLOG_ROUND: Duration = Duration::from_secs(1);
 
 /// How long one piece of work may take before it is looked at again.
 const WORK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -125,6 +131,25 @@ impl Inner {
         if self.options.rejoin == Rejoin::Automatic {
             self.let_successors_take_over(status).await;
         }
+        self.work_off_backlog().await;
+    }
+
+    /// Each entry does only a small portion of maintenance, so an idle cluster needs many entries for a large backlog.
+    /// On a busy one the clients' entries do the work.
+    async fn work_off_backlog(&self) {
+        let until = Instant::now() + BACKLOG_ROUND;
+        while Instant::now() < until && has_backlog(&self.store.view()) {
+            let applied = self.store.view().applied_index();
+            tokio::time::sleep(BACKLOG_PAUSE).await;
+            if self.store.view().applied_index() != applied {
+                continue;
+            }
+            let tick = joins::upkeep(Operation::Tick);
+            let deadline = Instant::now() + WORK_TIMEOUT;
+            if self.proposer.propose(&tick, deadline).await.is_err() {
+                return;
+            }
+        }
     }
 
     fn due(&self, seen: &Leadership, founds: bool) -> io::Result<Vec<Operation>> {
@@ -177,6 +202,12 @@ impl Inner {
             }
         }
     }
+}
+
+/// Whether the last entry left maintenance undone that was due already. [`Inner::due`] reports read errors.
+fn has_backlog(view: &StateView) -> bool {
+    view.meta().rules_version >= CHECKED_RETENTION
+        && matches!(view.upkeep_due_ms(), Ok(Some(due_ms)) if due_ms <= view.time_ms())
 }
 
 /// What a new cluster prunes before its rules know the tree and what goes from it, no export could ever account for. So

@@ -9,8 +9,8 @@ use super::{
     digest::Digest,
     generation,
     meta::{
-        AUDIT_TREE_KEY, AuditTreeMeta, FOUNDINGS_KEY, FoundedOn, LEASES_KEY, Meta, RENAMED_LOGS_KEY,
-        RenamedLog,
+        AUDIT_TREE_KEY, AuditTreeMeta, FOUNDINGS_KEY, FoundedOn, LEASES_KEY, LeaseMeta, Meta,
+        RENAMED_LOGS_KEY, RenamedLog,
     },
     recent::Recent,
     recent_rows::{Moment, RecentRows},
@@ -19,7 +19,7 @@ use super::{
     transaction::{RUNNING_DIGEST_KEY, Transaction},
     view::{StateView, stored_meta},
 };
-use crate::{agreement::looking_twice, apply, node::Change};
+use crate::{agreement::looking_twice, apply, model::LeaseRecord, node::Change};
 use bytes::Bytes;
 use conclave_raft::{
     identity::ClusterId,
@@ -198,23 +198,31 @@ impl Store {
         })
     }
 
-    /// Buries, before a cluster is founded on this state, all leases but those without an end and without counted
-    /// uses, and tells how many live on. Nobody else has it open.
-    pub(crate) fn bury_mortal_leases(&self) -> io::Result<u64> {
+    /// Removes the leases that do not survive before a cluster is founded on this state, and returns how many do.
+    /// Nobody else has the state open.
+    pub(crate) fn keep_selected_leases(&self, selects: &dyn Fn(&LeaseRecord) -> bool) -> io::Result<u64> {
         let mut living = 0;
-        for table in apply::MORTAL {
+        for table in [Table::EndedLease, Table::Lease] {
             let mut after: Option<Vec<u8>> = None;
             loop {
-                let buried = self.write_at_rest(|rows| apply::bury_mortal(rows, table, after.as_deref()))?;
-                living += buried.1;
-                after = buried.0;
+                let (last, survivors) = self
+                    .write_at_rest(|rows| apply::remove_unselected(rows, table, after.as_deref(), selects))?;
+                living += survivors;
+                after = last;
                 if after.is_none() {
                     break;
                 }
             }
         }
         self.write_at_rest(|rows| {
-            rows.delete(Table::Meta, LEASES_KEY);
+            // The next expiry is a lower bound, so it stays valid for the survivors.
+            if let Some(before) = rows.get::<LeaseMeta>(Table::Meta, LEASES_KEY)? {
+                let due = LeaseMeta {
+                    first_end_ms: before.first_end_ms,
+                    ..LeaseMeta::default()
+                };
+                rows.put(Table::Meta, LEASES_KEY, &due);
+            }
             Ok(())
         })?;
         Ok(living)

@@ -8,7 +8,7 @@ use super::{
     view::StateView,
 };
 use crate::{
-    apply::WINDOW_MS,
+    apply::{Portions, WINDOW_MS},
     command::AtAuditLimit,
     model::{Action, AuditKey, AuditRecord},
 };
@@ -25,6 +25,7 @@ pub(super) fn due_ms(view: &StateView) -> io::Result<Option<u64>> {
 fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
     let (meta, keeping) = (view.meta(), view.audit_keeping()?.unwrap_or_default());
     let mut records = view.cursor(Table::Audit, &meta.audit.left(), Direction::Ascending);
+    let mut gaps = 0;
     while let Some((key, row)) = records.next()? {
         let may_go = meta.retention.at_limit != AtAuditLimit::PruneArchived
             || AuditKey::from_key(key).is_some_and(|key| key.index < keeping.archived_before);
@@ -38,7 +39,9 @@ fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
             return Ok(None);
         };
         let record: AuditRecord = view.decode(Table::Audit, row)?;
-        if record.action != Action::Prune {
+        // A full portion of gap records is merged into one, so the search ends there.
+        gaps += 1;
+        if record.action != Action::Prune || gaps >= Portions::of(meta.rules_version).pruned {
             let too_old_ms = record.time_ms.saturating_add(keep_ms);
             return Ok(Some(too_old_ms.max(keeping.look_ms)));
         }

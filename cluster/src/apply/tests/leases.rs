@@ -99,7 +99,7 @@ impl Edge {
         {
             self.0.command(&tick());
             ticks += 1;
-            assert!(ticks < 10_000, "there is always something to do");
+            assert!(ticks < 100_000, "there is always something to do");
         }
         ticks
     }

@@ -14,6 +14,7 @@
 //! | `bounds`      | nothing that is answered or remembered is large                      |
 //! | `unrecorded`  | what may be done without an audit record, and nothing else           |
 //! | `once`        | each proposal once, and lost answers given again                     |
+//! | `portions`    | one entry does little maintenance, and maintenance keeps up          |
 //! | `records`     | an audit record for everything, chained, bounded, found              |
 //! | `residents`   | what a put changes of a secret lies in its place's row               |
 //! | `retention`   | audit records go for their age, and only once they are archived      |
@@ -34,6 +35,7 @@ mod golden;
 mod leases;
 mod model;
 mod once;
+mod portions;
 mod records;
 mod refusals;
 mod residents;

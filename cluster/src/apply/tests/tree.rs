@@ -174,7 +174,7 @@ fn many_places_may_wait_and_are_mapped_in_parts() {
     let waiting = changed_places(&bench);
     assert_eq!(waiting, 24 * 1024);
     bench.run(Operation::MapPlaces);
-    assert_eq!(changed_places(&bench), waiting - 1024);
+    assert_eq!(changed_places(&bench), waiting - 64);
     keep_roots(&mut bench);
     assert_eq!(changed_places(&bench), 0);
     bench.run(Operation::MapPlaces);

@@ -282,7 +282,10 @@ mod tests {
         assert_eq!(&pairs_in(directory).unwrap(), pairs);
         for name in names(directory) {
             assert!(
-                name.ends_with(".segment") || name.ends_with(".started") || name == "CURRENT" || name == "LOCK",
+                name.ends_with(".segment")
+                    || name.ends_with(".started")
+                    || name == "CURRENT"
+                    || name == "LOCK",
                 "{name} is left"
             );
         }
