@@ -5,7 +5,7 @@ use super::{
     kept, lingering,
     machine::{Machine, Stop},
     resolve,
-    rules::FETCH,
+    rules::{CHECKED_RETENTION, FETCH},
     subject::Subject,
     version_count,
 };
@@ -49,14 +49,22 @@ pub(super) fn change(
     refused: Refused,
     subject: &mut Subject,
 ) -> Result<Done, Stop> {
-    let (id, mut secret) = resolve::living_secret(machine, at)?;
+    // A secret that is scheduled for deletion still holds values, and a restore would bring them back.
+    let reaches_deleted = change == VersionChange::Destroy && machine.meta.rules_version >= CHECKED_RETENTION;
+    let (id, mut secret) = match reaches_deleted {
+        true => resolve::secret(machine, at)?,
+        false => resolve::living_secret(machine, at)?,
+    };
     if refused.active
         && let Some(version) = resolve::standing_version(machine, (id, &secret))?
         && versions.contains(&version)
     {
         return Err(Refusal::ActiveVersion { version }.into());
     }
-    let must_keep_one = secret.settings.protected && takes_away(change) && is_any_left(machine, id)?;
+    let must_keep = match secret.settings.protected && takes_away(change) {
+        true => protected_availability(machine, id)?,
+        false => None,
+    };
     let mut changed = 0;
     let mut unchanged = OutcomeKind::NotFound;
     for &number in versions {
@@ -75,10 +83,18 @@ pub(super) fn change(
         if matches!(change, VersionChange::Destroy) {
             version_count::without_values(machine, id, changed)?;
         }
-        if must_keep_one && !is_any_left(machine, id)? {
+        if let Some(availability) = must_keep
+            && !has_version(machine, id, availability)?
+        {
             return Err(Refusal::Protected.into());
         }
-        machine.put_changed_secret(id, &mut secret)?;
+        if secret.deleted.is_some() {
+            // `changed_ms` of a deleted secret is shown as the time of its deletion.
+            secret.revision += 1;
+            machine.put_secret(id, &secret)?;
+        } else {
+            machine.put_changed_secret(id, &mut secret)?;
+        }
     } else if !refused.unfit {
         // Nobody is to be told of a change that there was not.
         subject.outcome = unchanged;
@@ -111,6 +127,12 @@ fn change_one(
     }
     let (now_ms, ends_stay) = (machine.now_ms(), ends_stay(machine));
     let (was_enabled, expires_ms) = (version.state == VersionState::Enabled, version.expires_ms);
+    let change = match change {
+        VersionChange::UndeleteFor { .. } if undelete_keeps_expiry(machine, &version) => {
+            VersionChange::Undelete
+        }
+        change => change,
+    };
     settle(machine, &mut version);
     let Ok(mut state) = state_after(version.state, change, now_ms, ends_stay) else {
         return Err(refusal(&version).into());
@@ -239,13 +261,66 @@ fn takes_away(change: VersionChange) -> bool {
     matches!(change, VersionChange::Destroy | VersionChange::Delete { .. })
 }
 
-/// Whether a protected secret has a version that is not deleted: its last one stays. By earlier rules that did not matter.
-fn is_any_left(machine: &Machine<'_, '_>, id: SecretId) -> io::Result<bool> {
-    let is_left = |version: &VersionRecord| {
-        let state = version.state_at(machine.now_ms());
-        matches!(state, VersionState::Enabled | VersionState::Disabled)
+/// Whether an undelete leaves a version's expiry unchanged.
+///
+/// An undelete restarts the timer of Vault's `delete_version_after`, which ends in [`EndAction::Delete`]. A future expiry
+/// with any other action was set through another API, and an undelete must not lift it.
+fn undelete_keeps_expiry(machine: &Machine<'_, '_>, version: &VersionRecord) -> bool {
+    machine.meta.rules_version >= CHECKED_RETENTION
+        && version.on_end != EndAction::Delete
+        && version
+            .expires_ms
+            .is_some_and(|expires_ms| expires_ms > machine.now_ms())
+}
+
+/// How far a version is from being lost, in ascending order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Availability {
+    /// Destroyed, or deleted and past its recovery window.
+    Lost,
+    /// Deleted, and recoverable until a deadline.
+    RecoverableForNow,
+    /// Deleted or expired, and recoverable without a deadline.
+    Recoverable,
+    /// Enabled or disabled.
+    Present,
+}
+
+impl Availability {
+    fn of(version: &VersionRecord, now_ms: u64) -> Self {
+        match version.state_at(now_ms) {
+            VersionState::Enabled | VersionState::Disabled => Self::Present,
+            VersionState::Deleted { until_ms } | VersionState::DeletedDisabled { until_ms } => match until_ms
+            {
+                None | Some(u64::MAX) => Self::Recoverable,
+                Some(until_ms) if until_ms > now_ms => Self::RecoverableForNow,
+                Some(_) => Self::Lost,
+            },
+            VersionState::Destroyed => Self::Lost,
+        }
+    }
+}
+
+/// The availability of a protected secret's best version, which no deletion may lower. An expiry still hides the last
+/// version, so the guard covers recoverable versions too.
+fn protected_availability(machine: &Machine<'_, '_>, id: SecretId) -> io::Result<Option<Availability>> {
+    use Availability::{Present, Recoverable, RecoverableForNow};
+    let guarded: &[Availability] = match machine.meta.rules_version {
+        rules if rules >= CHECKED_RETENTION => &[Present, Recoverable, RecoverableForNow],
+        rules if rules >= FETCH => &[Present],
+        _ => &[],
     };
-    Ok(machine.meta.rules_version >= FETCH && machine.highest_version(id, is_left)?.is_some())
+    for &availability in guarded {
+        if has_version(machine, id, availability)? {
+            return Ok(Some(availability));
+        }
+    }
+    Ok(None)
+}
+
+fn has_version(machine: &Machine<'_, '_>, id: SecretId, at_least: Availability) -> io::Result<bool> {
+    let qualifies = |version: &VersionRecord| Availability::of(version, machine.now_ms()) >= at_least;
+    Ok(machine.highest_version(id, qualifies)?.is_some())
 }
 
 /// There is no such change from this state.

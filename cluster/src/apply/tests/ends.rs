@@ -2,8 +2,9 @@
 
 use super::fixtures::*;
 use crate::{
+    apply::CHECKED_RETENTION,
     command::{Done, Expected, Operation, Outcome, Proposal, Put, Refusal, VersionChange, Which},
-    model::{EndAction, VersionState},
+    model::{EndAction, SecretSettings, VersionState},
 };
 
 fn change(number: u32, change: VersionChange) -> Operation {
@@ -218,4 +219,74 @@ fn of_many_who_race_for_the_only_disclosure_one_has_it() {
         // Whose answer was lost has it again, and nobody else.
         assert_eq!(bench.apply(first), outcomes);
     }
+}
+
+#[test]
+fn the_expired_last_version_of_a_protected_secret_is_not_destroyed() {
+    for rules in [CHECKED_RETENTION - 1, CHECKED_RETENTION] {
+        let mut bench = Bench::new();
+        bench.raise_rules_to(rules);
+        let settings = SecretSettings {
+            protected: true,
+            ..SecretSettings::default()
+        };
+        bench.put(Put {
+            create: Some(create(settings)),
+            lifetime_ms: Some(100),
+            on_end: Some(EndAction::Delete),
+            ..put(1, 10)
+        });
+        bench.time_ms += 100;
+        let destroy = change(1, VersionChange::Destroy);
+        if rules < CHECKED_RETENTION {
+            bench.run(destroy);
+        } else {
+            assert_eq!(bench.refused(destroy), Refusal::Protected);
+        }
+    }
+}
+
+#[test]
+fn an_undelete_keeps_a_future_expiry_that_it_does_not_manage() {
+    for on_end in [EndAction::Disable, EndAction::DeleteFor { recoverable_ms: 10 }] {
+        let mut bench = Bench::with_newest_rules();
+        bench.put(Put {
+            lifetime_ms: Some(100),
+            on_end: Some(on_end),
+            ..put(1, 10)
+        });
+        let expires_ms = bench.secret(1).versions[0].expires_ms;
+        let undelete = || change(1, VersionChange::UndeleteFor { lifetime_ms: None });
+        bench.run(undelete());
+        bench.run(change(1, VersionChange::Delete { recoverable_ms: None }));
+        bench.run(undelete());
+        assert_eq!(state(&mut bench), VersionState::Enabled);
+        assert_eq!(bench.secret(1).versions[0].expires_ms, expires_ms);
+    }
+}
+
+#[test]
+fn a_version_of_a_deleted_secret_can_be_destroyed() {
+    let mut bench = Bench::with_newest_rules();
+    bench.put(put(1, 10));
+    bench.run(Operation::Delete {
+        at: at(1),
+        recoverable_ms: Some(1_000),
+    });
+    let deleted_ms = bench.secret(1).changed_ms;
+    bench.time_ms += 10;
+    let by_id = |change| Operation::ChangeKnownVersions {
+        at: Expected::Id(id(1)),
+        versions: vec![version(1)],
+        change,
+    };
+    assert_eq!(bench.refused(by_id(VersionChange::Disable)), Refusal::NotFound);
+    bench.run(by_id(VersionChange::Destroy));
+    assert_eq!(bench.secret(1).changed_ms, deleted_ms);
+    bench.run(Operation::Restore {
+        secret: id(1),
+        place: place(1),
+    });
+    assert_eq!(state(&mut bench), VersionState::Destroyed);
+    bench.scanned_digest();
 }

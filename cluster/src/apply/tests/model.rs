@@ -3,7 +3,7 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::{FETCH, NEWEST_RULES},
+    apply::{CHECKED_RETENTION, FETCH, NEWEST_RULES},
     command::{
         Activation, Command, Done, Expected, Grant, Look, NumberChoice, Operation, Outcome, Precondition,
         Put, Refusal, SameValue, Step, VersionChange, Which,
@@ -219,7 +219,7 @@ impl Model {
                 spare_active,
                 refuse_destroyed,
             } => {
-                let id = self.living(*at)?;
+                let id = self.changeable(*at, *change)?;
                 if *spare_active
                     && let Some(active) = self.standing(id)
                     && versions.contains(&version(active))
@@ -232,7 +232,7 @@ impl Model {
                 })
             }
             Operation::ChangeKnownVersions { at, versions, change } => {
-                let id = self.living(*at)?;
+                let id = self.changeable(*at, *change)?;
                 self.change(id, versions, *change, |model, version| {
                     Ok(model.change_one(id, version, *change, false).unwrap_or(false))
                 })
@@ -556,7 +556,7 @@ impl Model {
     ) -> Result<Answer, Refusal> {
         let takes_away = matches!(change, VersionChange::Delete { .. } | VersionChange::Destroy);
         let is_protected = self.rules >= FETCH && self.secrets[&id].settings.protected;
-        let must_keep_one = is_protected && takes_away && self.has_any_left(id);
+        let best_before = self.best_version_rank(id);
         let mut any = false;
         for &version in versions {
             any |= one(self, version)?;
@@ -564,19 +564,32 @@ impl Model {
         if any {
             self.touch(id);
         }
-        if must_keep_one && !self.has_any_left(id) {
+        if is_protected && takes_away && self.best_version_rank(id) < best_before {
             return Err(Refusal::Protected);
         }
         Ok(Answer::Done)
     }
 
-    /// Whether a version is not deleted.
-    fn has_any_left(&self, id: SecretId) -> bool {
-        let mut shown = self.secrets[&id]
-            .versions
-            .values()
-            .map(|row| row.shown(self.now_ms));
-        shown.any(|state| matches!(state, VersionState::Enabled | VersionState::Disabled))
+    /// The secret whose versions are changed. Those of a deleted secret can only be destroyed.
+    fn changeable(&self, at: Expected, change: VersionChange) -> Result<SecretId, Refusal> {
+        match change {
+            VersionChange::Destroy if self.rules >= CHECKED_RETENTION => self.any(at),
+            _ => self.living(at),
+        }
+    }
+
+    /// 3: a version is not deleted; 2: one can always be recovered; 1: one can be recovered for now; 0: none.
+    fn best_version_rank(&self, id: SecretId) -> u8 {
+        use VersionState::{Deleted, DeletedDisabled, Destroyed, Disabled, Enabled};
+        let rank = |row: &ModelVersion| match row.shown(self.now_ms) {
+            Enabled | Disabled => 3,
+            Destroyed => 0,
+            _ if self.rules < CHECKED_RETENTION => 0,
+            Deleted { until_ms } | DeletedDisabled { until_ms } => {
+                until_ms.map_or(2, |until_ms| u8::from(until_ms > self.now_ms))
+            }
+        };
+        self.secrets[&id].versions.values().map(rank).max().unwrap_or(0)
     }
 
     fn change_one(
@@ -597,6 +610,12 @@ impl Model {
         let secret = self.get(id);
         let row = secret.versions.get_mut(&version.get()).unwrap();
         let was_enabled = row.state == Enabled;
+        let keeps_expiry =
+            rules >= CHECKED_RETENTION && row.on_end != EndAction::Delete && row.expires_ms > Some(now_ms);
+        let change = match change {
+            VersionChange::UndeleteFor { .. } if keeps_expiry => VersionChange::Undelete,
+            change => change,
+        };
         let before = if rules >= FETCH {
             row.shown(now_ms)
         } else {

@@ -294,7 +294,7 @@ fn a_protected_secret_keeps_a_version() {
         Refusal::Protected
     );
     bench.run(of(&[1], VersionChange::Destroy));
-    // What was deleted before is destroyed all the same: else nobody could ever clear it away.
+    // A version that was deleted before the protection is destroyed once its recovery window has passed.
     let configure = |settings| Operation::Configure {
         at: at(1),
         metadata: None,
@@ -303,6 +303,11 @@ fn a_protected_secret_keeps_a_version() {
     bench.run(configure(protected(false)));
     bench.run(of(&[2], deletion));
     bench.run(configure(protected(true)));
+    assert_eq!(
+        bench.refused(of(&[2], VersionChange::Destroy)),
+        Refusal::Protected
+    );
+    bench.time_ms += 10;
     bench.run(of(&[2], VersionChange::Destroy));
 }
 
