@@ -15,6 +15,9 @@ RUN cargo build --locked --profile distribution --bin conclave && cp target/dist
 FROM ${PROGRAM} AS program
 
 FROM debian:12-slim
+# CA roots, for identity providers with public certificates. A base image that has them needs no network here.
+RUN dpkg --status ca-certificates >/dev/null 2>&1 || { apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*; }
 RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/conclave
 COPY --from=program /conclave /usr/bin/conclave
 COPY --from=program /licences /usr/share/doc/conclave/licences

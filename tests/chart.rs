@@ -36,13 +36,25 @@ async fn kubernetes_takes_what_it_renders_and_nodes_their_configuration() {
             .into_iter()
             .chain(env::split_paths(&env::var_os("PATH").expect("a path"))),
     );
-    let made = Command::new(deployment("make-keys"))
+    let mut make_keys = Command::new(deployment("make-keys"));
+    make_keys
         .arg(folder.path().join("keys"))
         .env("PATH", path.expect("a path"))
         .env("NODES", "conclave-0 conclave-1 conclave-2")
-        .env("HOSTS", "conclave.secrets.svc")
-        .output();
-    succeeded("make-keys", &made.expect("it runs"));
+        .env("HOSTS", "conclave.secrets.svc");
+    succeeded("make-keys", &make_keys.output().expect("it runs"));
+    // A second run renews the nodes' certificates, issues no further operator certificate, and names only paths that exist.
+    let certificates = || {
+        ["conclave-0/node.pem", "client/client.pem"].map(|file| fs::read(folder.path().join("keys").join(file)).expect("a certificate"))
+    };
+    let [node, operator] = certificates();
+    let renewed = make_keys.output().expect("it runs");
+    succeeded("make-keys", &renewed);
+    let [renewed_node, renewed_operator] = certificates();
+    assert!(node != renewed_node && operator == renewed_operator);
+    for line in String::from_utf8_lossy(&renewed.stdout).lines() {
+        assert!(line.split_once(": ").is_some_and(|(path, _)| Path::new(path).exists()), "{line}");
+    }
     let keys = folder.path().join("keys/conclave-1");
     for kind in ["beside-certificates", "secret", "shares", "cert-manager"] {
         let etc = folder.path().join(kind);

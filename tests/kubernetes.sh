@@ -50,6 +50,7 @@ in_kubernetes() {
   step "install as the manual says"
   make_namespace secrets
   helm install conclave deployment/helm/conclave --namespace secrets --set storage.className=disks --wait --timeout 5m
+  eventually is_rolled_out
   printf s3cret | conclave put app/database-password
   eventually one_leads
   expect no "$(account_may patch pods/conclave-0)"
@@ -87,6 +88,7 @@ in_kubernetes() {
 
   step "settings want a restart, of one node after the other"
   upgrade --set 'settings.limits\.connections=500' --wait --timeout 5m
+  eventually is_rolled_out
   [ "$before" != "$(pods)" ] || { echo "no pod was replaced"; exit 1; }
   expect s3cret "$(conclave get app/database-password)"
   if upgrade --set nodes=1; then echo "two of three were taken away"; exit 1; fi
@@ -181,7 +183,14 @@ drain() {
 
 upgrade() { helm upgrade conclave deployment/helm/conclave --namespace secrets --set storage.className=disks "$@"; }
 
-pods() { kubectl --namespace secrets get pods --output jsonpath='{.items[*].metadata.uid}'; }
+is_rolled_out() {
+  local status
+  status=$(kubectl --namespace secrets get statefulset conclave \
+    --output jsonpath='{.metadata.generation} {.status.observedGeneration} {.status.updatedReplicas} {.status.readyReplicas}')
+  [ "$status" = "${status%% *} ${status%% *} 3 3" ]
+}
+
+pods() { kubectl --namespace secrets get pods --selector app.kubernetes.io/name=conclave --output jsonpath='{.items[*].metadata.uid}'; }
 
 ready() { kubectl --namespace "$1" wait --for condition=Ready pod --all --timeout 5s; }
 
@@ -202,7 +211,8 @@ open_by_hand() {
   vault 1 status
   unseal 2 "$keys"
   eventually ready people
-  expect "0 0 0 0 0 0" "$(kubectl --namespace people get pods --output jsonpath='{.items[*].status.containerStatuses[*].restartCount}')"
+  expect "0 0 0 0 0 0" "$(kubectl --namespace people get pods --selector app.kubernetes.io/name=conclave \
+    --output jsonpath='{.items[*].status.containerStatuses[*].restartCount}')"
 }
 
 # A way to a pod that is not ready, for whoever may have one.

@@ -72,7 +72,7 @@ install_needs() {
 
 start_debian() {
   step "start a Debian system"
-  debootstrap --variant=minbase --include=systemd-sysv bookworm "$folder/debian" >"$folder/debootstrap.log"
+  debootstrap --variant=minbase --include=systemd-sysv,ca-certificates bookworm "$folder/debian" >"$folder/debootstrap.log"
   trap stop EXIT
   systemd-nspawn --directory "$folder/debian" --boot --private-network --register=no --keep-unit --console=pipe \
     </dev/null >"$folder/system.log" 2>&1 &

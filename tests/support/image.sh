@@ -24,7 +24,8 @@ stop_engine() {
 make_debian_image() {
   local program=$1 library
   step "make the image of Debian"
-  debootstrap --variant=minbase bookworm "$folder/debian" >"$folder/debootstrap.log"
+  # The engine has no network, so Dockerfile cannot install the CA roots.
+  debootstrap --variant=minbase --include=ca-certificates bookworm "$folder/debian" >"$folder/debootstrap.log"
   for library in $(ldd "$program" | grep -o '/[^ ]*librocksdb[^ ]*'); do install -D "$library" "$folder/debian$library"; done
   chmod a+x "$folder/debian/root"
   tar -C "$folder/debian" -c . | docker import - "$(sed -n 's/^FROM \(debian:.*\)$/\1/p' Dockerfile)"

@@ -43,7 +43,18 @@ grants: |
 # Other keys of docs/configuration.md, as "section.key": value.
 settings: {}
 
+# More for the nodes' container, in the format of a pod spec: a proxy, CA files, a volume for the audit archive.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# Lets the Kubernetes auth method use the pods' own service account: mounts its token into the nodes' container and binds
+# it to the ClusterRole system:auth-delegator.
+kubernetesAuth:
+  enabled: false
+
 storage:
+  # Enough for small clusters; 100,000 secrets and a full audit log need 12Gi. Kubernetes does not let an upgrade change it.
   size: 10Gi
   # Default: the cluster's. It has to sync fast.
   className: ""

@@ -87,6 +87,8 @@ func read(t *testing.T, file, document string) (string, string, any) {
 	}
 	object, isKnown := map[string]any{
 		"Certificate":         &certificates.Certificate{},
+		"ClusterRoleBinding":  &rbac.ClusterRoleBinding{},
+		"Deployment":          &apps.Deployment{},
 		"ConfigMap":           &core.ConfigMap{},
 		"Issuer":              &certificates.Issuer{},
 		"PodDisruptionBudget": &policy.PodDisruptionBudget{},
@@ -193,6 +195,60 @@ func TestRightsAreReadWithoutARestartAndSettingsWithOne(t *testing.T) {
 		if reflect.DeepEqual(usual, template(values)) {
 			t.Errorf("%s: nobody reads them", name)
 		}
+	}
+}
+
+func TestOnlyTheRolloutControllerReplacesPods(t *testing.T) {
+	objects, err := render(t, map[string]any{"nodeSelector": map[string]any{"pool": "secrets"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := nodes(t, objects)
+	if set.Spec.UpdateStrategy.Type != apps.OnDeleteStatefulSetStrategyType {
+		t.Errorf("Kubernetes replaces pods itself: %+v", set.Spec.UpdateStrategy)
+	}
+	controller := objects["Deployment conclave-rollout"].(*apps.Deployment).Spec.Template
+	if name := "app.kubernetes.io/name"; controller.Labels[name] == set.Spec.Selector.MatchLabels[name] {
+		t.Error("the disruption budget counts the controller as a node")
+	}
+	if controller.Spec.NodeSelector["pool"] != "secrets" || set.Spec.Template.Spec.NodeSelector["pool"] != "secrets" {
+		t.Error("the node selector is missing")
+	}
+	for _, rule := range objects["Role conclave-rollout"].(*rbac.Role).Rules {
+		if len(rule.ResourceNames) == 0 || (rule.Verbs[0] != "get" && rule.Resources[0] != "pods/eviction") {
+			t.Errorf("the controller has too many permissions: %+v", rule)
+		}
+	}
+}
+
+func TestNodesGetExtraVolumesVariablesAndTheirServiceAccount(t *testing.T) {
+	objects, err := render(t, map[string]any{
+		"extraEnv":          []any{map[string]any{"name": "HTTPS_PROXY", "value": "http://proxy:3128"}},
+		"extraVolumes":      []any{map[string]any{"name": "archive", "emptyDir": map[string]any{}}},
+		"extraVolumeMounts": []any{map[string]any{"name": "archive", "mountPath": "/archive"}},
+		"kubernetesAuth":    map[string]any{"enabled": true},
+		"leaderService":     map[string]any{"enabled": false},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pod := nodes(t, objects).Spec.Template.Spec
+	node := pod.Containers[0]
+	if last := node.Env[len(node.Env)-1]; last.Name != "HTTPS_PROXY" || last.Value != "http://proxy:3128" {
+		t.Errorf("%+v", node.Env)
+	}
+	mounted := map[string]bool{}
+	for _, mount := range node.VolumeMounts {
+		for _, volume := range pod.Volumes {
+			mounted[mount.MountPath] = mounted[mount.MountPath] || volume.Name == mount.Name
+		}
+	}
+	if !mounted["/archive"] || !mounted["/var/run/secrets/kubernetes.io/serviceaccount"] {
+		t.Errorf("%v", mounted)
+	}
+	binding := objects["ClusterRoleBinding secrets:conclave:auth-delegator"].(*rbac.ClusterRoleBinding)
+	if binding.RoleRef.Name != "system:auth-delegator" || binding.Subjects[0].Name != pod.ServiceAccountName {
+		t.Errorf("%+v", binding)
 	}
 }
 

@@ -30,3 +30,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{- define "conclave.image" -}}
 {{- printf "%s:%s" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) | quote -}}
 {{- end -}}
+
+{{- define "conclave.rolloutLabels" -}}
+app.kubernetes.io/name: conclave-rollout
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end -}}

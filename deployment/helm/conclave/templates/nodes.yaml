@@ -13,10 +13,11 @@ metadata:
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.nodes }}
-  # A majority is needed before any of them is ready. Updates go one by one all the same.
+  # No pod is ready before a quorum runs, so they must start together.
   podManagementPolicy: Parallel
+  # With Parallel, a RollingUpdate stops a second pod while one is down. The controller in rollout.yaml updates them.
   updateStrategy:
-    type: RollingUpdate
+    type: OnDelete
   selector:
     matchLabels:
       {{- include "conclave.selector" . | nindent 6 }}
@@ -51,23 +52,7 @@ spec:
       # More than preStop and twice limits.shutdown_grace_ms.
       terminationGracePeriodSeconds: 30
       enableServiceLinks: false
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . | quote }}
-        {{- end }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . | quote }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "conclave.scheduling" . | nindent 6 }}
       affinity:
         podAntiAffinity:
           {{- if .Values.spread }}
@@ -114,6 +99,9 @@ spec:
             - name: CONCLAVE_{{ $key | replace "." "__" | upper }}
               value: {{ if kindIs "string" $value }}{{ $value | quote }}{{ else }}{{ $value | toJson | quote }}{{ end }}
             {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - name: api
               containerPort: 8200
@@ -121,7 +109,7 @@ spec:
               containerPort: 8201
             - name: metrics
               containerPort: 8202
-          # Ready is who serves and votes: so the next one is stopped only when the others can do without it.
+          # A pod is ready when its node serves and votes. Rollouts and drains wait for that.
           #
           # There is no livenessProbe: a node that cannot go on ends by itself. One that waits, for the others, for its seal
           # key or for people, would only lose what it has.
@@ -159,6 +147,14 @@ spec:
             - name: seal
               mountPath: /etc/conclave/seal
               readOnly: true
+            {{- end }}
+            {{- if (.Values.kubernetesAuth).enabled }}
+            - name: kubernetes
+              mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+              readOnly: true
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
         {{- if .Values.leaderService.enabled }}
         - name: leader-label
@@ -247,6 +243,11 @@ spec:
             items:
               - { key: node-ca.pem, path: node-ca.pem }
             {{- end }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if or .Values.leaderService.enabled (.Values.kubernetesAuth).enabled }}
         - name: kubernetes
           projected:
             defaultMode: 0440

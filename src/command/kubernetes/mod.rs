@@ -1,0 +1,30 @@
+//! `conclave kubernetes`: the helper processes that the Helm chart runs next to the nodes.
+
+mod api;
+mod label_leader;
+mod roll_pods;
+
+use super::{Failure, output::Format};
+use clap::{Args, Subcommand};
+
+/// For nodes that run in Kubernetes. The Helm chart uses it.
+#[derive(Args, Debug)]
+pub struct Kubernetes {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    LabelLeader(label_leader::LabelLeader),
+    RollPods(roll_pods::RollPods),
+}
+
+impl Kubernetes {
+    pub async fn run(self, _: Format) -> Result<(), Failure> {
+        match self.action {
+            Action::LabelLeader(command) => command.run().await,
+            Action::RollPods(command) => command.run().await,
+        }
+    }
+}
