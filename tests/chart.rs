@@ -45,7 +45,8 @@ async fn kubernetes_takes_what_it_renders_and_nodes_their_configuration() {
     succeeded("make-keys", &make_keys.output().expect("it runs"));
     // A second run renews the nodes' certificates, issues no further operator certificate, and names only paths that exist.
     let certificates = || {
-        ["conclave-0/node.pem", "client/client.pem"].map(|file| fs::read(folder.path().join("keys").join(file)).expect("a certificate"))
+        ["conclave-0/node.pem", "client/client.pem"]
+            .map(|file| fs::read(folder.path().join("keys").join(file)).expect("a certificate"))
     };
     let [node, operator] = certificates();
     let renewed = make_keys.output().expect("it runs");
@@ -53,7 +54,11 @@ async fn kubernetes_takes_what_it_renders_and_nodes_their_configuration() {
     let [renewed_node, renewed_operator] = certificates();
     assert!(node != renewed_node && operator == renewed_operator);
     for line in String::from_utf8_lossy(&renewed.stdout).lines() {
-        assert!(line.split_once(": ").is_some_and(|(path, _)| Path::new(path).exists()), "{line}");
+        assert!(
+            line.split_once(": ")
+                .is_some_and(|(path, _)| Path::new(path).exists()),
+            "{line}"
+        );
     }
     let keys = folder.path().join("keys/conclave-1");
     for kind in ["beside-certificates", "secret", "shares", "cert-manager"] {

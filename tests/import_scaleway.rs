@@ -191,8 +191,9 @@ async fn lists_that_change_between_their_pages_are_no_success(new: &TestCluster)
         let shown: Vec<Value> = list
             .numbers
             .iter()
-            .skip((page - 1) * 100)
-            .take(100)
+            // Fewer than the requested 100.
+            .skip((page - 1) * 70)
+            .take(70)
             .map(shown)
             .collect();
         let reply = Reply::of(json!({field: shown, "total_count": list.numbers.len()}));

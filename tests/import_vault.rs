@@ -196,6 +196,7 @@ async fn a_store_moves_with_its_history() {
         ("shared", "another text"),
         ("auth/approle/batch", "is not here as it is there"),
         ("auth/approle/web", "alike"),
+        ("default", "it grants more here"),
     ] {
         let told = outcome(&later, name).to_string();
         assert!(told.contains(expected), "{name}: {told}");
@@ -493,6 +494,9 @@ async fn a_real_server_moves() {
         .await;
     let role = json!({"token_policies": ["ops"], "secret_id_ttl": "1h", "token_ttl": "10m"});
     there.ask("POST", "auth/approle/role/web", role).await;
+    there
+        .ask("POST", "sys/auth/unused", json!({"type": "approle"}))
+        .await;
 
     // What docs/operations.md names is enough.
     let policy = r#"
@@ -501,6 +505,8 @@ async fn a_real_server_moves() {
         path "sys/policies/acl/*"  { capabilities = ["read"] }
         path "auth/approle/role/*" { capabilities = ["read", "list"] }
         path "sys/mounts/auth/+/tune" { capabilities = ["read"] }
+        path "identity/lookup/entity" { capabilities = ["update"] }
+        path "identity/group/id/*" { capabilities = ["read"] }
     "#;
     there
         .ask("POST", "sys/policies/acl/mover", json!({"policy": policy}))
@@ -557,6 +563,30 @@ async fn a_real_server_moves() {
     let again = import(&[]).await;
     assert!(again.status.success(), "{again:?}");
     assert!(printed(&again).contains("copied: 0"), "{again:?}");
+    for absent in [
+        "another text",
+        "default-ceiling",
+        "not checked against their entities",
+    ] {
+        assert!(!printed(&again).contains(absent), "{again:?}");
+    }
+
+    // An empty AppRole mount is no obstacle, and a disabled entity is noticed.
+    let secret_id = there
+        .ask("POST", "auth/approle/role/web/secret-id", json!({}))
+        .await;
+    let role_id = there
+        .ask("GET", "auth/approle/role/web/role-id", Value::Null)
+        .await;
+    let login = json!({"role_id": role_id["data"]["role_id"], "secret_id": secret_id["data"]["secret_id"]});
+    let entity = there.ask("POST", "auth/approle/login", login).await["auth"]["entity_id"].clone();
+    let entity = format!("identity/entity/id/{}", entity.as_str().expect("an ID"));
+    there.ask("POST", &entity, json!({"disabled": true})).await;
+    let as_root = run(&new, &administrator, &there.address, "root", None, &[]).await;
+    assert_eq!(as_root.status.code(), Some(5), "{as_root:?}");
+    for expected in ["its entity is disabled", "auth/unused was left out", "old/ (kv)"] {
+        assert!(printed(&as_root).contains(expected), "{as_root:?}");
+    }
 
     // A deleted version comes with its value for a token that may undelete it, and stays deleted on both sides.
     let notes = new.path().join("undeleted");
@@ -871,7 +901,7 @@ impl Does {
 }
 
 /// Runs the command as this caller. `trusted`: whose authority the other server's certificate has; else this cluster's.
-async fn run(
+pub async fn run(
     cluster: &TestCluster,
     identity: &Identity,
     address: &str,

@@ -23,6 +23,7 @@ mod edge;
 mod first_path;
 mod import_deleted;
 mod import_many;
+mod import_permissions;
 mod import_scaleway;
 mod import_setec;
 mod import_vault;

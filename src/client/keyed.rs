@@ -3,6 +3,7 @@
 use super::{
     Client, ClientError, Repetition, SettingsError,
     settings::parse_server,
+    source_retries::SourceRetries,
     transport::{Accept, Request},
 };
 use crate::{
@@ -15,7 +16,7 @@ use reqwest::{
     header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 use zeroize::Zeroizing;
 
 /// A client that presents something with every request. Cheap to clone.
@@ -23,6 +24,8 @@ use zeroize::Zeroizing;
 pub struct KeyedClient {
     client: Client,
     headers: HeaderMap,
+    /// `None` for our own cluster, whose nodes the client tries in turn.
+    retries: Option<Arc<SourceRetries>>,
 }
 
 /// An answer, whatever its status. It may hold a value, so it cannot be printed.
@@ -46,6 +49,7 @@ impl KeyedClient {
         Ok(Self {
             client: Client::with(http, [address].into(), None, timeout)?,
             headers: HeaderMap::new(),
+            retries: Some(Arc::default()),
         })
     }
 
@@ -54,6 +58,7 @@ impl KeyedClient {
         Self {
             client: client.clone(),
             headers: HeaderMap::new(),
+            retries: None,
         }
     }
 
@@ -82,15 +87,22 @@ impl KeyedClient {
         if !body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
-        let request = Request {
-            method,
+        let request = |accept| Request {
+            method: method.clone(),
             path: path.to_owned(),
-            headers,
-            body,
+            headers: headers.clone(),
+            body: body.clone(),
             repetition: Repetition::Harmless,
-            accept: Accept::Served,
+            accept,
         };
-        let response = self.client.send(request).await?;
+        let response = match &self.retries {
+            Some(retries) => {
+                retries
+                    .send(&self.client, || request(Accept::ServedOrRateLimited))
+                    .await?
+            }
+            None => self.client.send(request(Accept::Served)).await?,
+        };
         Ok(KeyedAnswer {
             status: response.status,
             body: response.body,

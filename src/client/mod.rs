@@ -17,6 +17,7 @@ mod refused_certificate;
 mod setec;
 mod setec_server;
 mod settings;
+mod source_retries;
 mod transport;
 
 pub use backup::Download;

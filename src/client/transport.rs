@@ -68,6 +68,8 @@ pub(super) struct Request {
 pub(super) enum Accept {
     /// Those that do not say that another node, or a later time, would do better.
     Served,
+    /// Those, and a 429, which the caller retries itself.
+    ServedOrRateLimited,
     /// All: the question is about the node itself.
     Any,
 }
@@ -254,7 +256,12 @@ impl Client {
             }
             Err(error) => return Attempt::Unknown(outbound::describe(error)),
         };
-        if request.accept == Accept::Any || !asks_to_try_again(status, retry_after.is_some()) {
+        let is_accepted = match request.accept {
+            Accept::Served => false,
+            Accept::ServedOrRateLimited => status == StatusCode::TOO_MANY_REQUESTS,
+            Accept::Any => true,
+        };
+        if is_accepted || !asks_to_try_again(status, retry_after.is_some()) {
             return Attempt::Answered(Response { status, body });
         }
         let (reason, is_unknown) = match serde_json::from_slice::<ErrorBody>(&body) {

@@ -10,6 +10,7 @@ use crate::{
     },
 };
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// What became of a secret, or of something else that was copied.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -60,6 +61,9 @@ struct Summary {
     /// Versions whose value stayed where it was.
     #[serde(skip_serializing_if = "is_none")]
     only_numbers: usize,
+    /// The names of objects at the source that the import does not copy, by kind.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    not_copied: BTreeMap<&'static str, Vec<String>>,
     /// What else was not copied.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
@@ -73,6 +77,8 @@ pub(super) struct Report {
     summary: Summary,
     /// Whether it was ended before all was looked at.
     is_broken_off: bool,
+    /// How many of each kind differ or were refused.
+    mismatches: BTreeMap<&'static str, usize>,
     /// In which nobody has to look at anything.
     plain: Rows,
     /// The others.
@@ -88,6 +94,8 @@ struct Rows {
     left_out: usize,
 }
 
+/// The text report shows this many names of each kind that is not copied; JSON has all.
+const NOT_COPIED_NAMES_MAX: usize = 50;
 const PLAIN_ROWS_MAX: usize = 1_000;
 const STRIKING_ROWS_MAX: usize = 100_000;
 
@@ -132,6 +140,17 @@ impl Imported {
     }
 }
 
+/// The noun for this many objects of a kind.
+fn noun(kind: &str, count: usize) -> String {
+    match (kind, count) {
+        ("rules of", _) => "mount configuration".to_owned(),
+        ("login", _) => noun("auth mount", count),
+        (_, 1) => kind.to_owned(),
+        ("policy", _) => "policies".to_owned(),
+        _ => format!("{kind}s"),
+    }
+}
+
 /// Numbers of versions, for people.
 pub(super) fn listed(numbers: &[u32]) -> String {
     let numbers: Vec<String> = numbers.iter().map(u32::to_string).collect();
@@ -168,6 +187,7 @@ impl Report {
                 ..Summary::default()
             },
             is_broken_off: false,
+            mismatches: BTreeMap::new(),
             plain: rows(PLAIN_ROWS_MAX),
             striking: rows(STRIKING_ROWS_MAX),
         }
@@ -179,6 +199,12 @@ impl Report {
             self.format.print(imported, String::new)?;
         }
         self.summary.count(imported);
+        if matches!(imported.outcome, Outcome::Differs(_) | Outcome::Refused(_)) {
+            *self
+                .mismatches
+                .entry(imported.kind.unwrap_or("secret"))
+                .or_default() += 1;
+        }
         let is_plain =
             matches!(imported.outcome, Outcome::Copied | Outcome::Alike) && imported.only_numbers.is_empty();
         let rows = if is_plain {
@@ -193,6 +219,13 @@ impl Report {
     /// Tells in the end of something else that was not copied.
     pub(super) fn note(&mut self, note: impl Into<String>) {
         self.summary.notes.push(note.into());
+    }
+
+    /// Names objects of one kind that stay at the source.
+    pub(super) fn not_copied(&mut self, kind: &'static str, names: Vec<String>) {
+        if !names.is_empty() {
+            self.summary.not_copied.insert(kind, names);
+        }
     }
 
     /// It ends before all was looked at. `left`: so many secrets, where that is known.
@@ -240,6 +273,14 @@ impl Report {
             if left_out > 0 {
                 text += &format!("and {left_out} more; --json tells of each\n");
             }
+            for (kind, names) in &self.summary.not_copied {
+                let (shown, more) = names.split_at(names.len().min(NOT_COPIED_NAMES_MAX));
+                // The source chose these names: they must not control the terminal.
+                text += &format!("\nNot copied, {kind}: {}", shown.join(", ").escape_debug());
+                if !more.is_empty() {
+                    text += &format!(", and {} more; --json names each", more.len());
+                }
+            }
             for note in &self.summary.notes {
                 text += &format!("\n{note}");
             }
@@ -261,14 +302,20 @@ impl Report {
                 "it was broken off; run it again to go on".to_owned(),
             ));
         }
-        let others = summary.differs + summary.refused;
-        if others > 0 {
-            let reason = format!("{others} secrets are not here as they are there");
+        if !self.mismatches.is_empty() {
+            let counts = self
+                .mismatches
+                .iter()
+                .map(|(kind, count)| format!("{count} {}", noun(kind, *count)));
+            let reason = format!(
+                "these are not here as they are there: {}",
+                counts.collect::<Vec<_>>().join(", ")
+            );
             return Err(Failure::Invalid(reason));
         }
         if summary.unreadable > 0 {
             let (server, unreadable) = (self.server, summary.unreadable);
-            let reason = format!("{server} does not let you read {unreadable} secrets");
+            let reason = format!("{server} does not let you read {unreadable} of the entries above");
             return Err(ClientError::Denied(reason).into());
         }
         Ok(())

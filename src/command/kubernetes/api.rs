@@ -59,18 +59,28 @@ impl ApiClient {
     }
 
     /// Reads an object. `None`: it does not exist.
-    pub(super) async fn get<T: DeserializeOwned>(&self, group: ApiGroup, path: &str) -> Result<Option<T>, String> {
+    pub(super) async fn get<T: DeserializeOwned>(
+        &self,
+        group: ApiGroup,
+        path: &str,
+    ) -> Result<Option<T>, String> {
         let (site, response) = self.request(Method::GET, group, path, None).await?;
         if response.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
-        response.read(&site).map(Some).map_err(|error| format!("{path}: {error}"))
+        response
+            .read(&site)
+            .map(Some)
+            .map_err(|error| format!("{path}: {error}"))
     }
 
     /// Sends a JSON body, as a merge patch if the method is PATCH.
     pub(super) async fn write(&self, method: Method, path: &str, body: &Value) -> Result<(), String> {
         let (site, response) = self.request(method, CORE, path, Some(body)).await?;
-        response.succeeded(&site).map(drop).map_err(|error| error.to_string())
+        response
+            .succeeded(&site)
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 
     async fn request(
@@ -116,7 +126,10 @@ fn address_from_environment() -> Result<String, Failure> {
         std::env::var(name)
             .map_err(|_| Failure::Usage(format!("{name} is not set: outside a pod, pass --kubernetes")))
     };
-    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+    let (host, port) = (
+        variable("KUBERNETES_SERVICE_HOST")?,
+        variable("KUBERNETES_SERVICE_PORT")?,
+    );
     let host = if host.contains(':') {
         format!("[{host}]")
     } else {

@@ -71,7 +71,8 @@ impl LabelLeader {
     async fn label(&self, api: &ApiClient, role: &str) -> Result<(), String> {
         // Permission to patch the pod itself would allow changing its image; the status subresource does not.
         let patch = json!({ "metadata": { "labels": { "conclave/role": role } } });
-        api.write(Method::PATCH, &format!("pods/{}/status", self.pod), &patch).await
+        api.write(Method::PATCH, &format!("pods/{}/status", self.pod), &patch)
+            .await
     }
 }
 

@@ -42,7 +42,10 @@ impl RollPods {
                 _ = polls.tick() => {}
                 _ = stop.recv() => return Ok(()),
             }
-            let message = self.reconcile(&api).await.unwrap_or_else(|error| format!("will retry: {error}"));
+            let message = self
+                .reconcile(&api)
+                .await
+                .unwrap_or_else(|error| format!("will retry: {error}"));
             if message != last_message {
                 eprintln!("conclave: {message}");
                 last_message = message;
@@ -53,7 +56,10 @@ impl RollPods {
     /// Takes at most one step, and describes it.
     async fn reconcile(&self, api: &ApiClient) -> Result<String, String> {
         let path = format!("statefulsets/{}", self.stateful_set);
-        let set: StatefulSet = api.get(APPS, &path).await?.ok_or_else(|| format!("{path} does not exist"))?;
+        let set: StatefulSet = api
+            .get(APPS, &path)
+            .await?
+            .ok_or_else(|| format!("{path} does not exist"))?;
         if set.status.observed_generation < set.metadata.generation {
             return Ok(format!("waiting for Kubernetes to process the change to {path}"));
         }
@@ -65,7 +71,10 @@ impl RollPods {
         }
         match next_step(&pods) {
             Step::Done => Ok("no pod is outdated".to_owned()),
-            Step::Wait(names) => Ok(format!("the rollout waits until these pods are ready: {}", names.join(", "))),
+            Step::Wait(names) => Ok(format!(
+                "the rollout waits until these pods are ready: {}",
+                names.join(", ")
+            )),
             Step::Evict(PodState { name, uid, .. }) => {
                 // The UID keeps a late request from evicting the pod's replacement.
                 let eviction = json!({
@@ -74,9 +83,14 @@ impl RollPods {
                     "metadata": { "name": name },
                     "deleteOptions": { "preconditions": { "uid": uid } },
                 });
-                match api.write(Method::POST, &format!("pods/{name}/eviction"), &eviction).await {
+                match api
+                    .write(Method::POST, &format!("pods/{name}/eviction"), &eviction)
+                    .await
+                {
                     Ok(()) => Ok(format!("evicted the outdated pod {name}")),
-                    Err(error) => Err(format!("cannot evict {name} (429 means that the disruption budget is used up): {error}")),
+                    Err(error) => Err(format!(
+                        "cannot evict {name} (429 means that the disruption budget is used up): {error}"
+                    )),
                 }
             }
         }
@@ -117,8 +131,12 @@ fn next_step(pods: &[PodState]) -> Step<'_> {
 impl PodState {
     fn new(name: String, pod: Option<Pod>, update_revision: &str) -> Self {
         // A terminating pod keeps its Ready condition for a while.
-        let Some(Pod { metadata, status }) = pod.filter(|pod| pod.metadata.deletion_timestamp.is_none()) else {
-            return Self { name, ..Self::default() };
+        let Some(Pod { metadata, status }) = pod.filter(|pod| pod.metadata.deletion_timestamp.is_none())
+        else {
+            return Self {
+                name,
+                ..Self::default()
+            };
         };
         let label = |key: &str| metadata.labels.get(key).map(String::as_str);
         let is_ready = |condition: &Condition| condition.r#type == "Ready" && condition.status == "True";

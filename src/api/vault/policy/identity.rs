@@ -74,6 +74,14 @@ impl Template {
         !self.gaps.is_empty()
     }
 
+    /// The path with its templates unfilled.
+    pub(super) fn to_text(&self) -> String {
+        let gaps = self.gaps.iter();
+        gaps.fold(self.beginning.clone(), |path, (selector, text)| {
+            format!("{path}{{{{{selector}}}}}{text}")
+        })
+    }
+
     /// The path for somebody. `None`: it is no path for them, since something is not known, or must not be filled in.
     pub(super) fn filled(
         &self,

@@ -24,6 +24,7 @@ mod fuzz;
 mod identity;
 mod keys_filter;
 mod lexer;
+mod outline;
 mod parameters;
 mod parser;
 mod pattern;
@@ -36,6 +37,7 @@ pub use acl::{Acl, Granted};
 pub use built_in::{DEFAULT, RESPONSE_WRAPPING};
 pub use identity::{Alias, Entity, Filling, Group, Identity};
 pub use keys_filter::KeysFilter;
+pub use outline::RuleOutline;
 pub use parameters::Parameters;
 pub use request::{Allowed, Operation, Request};
 pub(super) use {

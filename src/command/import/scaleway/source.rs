@@ -123,14 +123,22 @@ impl Source {
         &'a self,
         is_stopped: &'a AtomicBool,
     ) -> impl Stream<Item = Result<Secret, ClientError>> + 'a {
-        let begin = (VecDeque::new(), Some((1, None)));
+        let begin = (VecDeque::new(), Some((1, 0, None)));
         stream::unfold(Some(begin), move |walk| async move {
             let (mut secrets, mut page) = walk?;
             while secrets.is_empty() {
-                let (number, before) = page?;
+                let (number, listed, before) = page?;
                 match self.next_page(number, before).await {
                     Ok(found) => {
-                        page = (found.secrets.len() >= PAGE).then(|| (number + 1, Some(found.end())));
+                        let listed = listed + found.secrets.len();
+                        page = match PageEnd::after(found.secrets.len(), listed, found.total_count) {
+                            PageEnd::More => Some((number + 1, listed, Some(found.end()))),
+                            PageEnd::Complete => None,
+                            PageEnd::Incomplete => {
+                                self.has_shifted.set(true);
+                                None
+                            }
+                        };
                         secrets = found.secrets;
                     }
                     Err(error) => return Some((Err(error), None)),
@@ -223,10 +231,12 @@ impl Source {
             if *at_first.get_or_insert(total_count) != total_count {
                 return Err(Halt::Secret(changed()));
             }
-            let is_last = versions.len() < PAGE;
+            let end = PageEnd::after(versions.len(), all.len() + versions.len(), total_count);
             all.extend(versions);
-            if is_last {
-                break;
+            match end {
+                PageEnd::More => {}
+                PageEnd::Complete => break,
+                PageEnd::Incomplete => return Err(Halt::Secret(changed())),
             }
         }
         Ok(all)
@@ -255,6 +265,26 @@ impl Source {
             return Err(broken("its data does not have its checksum"));
         }
         Ok(value.into())
+    }
+}
+
+/// What follows a page of a list.
+#[derive(PartialEq, Debug)]
+enum PageEnd {
+    More,
+    Complete,
+    /// The list ended before its `total_count`.
+    Incomplete,
+}
+
+impl PageEnd {
+    /// A server may return fewer items than were requested, so a short page alone does not end a list.
+    fn after(page_items: usize, listed_items: usize, total_count: u64) -> Self {
+        match (page_items, (listed_items as u64) < total_count) {
+            (0, true) => Self::Incomplete,
+            (_, true) | (PAGE.., _) => Self::More,
+            _ => Self::Complete,
+        }
     }
 }
 

@@ -7,9 +7,14 @@
 //! | `walk`     | all its names, folder by folder, never all at once                     |
 //! | `undelete` | deleted versions with their values: undeleted there for a moment       |
 //! | `here`     | the same store in the cluster, made if it is not there                 |
-//! | `rights`   | policies, and AppRole's roles                                          |
+//! | `rights`   | AppRole mounts and roles, by way of `policies`, `accessors`, `identity` |
+//! | `inventory`| everything at the source that is not copied                            |
 
+mod accessors;
 mod here;
+mod identity;
+mod inventory;
+mod policies;
 mod rights;
 mod server;
 mod source;
@@ -29,6 +34,7 @@ use crate::{
 use clap::Args;
 use futures::StreamExt;
 use here::{Here, Store};
+use inventory::ImportScope;
 use server::Server;
 use source::Source;
 use std::path::PathBuf;
@@ -38,6 +44,7 @@ use walk::Found;
 /// Copies a key/value store of Vault or OpenBao: each version of each secret under its number and in its state, with custom
 /// metadata and the rules for versions. Then the policies, and the roles of AppRole, that the token may see. Nothing changes
 /// there, so that of a deleted version only the number is copied, unless --undelete is given. It can be broken off at any time.
+/// The report names everything else at the source, and a role that would grant more here is left out (exit code 5).
 ///
 /// Run again it copies what changed in the secrets there; what was changed here stays, and is named. Old versions go here as
 /// max_versions dropped them there, and a changed value of a store without versions replaces its copy. A policy, a role or the
@@ -147,6 +154,10 @@ impl Vault {
                 ),
             }
         }
+        let scope = ImportScope {
+            mount,
+            has_policies_and_roles: !self.only_secrets && here.is_some() && to == mount,
+        };
         if let Some(here) = here {
             here.close().await;
         }
@@ -160,9 +171,13 @@ impl Vault {
             }
         });
         let copies = copies.buffer_unordered(self.at_once);
-        let ended = copy_all(copies, &destination.is_stopped, &mut report, format).await?;
+        let mut ended = copy_all(copies, &destination.is_stopped, &mut report, format).await?;
         if destination.is_stopped.into_inner() {
             report.break_off(0);
+        } else if ended.is_ok() {
+            ended = inventory::report_not_copied(&server, &scope, &mut report)
+                .await
+                .map_err(Failure::from);
         }
         if self.undelete.is_none() && report.has_only_numbers() {
             report.note(WITHOUT_VALUES);

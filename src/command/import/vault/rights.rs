@@ -1,55 +1,82 @@
-//! Policies, and the roles of AppRole, as far as the token may see them.
+//! Copies AppRole mounts, then policies, then roles, as far as the token may see them.
 //!
-//! Invariant: a role that is made here gives no other rights than it gives there.
+//! Invariant: no role is created that grants more here than at the source, and an existing one that does is reported as
+//! a difference. Where the token cannot read enough to check this, the report says so.
 
 use super::{
     super::{
         into::changed,
         report::{Imported, Outcome, Report},
     },
+    accessors::AccessorMap,
     here::Here,
+    identity::{EntityLookup, depends_on_entity, loss_may_grant_more},
+    policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier},
     server::{Server, path_of},
 };
-use crate::{client::ClientError, command::Failure};
+use crate::{api::vault::policy::RuleOutline, client::ClientError, command::Failure};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
 
-/// These every server has, and each its own.
-const BUILT_IN: [&str; 3] = [DEFAULT, "response-wrapping", "root"];
-/// The one of them that can be changed, and that tokens have by themselves.
-const DEFAULT: &str = "default";
+const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities: the token needs `update` on identity/lookup/entity and \
+    `read` on identity/group/id/* there. A role whose entity is disabled or has a restricting policy grants more here.";
 
-const POLICIES: &str = "sys/policies/acl";
-
-/// Copies them.
 pub(super) async fn copy(
     there: &Server,
     here: &Here,
     is_dry_run: bool,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let mut rights = Rights {
+    let servers = Servers {
         there,
         here: &here.server,
         is_dry_run,
-        policies: BTreeMap::new(),
     };
-    rights.policies(report).await?;
-    rights.roles(report).await
+    let (mounts, accessors) = servers.prepare_mounts(report).await?;
+    let mut policies = PolicyCopier::new(servers, accessors);
+    policies.copy_all(report).await?;
+    let mut roles = RoleCopier {
+        servers,
+        default: policies.compare_default(report).await?,
+        policies,
+        entities_there: EntityLookup::new(there),
+        entities_here: EntityLookup::new(&here.server),
+        are_entities_unchecked: false,
+        is_default_used: false,
+        reduced_roles: Vec::new(),
+    };
+    roles.copy_all(&mounts, report).await
 }
 
-struct Rights<'a> {
-    there: &'a Server,
-    here: &'a Server,
+/// The source and the destination.
+#[derive(Clone, Copy)]
+pub(super) struct Servers<'a> {
+    pub(super) there: &'a Server,
+    pub(super) here: &'a Server,
     is_dry_run: bool,
-    /// What became of each policy.
-    policies: BTreeMap<String, Outcome>,
 }
 
-#[derive(Deserialize)]
-struct Policy {
-    policy: String,
+/// An AppRole mount whose roles can be copied.
+struct AppRoleMount {
+    name: String,
+    /// The URL path of its roles.
+    folder: String,
+    roles: Vec<String>,
+    accessor_there: String,
+    /// `None` in a dry run that would create it.
+    accessor_here: Option<String>,
+}
+
+struct RoleCopier<'a> {
+    servers: Servers<'a>,
+    policies: PolicyCopier<'a>,
+    default: DefaultPolicy,
+    entities_there: EntityLookup<'a>,
+    entities_here: EntityLookup<'a>,
+    are_entities_unchecked: bool,
+    is_default_used: bool,
+    /// Roles that lose permissions with their entity.
+    reduced_roles: Vec<String>,
 }
 
 /// For how many seconds tokens live that are given at a mount, where a role does not say it, and at most.
@@ -59,88 +86,58 @@ struct Lifetimes {
     max_lease_ttl: u64,
 }
 
-impl Rights<'_> {
-    async fn policies(&mut self, report: &mut Report) -> Result<(), Failure> {
-        let Some(names) = self.names(POLICIES).await? else {
-            report.note("Policies were left out: the token may not list them there.");
-            return Ok(());
-        };
-        for name in names.iter().filter(|name| !BUILT_IN.contains(&name.as_str())) {
-            let outcome = self.policy(name).await?;
-            report.tell(&Imported::other("policy", name, outcome))?;
-        }
-        if names.iter().any(|name| name == DEFAULT)
-            && matches!(self.policy(DEFAULT).await?, Outcome::Differs(_))
+impl Servers<'_> {
+    /// Creates the AppRole mounts that have roles, and pairs the auth mounts that have the same path and type on both servers.
+    async fn prepare_mounts(&self, report: &mut Report) -> Result<(Vec<AppRoleMount>, AccessorMap), Failure> {
+        let (mounts_there, _) = self.there.all_mounts().await?;
+        let accessor = |mounted: &Value| mounted["accessor"].as_str().unwrap_or_default().to_owned();
+        let mut approle_mounts = Vec::new();
+        for (mount, there) in mounts_there
+            .auth
+            .iter()
+            .filter(|(_, mounted)| mounted["type"] == "approle")
         {
-            report.note(
-                "The policy \"default\" has another text there, and was not copied, for each server has its own. What somebody \
-                 added to it there, tokens may not do here.",
-            );
-        }
-        Ok(())
-    }
-
-    /// Copies a policy, unless that was tried already.
-    async fn policy(&mut self, name: &str) -> Result<Outcome, ClientError> {
-        if let Some(outcome) = self.policies.get(name) {
-            return Ok(outcome.clone());
-        }
-        let outcome = match path_of(name) {
-            Some(path) => self.policy_at(&format!("{POLICIES}/{path}")).await?,
-            None => Outcome::Refused("no path leads to it".to_owned()),
-        };
-        self.policies.insert(name.to_owned(), outcome.clone());
-        Ok(outcome)
-    }
-
-    async fn policy_at(&self, path: &str) -> Result<Outcome, ClientError> {
-        let there: Option<Policy> = match self.there.read(path).await {
-            Err(ClientError::Denied(_)) => return Ok(Outcome::Unreadable),
-            there => there?,
-        };
-        let here: Option<Policy> = self.here.read(path).await?;
-        let text = |policy: &Option<Policy>| policy.as_ref().map(|policy| policy.policy.trim().to_owned());
-        match &there {
-            there if text(there) == text(&here) => Ok(Outcome::Alike),
-            Some(there) if here.is_none() => self.write(path, &json!({"policy": there.policy})).await,
-            Some(_) => Ok(Outcome::Differs("it has another text here".to_owned())),
-            None => Ok(Outcome::Differs("it is here alone".to_owned())),
-        }
-    }
-
-    async fn roles(&mut self, report: &mut Report) -> Result<(), Failure> {
-        let mounts = self.there.mounts().await?;
-        let is_approle = |mounted: &Value| mounted["type"] == "approle";
-        let mut has_copied = false;
-        for (mount, there) in mounts.auth.iter().filter(|(_, mounted)| is_approle(mounted)) {
             let mount = mount.trim_end_matches('/');
             let folder = path_of(mount).map(|path| format!("auth/{path}/role"));
-            let names = match &folder {
-                Some(folder) => self.names(folder).await?,
+            let roles = match &folder {
+                Some(folder) => self.there.names(folder).await?,
                 None => None,
             };
-            let (Some(folder), Some(names)) = (folder, names) else {
+            let (Some(folder), Some(roles)) = (folder, roles) else {
                 report.note(format!(
                     "Roles of auth/{mount} were left out: the token may not list them there."
                 ));
                 continue;
             };
-            if names.is_empty() || !self.make_method(mount, there, report).await? {
-                continue;
-            }
-            for name in names {
-                let outcome = match path_of(&name) {
-                    Some(path) => self.role(&format!("{folder}/{path}")).await?,
-                    None => Outcome::Refused("no path leads to it".to_owned()),
-                };
-                has_copied |= outcome == Outcome::Copied;
-                report.tell(&Imported::other("role", format!("auth/{mount}/{name}"), outcome))?;
+            if roles.is_empty() {
+                report.note(format!("auth/{mount} was left out: it has no roles."));
+            } else if self.make_method(mount, there, report).await? {
+                approle_mounts.push(AppRoleMount {
+                    name: mount.to_owned(),
+                    folder,
+                    roles,
+                    accessor_there: accessor(there),
+                    accessor_here: None,
+                });
             }
         }
-        if has_copied {
-            report.note("Roles keep their role-ids. Secret-ids no server shows: make new ones.");
+        let mounts_here = self.here.mounts().await?;
+        let mut accessors = AccessorMap::default();
+        for mount in &mut approle_mounts {
+            mount.accessor_here = mounts_here.auth.get(&format!("{}/", mount.name)).map(accessor);
+            // Stays where a dry run has not created the mount.
+            accessors.insert(&mount.accessor_there, &mount.accessor_there);
         }
-        Ok(())
+        for (path, there) in &mounts_there.auth {
+            if let Some(here) = mounts_here
+                .auth
+                .get(path)
+                .filter(|here| here["type"] == there["type"])
+            {
+                accessors.insert(&accessor(there), &accessor(here));
+            }
+        }
+        Ok((approle_mounts, accessors))
     }
 
     /// Sees to it that one can log in there by AppRole, and that tokens live no longer than there. False: that is not so.
@@ -155,7 +152,7 @@ impl Rights<'_> {
             _ => match self.lifetimes(&path, there, here).await? {
                 (there, None) => {
                     let wanted = json!({"type": "approle", "config": there});
-                    self.write(&format!("sys/auth/{path}"), &wanted).await?
+                    self.create(&format!("sys/auth/{path}"), &wanted).await?
                 }
                 (there, Some(here)) if there == here => return Ok(true),
                 (there, Some(_)) => Outcome::Differs(format!(
@@ -187,25 +184,98 @@ impl Rights<'_> {
         }
     }
 
-    async fn role(&mut self, path: &str) -> Result<Outcome, ClientError> {
-        let there = match read_role(self.there, path).await {
+    /// Writes an object that does not exist here yet. It differs if the destination ignores a field that has a value.
+    pub(super) async fn create(&self, path: &str, body: &Value) -> Result<Outcome, ClientError> {
+        #[derive(Deserialize)]
+        struct Response {
+            warnings: Vec<String>,
+        }
+        if self.is_dry_run {
+            return Ok(Outcome::Copied);
+        }
+        let warnings = match self.here.write(path, body).await {
+            Ok(response) => response
+                .read()
+                .map(|Response { warnings }| warnings)
+                .unwrap_or_default(),
+            Err(ClientError::Invalid(reason)) => return Ok(Outcome::Refused(reason)),
+            Err(error) => return Err(error),
+        };
+        let lists = warnings
+            .iter()
+            .filter_map(|warning| warning.split_once("unrecognized parameters: ["));
+        let ignored = lists.flat_map(|(_, list)| list.trim_end_matches(']').split(' '));
+        let ignored: Vec<&str> = ignored.filter(|field| !is_same(&body[*field], None)).collect();
+        Ok(match ignored[..] {
+            [] => Outcome::Copied,
+            _ => Outcome::Differs(format!(
+                "it was copied without these unsupported fields: {}",
+                ignored.join(", ")
+            )),
+        })
+    }
+}
+
+impl RoleCopier<'_> {
+    async fn copy_all(&mut self, mounts: &[AppRoleMount], report: &mut Report) -> Result<(), Failure> {
+        let mut has_copied = false;
+        for mount in mounts {
+            for role in &mount.roles {
+                let name = format!("auth/{}/{role}", mount.name);
+                let outcome = match path_of(role) {
+                    Some(path) => {
+                        self.copy(mount, &name, &format!("{}/{path}", mount.folder))
+                            .await?
+                    }
+                    None => Outcome::Refused("no path leads to it".to_owned()),
+                };
+                has_copied |= outcome == Outcome::Copied;
+                report.tell(&Imported::other("role", name, outcome))?;
+            }
+        }
+        if self.is_default_used && !self.default.gained.is_empty() {
+            let reason = format!(
+                "it grants more here, on {}; write the source's text here",
+                self.default.gained.join(", ")
+            );
+            report.tell(&Imported::other("policy", DEFAULT, Outcome::Differs(reason)))?;
+        }
+        report.not_copied(
+            "permissions that these roles get from an entity or a group",
+            std::mem::take(&mut self.reduced_roles),
+        );
+        if self.are_entities_unchecked {
+            report.note(ENTITIES_UNCHECKED);
+        }
+        if has_copied {
+            report.note("Roles keep their role-ids. Secret-ids no server shows: make new ones.");
+        }
+        Ok(())
+    }
+
+    async fn copy(&mut self, mount: &AppRoleMount, name: &str, path: &str) -> Result<Outcome, ClientError> {
+        let mut there = match read_role(self.servers.there, path).await {
             Ok(Some(role)) => role,
             Ok(None) => return Ok(changed()),
             Err(ClientError::Denied(_)) => return Ok(Outcome::Unreadable),
             Err(error) => return Err(error),
         };
-        let here = match read_role(self.here, path).await {
-            // There was no such way to log in when a trial began.
+        let here = match read_role(self.servers.here, path).await {
+            // A dry run has not created the mount.
             Err(ClientError::NotFound(_)) => None,
             found => found?,
         };
-        let Some(here) = here else {
-            if let Some(policy) = self.other_policy(&there).await? {
-                let reason = format!("policy {policy:?} is not here as it is there, and the role names it");
-                return Ok(Outcome::Refused(reason));
+        let obstacle = self.may_grant_more(mount, name, &there).await?;
+        let here = match (here, obstacle) {
+            (None, Some(reason)) => return Ok(Outcome::Refused(reason)),
+            (Some(_), Some(reason)) => {
+                return Ok(Outcome::Differs(format!("it may grant more here: {reason}")));
             }
-            let said = there.into_iter().filter(|(_, value)| !value.is_null());
-            return self.write(path, &said.collect::<Map<_, _>>()).await;
+            (None, None) => {
+                there.retain(|_, value| !value.is_null());
+                return self.servers.create(path, &there.into()).await;
+            }
+            (Some(here), None) => here,
         };
         let others: Vec<&str> = here
             .iter()
@@ -218,43 +288,110 @@ impl Rights<'_> {
         })
     }
 
-    /// A policy that a role names and that is not here as it is there.
-    async fn other_policy(&mut self, role: &Map<String, Value>) -> Result<Option<String>, ClientError> {
+    /// Why a token of this role may have a permission here that it lacks at the source.
+    async fn may_grant_more(
+        &mut self,
+        mount: &AppRoleMount,
+        name: &str,
+        role: &Map<String, Value>,
+    ) -> Result<Option<String>, ClientError> {
         // The second is what older servers call them.
         let named = ["token_policies", "policies"].map(|field| role.get(field).and_then(Value::as_array));
-        let named = named.into_iter().flatten().flatten().filter_map(Value::as_str);
-        for name in named.filter(|name| !BUILT_IN.contains(name)) {
-            if !matches!(self.policy(name).await?, Outcome::Alike | Outcome::Copied) {
-                return Ok(Some(name.to_owned()));
+        let named: Vec<&str> = named
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(Value::as_str)
+            .collect();
+        let mut own_rules = Vec::new();
+        for name in named.iter().filter(|name| !BUILT_IN.contains(name)) {
+            let policy = self.policies.copy(name).await?;
+            if !matches!(policy.outcome, Outcome::Alike | Outcome::Copied) {
+                return Ok(Some(format!(
+                    "policy {name:?} is not here as it is there, and the role names it"
+                )));
+            }
+            own_rules.extend(policy.rules.iter().flatten().cloned());
+        }
+        let mut rules = own_rules.clone();
+        if named.contains(&DEFAULT) || role.get("token_no_default_policy") != Some(&Value::Bool(true)) {
+            self.is_default_used = true;
+            rules.extend(self.default.rules.iter().cloned());
+            if self.default.is_unparsable
+                || self
+                    .default
+                    .lost
+                    .iter()
+                    .any(|lost| loss_may_grant_more(lost, &rules))
+            {
+                return Ok(Some(
+                    "the policy \"default\" restricts it there; write the same text here".to_owned(),
+                ));
             }
         }
+        let role_id = role.get("role_id").and_then(Value::as_str).unwrap_or_default();
+        self.loses_restriction_with_entity(mount, name, role_id, &own_rules, &rules)
+            .await
+    }
+
+    /// `own_rules` are those of the policies that the role names, and `rules` also those of `default`.
+    async fn loses_restriction_with_entity(
+        &mut self,
+        mount: &AppRoleMount,
+        name: &str,
+        role_id: &str,
+        own_rules: &[RuleOutline],
+        rules: &[RuleOutline],
+    ) -> Result<Option<String>, ClientError> {
+        let there = match self.entities_there.find(&mount.accessor_there, role_id).await {
+            Ok(Some(entity)) => entity,
+            Ok(None) => return Ok(None),
+            Err(ClientError::Denied(_) | ClientError::NotFound(_)) => {
+                self.are_entities_unchecked = true;
+                return Ok(None);
+            }
+            Err(ClientError::Invalid(reason)) => {
+                return Ok(Some(format!("its entity cannot be checked: {reason}")));
+            }
+            Err(error) => return Err(error),
+        };
+        let here = match &mount.accessor_here {
+            Some(accessor) => self.entities_here.find(accessor, role_id).await?,
+            None => None,
+        };
+        const REMEDY: &str = "create its entity, alias and groups here, and import again";
+        if there.is_disabled && !here.as_ref().is_some_and(|here| here.is_disabled) {
+            return Ok(Some(format!("its entity is disabled there; {REMEDY}")));
+        }
+        let mut is_reduced = false;
+        let is_lost = |policy: &&String| {
+            *policy != DEFAULT && !here.as_ref().is_some_and(|here| here.policies.contains(*policy))
+        };
+        for policy in there.policies.iter().filter(is_lost) {
+            let lost = self.policies.copy(policy).await?.rules.as_ref();
+            if lost.is_none_or(|lost| lost.iter().any(|lost| loss_may_grant_more(lost, rules))) {
+                return Ok(Some(format!(
+                    "the policy {policy:?} of its entity or groups restricts it there; {REMEDY}"
+                )));
+            }
+            is_reduced = true;
+        }
+        for rule in own_rules
+            .iter()
+            .filter(|rule| depends_on_entity(rule, &mount.accessor_there))
+        {
+            if loss_may_grant_more(rule, rules) {
+                return Ok(Some(format!(
+                    "the rule for {:?} restricts it by its entity, which is not copied",
+                    rule.path
+                )));
+            }
+            is_reduced = true;
+        }
+        if is_reduced {
+            self.reduced_roles.push(name.to_owned());
+        }
         Ok(None)
-    }
-
-    /// Writes something that is not here yet.
-    async fn write(&self, path: &str, body: &impl serde::Serialize) -> Result<Outcome, ClientError> {
-        if self.is_dry_run {
-            return Ok(Outcome::Copied);
-        }
-        match self.here.write(path, body).await {
-            Ok(_) => Ok(Outcome::Copied),
-            Err(ClientError::Invalid(reason)) => Ok(Outcome::Refused(reason)),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// All names below a path. `None`: the token may not list them.
-    async fn names(&self, path: &str) -> Result<Option<Vec<String>>, ClientError> {
-        let (mut all, mut after) = (Vec::new(), Some(String::new()));
-        while let Some(last) = after {
-            let page = match self.there.list(path, &last).await {
-                Err(ClientError::Denied(_)) => return Ok(None),
-                page => page?,
-            };
-            all.extend(page.names);
-            after = page.last;
-        }
-        Ok(Some(all))
     }
 }
 

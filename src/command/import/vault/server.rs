@@ -71,14 +71,19 @@ impl Server {
         if answer.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
-        let Envelope { data } = answer.expect()?;
-        Ok(Some(data))
+        match answer.expect() {
+            Ok(Envelope { data }) => Ok(Some(data)),
+            Err(ClientError::Other(reason)) => Err(ClientError::Other(format!("{path}: {reason}"))),
+            Err(error) => Err(error),
+        }
     }
 
     /// Names below a path, behind one of them.
     pub(super) async fn list(&self, path: &str, after: &str) -> Result<Page, ClientError> {
         #[derive(Deserialize)]
         struct Keys {
+            /// Missing from an empty list that comes with a warning, as Vault's about the unknown `limit`.
+            #[serde(default)]
             keys: Vec<String>,
         }
         let behind = match after {
@@ -89,6 +94,32 @@ impl Server {
         let found: Option<Keys> = self.read(&path).await?;
         let names = found.map(|found| found.keys).unwrap_or_default();
         Ok(Page::new(names, after, PAGE_NAMES))
+    }
+
+    /// All names below a path. `None`: the token may not list them.
+    pub(super) async fn names(&self, path: &str) -> Result<Option<Vec<String>>, ClientError> {
+        let (mut all, mut after) = (Vec::new(), Some(String::new()));
+        while let Some(last) = after {
+            let page = match self.list(path, &last).await {
+                Err(ClientError::Denied(_)) => return Ok(None),
+                page => page?,
+            };
+            all.extend(page.names);
+            after = page.last;
+        }
+        Ok(Some(all))
+    }
+
+    /// All mounts, and true; or, without permission to read the mount tables, those that the token has access to, and false.
+    pub(super) async fn all_mounts(&self) -> Result<(Mounts, bool), ClientError> {
+        let table = async |path: &str| match self.read(path).await {
+            Err(ClientError::Denied(_)) => Ok(None),
+            table => table,
+        };
+        match (table("sys/mounts").await?, table("sys/auth").await?) {
+            (Some(secret), Some(auth)) => Ok((Mounts { secret, auth }, true)),
+            _ => Ok((self.mounts().await?, false)),
+        }
     }
 
     /// Writes to a path.

@@ -270,12 +270,24 @@ impl Comparison {
         } else if here.active.is_some_and(|here| follows(here, false)) || follows(active, true) {
             self.to_activate = Some(active);
         } else {
+            let pair = here.versions.get(&active).zip(versions.get(&active));
+            let is_copy = pair.is_some_and(|(here, there)| {
+                !there.written.is_empty() && here.metadata.imported == there.written
+            });
+            let is_same_value = is_copy || self.to_note.contains(&active);
             let here = match here.active {
                 None => "no version".to_owned(),
                 Some(version) => format!("version {version}"),
             };
+            // If the secret was deleted and created again there, this number has an old value here.
+            let advice = match is_same_value {
+                true => "see `conclave activate`",
+                false => {
+                    "do not activate it before comparing the values: the secret may have been created again there"
+                }
+            };
             self.differs(format!(
-                "{here} is active here, version {active} there (see `conclave activate`)"
+                "{here} is active here, version {active} there ({advice})"
             ));
         }
     }
@@ -582,6 +594,21 @@ mod tests {
         assert_eq!((same.to_note, same.differences), (vec![number(1)], vec![]));
         let other = compare(&there(1, &[(1, Enabled, Some("b"))]), Some(&by_hand));
         assert_eq!(other.differences, ["version 1 has another value here"]);
+    }
+
+    #[test]
+    fn activation_is_advised_only_for_a_copy() {
+        for (written, is_advised) in [("at 1", true), ("before it was deleted there", false)] {
+            let present = here(2, &[(1, ENABLED, written, 1), (2, ENABLED, "at 2", 2)]);
+            let compared = compare(&there(1, &[(1, Enabled, None)]), Some(&present));
+            let differences = compared.differences.join("; ");
+            assert!(differences.contains("version 2 is active here"), "{differences}");
+            assert_eq!(
+                differences.contains("`conclave activate`"),
+                is_advised,
+                "{differences}"
+            );
+        }
     }
 
     #[test]
