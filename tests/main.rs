@@ -36,6 +36,7 @@ mod operator_commands;
 mod providers;
 mod recovery;
 mod released;
+mod released_format_2;
 mod resource_limits;
 mod scaleway;
 mod setec_document;

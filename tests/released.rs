@@ -36,7 +36,7 @@ const LAST: Stored = stored("app/after-kill", &[1], 1, b"without node-3");
 async fn released_data_directories_open_and_go_on() {
     let mut cluster = nodes_without_data(TestCluster::builder()).await;
     for node in 0..3 {
-        unpack(&cluster, node);
+        unpack(&cluster, FORMAT_1, node);
         cluster.spawn(node);
     }
     cluster.wait_until_serving().await;
@@ -88,12 +88,12 @@ async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step(
     const NODE: usize = 2;
     let mut cluster = nodes_without_data(TestCluster::builder().with_faults()).await;
     let data_dir = cluster.node(NODE).data_dir.clone();
-    unpack(&cluster, NODE);
+    unpack(&cluster, FORMAT_1, NODE);
     let whole = all_in(&data_dir);
     for loses_power in [true, false] {
         for sync in 1.. {
             fs::remove_dir_all(&data_dir).expect("it can be removed");
-            unpack(&cluster, NODE);
+            unpack(&cluster, FORMAT_1, NODE);
             cluster.faults(NODE).take_as_durable(&data_dir);
             cluster.set_environment(NODE, "CONCLAVE_TEST_KILL_AT_SYNC", sync.to_string());
             cluster.spawn(NODE);
@@ -203,15 +203,15 @@ const fn stored(name: &'static str, versions: &'static [u32], active: u32, value
     }
 }
 
-fn released(format: &str) -> PathBuf {
+pub fn released(format: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/released")
         .join(format)
 }
 
 /// Gives a node the data directory that was released.
-fn unpack(cluster: &TestCluster, node: usize) {
-    let archive = &released(FORMAT_1).join(format!("node-{}.tar.xz", node + 1));
+pub fn unpack(cluster: &TestCluster, format: &str, node: usize) {
+    let archive = &released(format).join(format!("node-{}.tar.xz", node + 1));
     let folder = cluster.node(node).config.parent().expect("the node's folder");
     let unpacked = Command::new("tar")
         .arg("--extract")
@@ -228,7 +228,7 @@ fn unpack(cluster: &TestCluster, node: usize) {
 }
 
 /// Runs the command without holding up the test's own tasks; it has to succeed.
-async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
+pub async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::from(cluster.command());
     let output = command
         .args(arguments)
@@ -240,10 +240,10 @@ async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     output
 }
 
-fn text(output: &Output) -> String {
+pub fn text(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).expect("text")
 }
 
-fn path(path: &Path) -> String {
+pub fn path(path: &Path) -> String {
     path.to_str().expect("a path in UTF-8").to_owned()
 }
