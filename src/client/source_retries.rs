@@ -5,6 +5,7 @@ use super::{
     keyed::told,
     transport::{FIRST_PAUSE, LONGEST_PAUSE, Request, Response},
 };
+use crate::outbound::Backoff;
 use reqwest::StatusCode;
 use std::time::Duration;
 use tokio::{
@@ -53,7 +54,7 @@ impl SourceRetries {
             return Ok(response);
         }
         let mut rejected_since = self.rejected_since.lock().await;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         let mut reason = told(&response.body);
         // If the server has stopped responding, the whole queue fails after one timeout, not one for each request.
         while rejected_since.get_or_insert_with(Instant::now).elapsed() < client.timeout() {
@@ -63,8 +64,7 @@ impl SourceRetries {
                 return Ok(response);
             }
             reason = told(&response.body);
-            sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            sleep(backoff.pause()).await;
         }
         Err(ClientError::Unavailable(format!(
             "the server's rate limit admitted no request for {} s ({reason}); if its interval is longer, raise --timeout-s",

@@ -99,7 +99,7 @@ impl ApiClient {
         let (namespace, ca, token) = (read("namespace")?, read("ca.crt")?, read("token")?);
         let url = format!("{}/{group}/namespaces/{}/{path}", self.address, namespace.trim());
         let site = Site::new(&url, &ca).map_err(|error| error.to_string())?;
-        let bearer = Zeroizing::new(format!("Bearer {}", token.trim()));
+        let bearer = Zeroizing::new(format!("Bearer {}", crate::credential::trim(&token)));
         let content_type = match method {
             Method::PATCH => "application/merge-patch+json",
             _ => "application/json",
