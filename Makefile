@@ -5,7 +5,7 @@
 .DEFAULT_GOAL := help
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
-.PHONY: help dev test clients openbao lint bench bench-hour jepsen soak planted simulate fuzz distribution package install needs
+.PHONY: help dev test clients openbao lint bench bench-hour jepsen soak planted simulate fuzz properties helm-rollout distribution package install needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -44,6 +44,8 @@ help:
 	@echo 'make bench-hour MINUTES=60  mixed load for an hour: memory, files, latency over time'
 	@echo 'make simulate  many seeds of the simulated cluster: SEEDS=1000, or one: SEED=7'
 	@echo 'make fuzz SECONDS=60  any bytes where peers, disks, clients and people give us some'
+	@echo 'make properties  all tests, with a random seed for the property tests; SEED=7 replays one'
+	@echo 'make helm-rollout  rolling updates of the Helm chart against a real Kubernetes API server'
 	@echo 'make lint    rustfmt and clippy, warnings denied'
 	@echo 'make distribution  the program as it is given to others, its manual, completions and licences'
 	@echo 'make package  the same as a Debian package, in target/debian'
@@ -113,6 +115,15 @@ simulate: needs
 fuzz: needs
 	cargo build --release --workspace
 	@scripts/fuzz $(SECONDS) $(TARGET)
+
+# Property tests have a fixed seed in `make test`. This runs them with a random one, or with SEED.
+properties: needs
+	@seed=$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')); echo "replay with: make properties SEED=$$seed"; \
+	  PROPTEST_RNG_SEED=$$seed $(MAKE) test
+
+helm-rollout: needs
+	cargo build --release --workspace --bin conclave
+	tests/helm-rollout.sh
 
 lint: needs
 	cargo fmt --all --check

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Upgrades a cluster of a released build to this one, a node at a time, while it is written to: nothing is lost, nobody
-# halts, and until the last one was upgraded a node goes back to the released build, which refuses what the new one
-# stored and begins anew.
+# Upgrades a cluster of a released build to this one, a node at a time and under load: no write is lost and no node halts.
+# Before that, one node is upgraded and rolled back. A release with the segment log (96c3294) continues on the same data;
+# one with the RocksDB log (93c5e20) must reject it, and rejoins with an empty data directory.
 #   tests/upgrade.sh RELEASED [PROGRAM]     by default the program that `make dev` builds
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -15,24 +15,27 @@ source tests/support/steps.sh
 main() {
   step "start three nodes of $("$released" version | head -n 1)"
   trap stop EXIT
-  "$released" dev --data-dir "$folder/cluster" --port-base 0 >"$folder/dev.log" 2>&1 &
+  CONCLAVE_ROOT_TOKEN=root "$released" dev --data-dir "$folder/cluster" --port-base 0 >"$folder/dev.log" 2>&1 &
   dev=$!
   eventually grep -q 'Ctrl-C stops' "$folder/dev.log"
   eval "$("$released" dev --data-dir "$folder/cluster" env)"
-  # Only nodes of this build know it.
+  # For a release without Vault's API, which creates no root token.
   export CONCLAVE_ROOT_TOKEN_FILE="$folder/root-token"
   (umask 077 && echo root >"$CONCLAVE_ROOT_TOKEN_FILE")
   put_without_end &
   load=$!
 
   step "node-1 there and back"
+  had_segments=$(find "$folder/cluster/node-1/data/log" -name '*.segment')
   run_with "$program" node-1
   stop_node node-1
-  if timeout "$patience_s" "$released" server --config "$folder/cluster/node-1/node.toml" >"$folder/refused" 2>&1; then
-    fail "the released build started on the new log"
+  if [ -z "$had_segments" ]; then
+    if timeout "$patience_s" "$released" server --config "$folder/cluster/node-1/node.toml" >"$folder/refused" 2>&1; then
+      fail "the released build started on the new log"
+    fi
+    grep -q 'CURRENT file corrupted' "$folder/refused" || fail "$(cat "$folder/refused")"
+    find "$folder/cluster/node-1/data" -mindepth 1 -delete
   fi
-  grep -q 'CURRENT file corrupted' "$folder/refused" || fail "$(cat "$folder/refused")"
-  find "$folder/cluster/node-1/data" -mindepth 1 -delete
   start_node "$released" node-1
 
   for node in node-1 node-2 node-3; do
