@@ -5,17 +5,15 @@
 //! answer is. Nobody is sent elsewhere by a redirect, and nothing of an answer stands in a message: who may configure a
 //! provider does not read by it what lies at other addresses.
 
-use crate::outbound::{self, ServerTrust, is_loopback};
+use crate::{
+    cache::BoundedCache,
+    outbound::{self, ServerTrust, is_loopback},
+};
 use conclave_raft::files::{Fault as PemFault, pem};
-use lru::LruCache;
 use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, header::ACCEPT};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde::de::DeserializeOwned;
-use std::{
-    fmt,
-    num::NonZeroUsize,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fmt, sync::Arc};
 use tokio::{sync::Semaphore, time::Instant};
 use zeroize::Zeroizing;
 
@@ -68,11 +66,11 @@ pub struct Answered {
 }
 
 /// The connections to providers.
-pub struct Calls(Mutex<LruCache<Line, Arc<Provider>>>);
+pub struct Calls(BoundedCache<Line, Arc<Provider>>);
 
 impl Default for Calls {
     fn default() -> Self {
-        Self(Mutex::new(LruCache::new(PROVIDERS_MAX)))
+        Self(BoundedCache::new(CLIENTS_BYTES_MAX))
     }
 }
 
@@ -153,6 +151,10 @@ impl Site {
         !self.is_encrypted() && !is_loopback(&self.url)
     }
 
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.url.as_str().len() + self.authority.as_deref().map_or(0, str::len)
+    }
+
     pub(super) fn unusable(&self, why: &'static str) -> ProviderError {
         self.error(Fault::Unusable(why))
     }
@@ -214,8 +216,9 @@ impl Answered {
 const WAITING_MAX: usize = 128;
 /// The longest answer. Large sets of keys have some 100 KiB.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Providers whose connections are kept open.
-const PROVIDERS_MAX: NonZeroUsize = NonZeroUsize::new(256).unwrap();
+/// An estimate for one client with its connections and CA certificates, and the limit for all of them.
+const CLIENT_BYTES: usize = 256 << 10;
+const CLIENTS_BYTES_MAX: usize = 64 << 20;
 /// Kubernetes serves its keys only as a JWK set (RFC 7517, section 8.5), and other providers use further types.
 const ACCEPTED_TYPES: &str = "application/json, application/jwk-set+json, */*;q=0.1";
 
@@ -259,17 +262,17 @@ impl Calls {
             origin: site.url.origin().ascii_serialization(),
             authority: site.authority.clone(),
         };
-        let mut providers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(provider) = providers.get(&line) {
-            return Ok(provider.clone());
+        if let Some(provider) = self.0.get(&line) {
+            return Ok(provider);
         }
         let http = connecting(site).map_err(|reason| site.error(Fault::Unreachable(reason.into())))?;
         let provider = Arc::new(Provider {
             http,
             waiting: Semaphore::new(WAITING_MAX),
         });
-        providers.put(line, provider.clone());
-        Ok(provider)
+        Ok(self
+            .0
+            .get_or_insert_with(line, CLIENT_BYTES + site.heap_bytes(), || provider))
     }
 }
 

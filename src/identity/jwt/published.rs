@@ -5,11 +5,10 @@
 //! is not known yet, by one question for all of them.
 
 use super::{Algorithm, Calls, Claims, Jwt, JwtError, ProviderError, PublicKey, Site, calls::Fault};
+use crate::cache::BoundedCache;
 use futures::{StreamExt, stream::FuturesUnordered};
-use lru::LruCache;
 use serde::Deserialize;
 use std::{
-    num::NonZeroUsize,
     sync::{Arc, Mutex, PoisonError, RwLock},
     time::Duration,
 };
@@ -75,7 +74,7 @@ pub enum VerifyError {
 /// The providers that this node asks.
 pub struct Providers {
     calls: Arc<Calls>,
-    sources: Mutex<LruCache<Published, Arc<Source>>>,
+    sources: BoundedCache<Published, Arc<Source>>,
 }
 
 /// One provider's keys.
@@ -104,8 +103,9 @@ const FRESH: Duration = Duration::from_secs(5 * 60);
 const VALID: Duration = Duration::from_secs(60 * 60);
 /// Logins that wait for one provider's keys at once.
 const WAITING_MAX: usize = 64;
-/// Providers whose keys are cached.
-const SOURCES_MAX: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
+/// An estimate for one provider's parsed keys, and the limit for all of them.
+const KEY_SET_BYTES: usize = 64 << 10;
+const SOURCES_BYTES_MAX: usize = 64 << 20;
 /// A signature that fails under a known key ID refreshes the keys at most this often. The provider may have
 /// replaced the key and kept its ID.
 const REPLACED_KEY_INTERVAL: Duration = Duration::from_secs(10);
@@ -114,7 +114,7 @@ impl Default for Providers {
     fn default() -> Self {
         Self {
             calls: Arc::default(),
-            sources: Mutex::new(LruCache::new(SOURCES_MAX)),
+            sources: BoundedCache::new(SOURCES_BYTES_MAX),
         }
     }
 }
@@ -237,9 +237,8 @@ impl Providers {
     }
 
     fn source(&self, at: &Published) -> Arc<Source> {
-        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(source) = sources.get(at) {
-            return source.clone();
+        if let Some(source) = self.sources.get(at) {
+            return source;
         }
         let source = Arc::new(Source {
             at: at.clone(),
@@ -249,8 +248,8 @@ impl Providers {
             waiting: Semaphore::new(WAITING_MAX),
             secret_in_form: Mutex::default(),
         });
-        sources.put(at.clone(), source.clone());
-        source
+        self.sources
+            .get_or_insert_with(at.clone(), KEY_SET_BYTES + at.site().heap_bytes(), || source)
     }
 }
 

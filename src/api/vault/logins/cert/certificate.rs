@@ -14,6 +14,7 @@ use x509_parser::{
 pub(super) struct Certificate {
     /// Empty: it has none.
     pub(super) common_name: String,
+    pub(super) organizations: Vec<String>,
     pub(super) organizational_units: Vec<String>,
     pub(super) dns_names: Vec<String>,
     pub(super) emails: Vec<String>,
@@ -41,6 +42,11 @@ impl Certificate {
         let mut common_names = texts(subject.iter_common_name()).ok_or(UNREADABLE)?;
         let mut certificate = Self {
             common_name: common_names.pop().unwrap_or_default(),
+            // A value that is not text matches no pattern. It must not lock its holder out of other roles.
+            organizations: subject
+                .iter_organization()
+                .filter_map(|name| text(name.attr_value()))
+                .collect(),
             organizational_units: texts(subject.iter_organizational_unit()).ok_or(UNREADABLE)?,
             extensions: read.extensions().iter().map(in_words).collect(),
             serial_number: read.serial.to_string(),
@@ -169,6 +175,9 @@ pub(super) mod tests {
         let mut params = CertificateParams::default();
         params.serial_number = Some(SerialNumber::from(1_000_000_u64));
         params.distinguished_name.push(DnType::CommonName, "web-1");
+        params
+            .distinguished_name
+            .push(DnType::OrganizationName, "Example Ltd");
         params
             .distinguished_name
             .push(DnType::OrganizationalUnitName, "payments");

@@ -6,8 +6,12 @@ use super::super::{
         call::Call,
         envelope,
         errors::Refusal,
-        fields::Fields,
-        routes::{At, Field, Kind, field},
+        fields::{
+            Fields, Kind, Setting, Table,
+            codec::{Count, Flag},
+            field, setting,
+        },
+        routes::At,
     },
     records,
 };
@@ -21,6 +25,7 @@ use crate::{
 };
 use conclave_cluster::model::Action;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -29,26 +34,48 @@ pub(super) fn route() -> (&'static str, At) {
     let at = At::new("What holds for all logins by certificate there.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
-        .fields(&FIELDS);
+        .fields(&SETTINGS.fields());
     ("/cert/config", at)
 }
 
-const DISABLE_BINDING: &str = "disable_binding";
-const ALIAS_METADATA: &str = "enable_identity_alias_metadata";
-const CACHE: &str = "ocsp_cache_size";
-const FIELDS: [Field; 3] = [
-    field(
-        DISABLE_BINDING,
-        Kind::Flag,
-        "Whether a token is renewed without the certificate that it was given for.",
+const SETTINGS: Table<Config> = Table::new(&[
+    setting!(
+        "disable_binding",
+        Flag,
+        Config.is_binding_disabled,
+        "Whether a token can be renewed without the certificate that it was issued for."
     ),
-    field(
-        ALIAS_METADATA,
-        Kind::Flag,
-        "Whether policies can name what the certificate says.",
+    setting!(
+        "enable_identity_alias_metadata",
+        Flag,
+        Config.has_alias_metadata,
+        "Whether the certificate's metadata is stored in the alias, for policy templates."
     ),
-    field(CACHE, Kind::Integer, "Kept and shown; nodes ask no OCSP servers."),
-];
+    setting!(
+        "enable_metadata_on_failures",
+        Flag,
+        Config.enable_metadata_on_failures,
+        "Errors of failed logins never include the certificate's metadata."
+    )
+    .without_effect(),
+    Setting::new(
+        field(
+            "ocsp_cache_size",
+            Kind::Integer,
+            "Nodes do not query OCSP servers.",
+        )
+        .informational(),
+        Config::parse_ocsp_cache_size,
+        |config| json!(config.ocsp_cache_size),
+    ),
+    setting!(
+        "role_cache_size",
+        Count,
+        Config.role_cache_size,
+        "Roles share the node's record cache."
+    )
+    .informational(),
+]);
 
 /// The configuration of a mount. What a later build adds has a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -59,6 +86,8 @@ pub(super) struct Config {
     #[serde(rename = "enable_identity_alias_metadata")]
     pub(super) has_alias_metadata: bool,
     ocsp_cache_size: u32,
+    role_cache_size: u32,
+    enable_metadata_on_failures: bool,
 }
 
 impl Record for Config {
@@ -85,18 +114,12 @@ impl Config {
         Beside::look(edge, home, format!("{accessor}/{RECORD}"), deadline).await
     }
 
-    fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        if let Some(is_binding_disabled) = fields.flag(DISABLE_BINDING)? {
-            self.is_binding_disabled = is_binding_disabled;
-        }
-        if let Some(has_alias_metadata) = fields.flag(ALIAS_METADATA)? {
-            self.has_alias_metadata = has_alias_metadata;
-        }
-        if let Some(size) = fields.integer(CACHE)? {
+    fn parse_ocsp_cache_size(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        if let Some(size) = fields.integer(name)? {
             let size = u32::try_from(size)
                 .ok()
                 .filter(|size| (2..=100_000).contains(size));
-            let wrong = || Refusal::field(CACHE, "invalid cache size, must be >= 2 and <= 100000");
+            let wrong = || Refusal::field(name, "invalid cache size, must be >= 2 and <= 100000");
             self.ocsp_cache_size = size.ok_or_else(wrong)?;
         }
         Ok(())
@@ -110,18 +133,18 @@ async fn read(call: Call) -> Result<Answer, Refusal> {
     let accessor = &call.address.mounted.mount.accessor;
     call.look(&format!("{} {accessor}", Config::KIND)).await?;
     let config = Config::of(&call.edge, call.home(), accessor, call.deadline()).await?;
-    Ok(envelope::answer(&call.caller, &*config.said()))
+    Ok(envelope::answer(&call.caller, &SETTINGS.render(&config.said())))
 }
 
 async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    Config::default().update(&fields)?;
+    SETTINGS.update(&mut Config::default(), &fields)?;
     let change = |present: Option<&Config>| {
         let mut config = present.cloned().unwrap_or_default();
-        config.update(&fields)?;
+        SETTINGS.update(&mut config, &fields)?;
         Ok(config)
     };
     records::change(&call, RECORD, change).await?;
-    let warnings = fields.unknown(&FIELDS.map(|field| field.name));
+    let warnings = fields.warnings(&SETTINGS.fields());
     Ok(envelope::done(&call.caller, &warnings))
 }

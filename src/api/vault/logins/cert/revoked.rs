@@ -23,8 +23,7 @@ use crate::{
     registry::Record,
 };
 use conclave_cluster::model::Action;
-use conclave_raft::codec;
-use rustls_pki_types::{CertificateRevocationListDer, pem::PemObject};
+use conclave_raft::{codec, files::pem::parse_blocks};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::{
@@ -62,7 +61,8 @@ const FIELDS: [Field; 2] = [
         URL,
         Kind::Text,
         "Not supported: nodes fetch no lists. Give the list itself.",
-    ),
+    )
+    .rejected_by_handler(),
 ];
 
 /// All lists of a mount, by their names: one record, since each login looks at all of them.
@@ -125,9 +125,9 @@ impl Lists {
 
 impl List {
     fn read(pem: &str) -> Result<Self, String> {
-        let read: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes()).collect();
+        let read: Result<Vec<_>, _> = parse_blocks(pem, &["X509 CRL"]).into_iter().collect();
         let read = read.map_err(|error| format!("failed to parse CRL: {error}"))?;
-        let [encoded] = &*read else {
+        let [(_, encoded)] = &*read else {
             return Err(format!(
                 "failed to parse CRL: there are {} by PEM, not one",
                 read.len()

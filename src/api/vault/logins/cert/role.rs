@@ -4,8 +4,11 @@ use super::{
     super::{
         super::{
             errors::{Refusal, invalid},
-            fields::Fields,
-            routes::{Field, Kind, field},
+            fields::{
+                Field, Fields, Kind, Setting, Table,
+                codec::{Codec, Count, Millis, Text, Texts},
+                field, setting,
+            },
         },
         Former, TokenParameters,
     },
@@ -13,15 +16,27 @@ use super::{
     revoked::Lists,
 };
 use crate::{
-    identity::{Vouchers, check_use, is_authority, jwt::matches_glob},
+    identity::{
+        Vouchers, check_use, is_authority,
+        jwt::{PublicKey, matches_glob},
+    },
+    pki::certificate_pem,
     plaintext,
     registry::Record,
 };
-use conclave_raft::transport::certificate_flaws::{CertificateFlaw, tls_error_in_words};
+use conclave_raft::{
+    files::pem,
+    transport::certificate_flaws::{CertificateFlaw, tls_error_in_words},
+};
 use rustls::CertificateError;
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject};
 use serde::{Deserialize, Serialize};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use x509_parser::{
+    oid_registry::OID_SIG_ECDSA_WITH_SHA512,
+    prelude::{FromDer, X509Certificate},
+};
 use zeroize::Zeroizing;
 
 /// What is said of a role. What a later build adds has a default.
@@ -29,10 +44,12 @@ use zeroize::Zeroizing;
 #[serde(default)]
 pub(super) struct Role {
     pub(super) parameters: TokenParameters,
-    /// One or several by PEM, as they came.
+    /// One or more certificates in plain PEM: see [`to_plain_pem`].
     pub(super) certificate: String,
     pub(super) display_name: String,
     pub(super) wanted: Wanted,
+    ocsp_max_retries: Option<u32>,
+    ocsp_this_update_max_age_ms: u64,
 }
 
 /// What a certificate has to say: one of each list, unless that is empty. A star stands for any characters.
@@ -44,6 +61,7 @@ pub(super) struct Wanted {
     allowed_dns_sans: Vec<String>,
     allowed_email_sans: Vec<String>,
     allowed_uri_sans: Vec<String>,
+    allowed_organizations: Vec<String>,
     allowed_organizational_units: Vec<String>,
     /// All of them: a number, a colon, and what that extension says.
     required_extensions: Vec<String>,
@@ -52,74 +70,131 @@ pub(super) struct Wanted {
 }
 
 const CERTIFICATE: &str = "certificate";
+pub(super) const ORGANIZATIONS: &str = "allowed_organizations";
 const REQUIRED: &str = "required_extensions";
 const METADATA: &str = "allowed_metadata_extensions";
 /// The most certificates that a role names, and their most bytes by PEM.
 const CERTIFICATES_MAX: usize = 16;
 const CERTIFICATES_BYTES_MAX: usize = 64 * 1024;
 
-const FIELDS: [Field; 16] = [
-    field(
-        CERTIFICATE,
-        Kind::Text,
-        "The authority that signs for those who log in, by PEM; or several, or one client's own.",
+const NO_OCSP: &str =
+    "Nodes do not query OCSP servers. Upload the CA's revocation list to `crls/NAME` instead.";
+/// Vault's default, which tools that compare a role with their plan expect.
+const DEFAULT_OCSP_RETRIES: u32 = 4;
+
+const SETTINGS: Table<Role> = Table::new(&[
+    Setting::new(
+        field(
+            CERTIFICATE,
+            Kind::Text,
+            "The CA certificates that issue client certificates, or one client's certificate, in PEM.",
+        ),
+        Role::parse_certificate,
+        |role| json!(role.certificate),
     ),
-    field(
+    setting!(
         "display_name",
-        Kind::Text,
-        "How records call those who log in; else as the role.",
+        Text,
+        Role.display_name,
+        "The display name of tokens. Default: the role's name."
     ),
-    field(
+    setting!(
         "allowed_names",
-        Kind::Texts,
-        "Common, DNS and e-mail names that count, with `*`. Formerly; the next four tell them apart.",
+        Texts,
+        Role.wanted.allowed_names,
+        "Deprecated. Patterns for the common name, DNS names and e-mail addresses."
     ),
-    field(
+    setting!(
         "allowed_common_names",
-        Kind::Texts,
-        "Common names that count, with `*`.",
+        Texts,
+        Role.wanted.allowed_common_names,
+        "Patterns for the common name; `*` matches any text."
     ),
-    field("allowed_dns_sans", Kind::Texts, "The same of DNS names."),
-    field("allowed_email_sans", Kind::Texts, "The same of e-mail addresses."),
-    field("allowed_uri_sans", Kind::Texts, "The same of URIs."),
-    field(
+    setting!(
+        "allowed_dns_sans",
+        Texts,
+        Role.wanted.allowed_dns_sans,
+        "Patterns for DNS names."
+    ),
+    setting!(
+        "allowed_email_sans",
+        Texts,
+        Role.wanted.allowed_email_sans,
+        "Patterns for e-mail addresses."
+    ),
+    setting!(
+        "allowed_uri_sans",
+        Texts,
+        Role.wanted.allowed_uri_sans,
+        "Patterns for URIs."
+    ),
+    setting!(
+        ORGANIZATIONS,
+        Texts,
+        Role.wanted.allowed_organizations,
+        "Patterns for the subject's organization (O)."
+    ),
+    setting!(
         "allowed_organizational_units",
-        Kind::Texts,
-        "The same of organizational units.",
+        Texts,
+        Role.wanted.allowed_organizational_units,
+        "Patterns for the subject's organizational unit (OU)."
     ),
-    field(
+    setting!(
         REQUIRED,
-        Kind::Texts,
-        "What extensions have to say, as `1.2.3.4:text*`: all of these.",
+        Texts,
+        Role.wanted.required_extensions,
+        "Extensions that must all be present and match, as `1.2.3.4:text*`."
     ),
-    field(
+    setting!(
         METADATA,
-        Kind::Texts,
-        "Numbers of extensions of which the token says what they say.",
+        Texts,
+        Role.wanted.allowed_metadata_extensions,
+        "OIDs of extensions that are copied into the token's metadata."
     ),
-    field(
-        "lease",
-        Kind::Integer,
-        "`token_ttl` in seconds, as it was called formerly.",
+    Setting::new(
+        field(
+            "lease",
+            Kind::Integer,
+            "Deprecated name of `token_ttl`, in seconds.",
+        ),
+        Role::parse_lease,
+        |_| Value::Null,
+    )
+    .write_only(),
+    Setting::unstored(
+        field("name", Kind::Text, "The role's name, which is part of the path.").informational(),
     ),
-    field("ocsp_enabled", Kind::Flag, "Not supported: it must be false."),
-    field("ocsp_fail_open", Kind::Flag, "Not supported: it must be false."),
-    field(
-        "ocsp_query_all_servers",
-        Kind::Flag,
-        "Not supported: it must be false.",
+    unsupported_ocsp("ocsp_enabled", Kind::Flag, |_| json!(false)),
+    unsupported_ocsp("ocsp_fail_open", Kind::Flag, |_| json!(false)),
+    unsupported_ocsp("ocsp_query_all_servers", Kind::Flag, |_| json!(false)),
+    unsupported_ocsp("ocsp_ca_certificates", Kind::Text, |_| json!("")),
+    unsupported_ocsp("ocsp_servers_override", Kind::Texts, |_| json!([])),
+    Setting::<Role>::new(
+        field(
+            "ocsp_max_retries",
+            Kind::Integer,
+            "Applies only with `ocsp_enabled`.",
+        )
+        .informational(),
+        |role, fields, name| {
+            role.ocsp_max_retries = Count::parse(fields, name)?.or(role.ocsp_max_retries);
+            Ok(())
+        },
+        |role| json!(role.ocsp_max_retries.unwrap_or(DEFAULT_OCSP_RETRIES)),
     ),
-    field(
-        "ocsp_ca_certificates",
-        Kind::Text,
-        "Not supported: it must be empty.",
-    ),
-    field(
-        "ocsp_servers_override",
-        Kind::Texts,
-        "Not supported: it must be empty.",
-    ),
-];
+    setting!(
+        "ocsp_this_update_max_age",
+        Millis,
+        Role.ocsp_this_update_max_age_ms,
+        "Applies only with `ocsp_enabled`."
+    )
+    .informational(),
+]);
+
+const fn unsupported_ocsp(name: &'static str, kind: Kind, render: fn(&Role) -> Value) -> Setting<Role> {
+    Setting::new(field(name, kind, NO_OCSP).rejected(), |_, _, _| Ok(()), render)
+}
 
 const FORMER: [Former; 5] = [
     Former::BoundCidrs,
@@ -162,36 +237,56 @@ impl NotLetIn {
 
 impl Role {
     pub(super) fn fields() -> Vec<Field> {
-        FIELDS
-            .into_iter()
-            .chain(TokenParameters::fields(&FORMER))
-            .collect()
+        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
     }
 
-    /// Takes over what a request says. Answers what its caller should know.
-    pub(super) fn update(&mut self, name: &str, fields: &Fields) -> Result<Vec<String>, Refusal> {
-        refuse_ocsp(fields)?;
-        self.parameters.update(fields, &FORMER)?;
-        let says_ttl = ["token_ttl", "ttl"]
+    /// The role as a read returns it.
+    pub(super) fn shown(&self) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.shown();
+        shown.extend(SETTINGS.render(self));
+        shown
+    }
+
+    fn parse_certificate(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        let Some(text) = fields.string(name)? else {
+            return Ok(());
+        };
+        let wrong = |reason: String| Refusal::field(name, reason);
+        self.certificate = to_plain_pem(&text).map_err(wrong)?;
+        let certificates = self.certificates().map_err(wrong)?;
+        if let Some(index) = certificates
             .iter()
-            .any(|name| fields.says_something(name));
-        if let Some(seconds) = fields.integer("lease")?.filter(|_| !says_ttl) {
-            let seconds = u64::try_from(seconds)
+            .position(|der| PublicKey::from_certificate(der).is_err())
+        {
+            return Err(wrong(format!(
+                "certificate {} has an unsupported key; use RSA with 2048 to 8192 bits, ECDSA on P-256 or P-384, or \
+                 Ed25519",
+                index + 1
+            )));
+        }
+        Ok(())
+    }
+
+    fn parse_lease(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        let has_ttl = fields.says_something("token_ttl") || fields.says_something("ttl");
+        if let Some(seconds) = fields.integer(name)?.filter(|_| !has_ttl) {
+            let ttl_ms = u64::try_from(seconds)
                 .ok()
                 .and_then(|seconds| seconds.checked_mul(1_000));
-            let wrong = || Refusal::field("lease", "it must be a positive number of seconds");
-            self.parameters.ttl_ms = seconds.ok_or_else(wrong)?;
+            let wrong = || Refusal::field(name, "it must be a positive number of seconds");
+            self.parameters.ttl_ms = ttl_ms.ok_or_else(wrong)?;
         }
-        if let Some(certificate) = fields.string(CERTIFICATE)? {
-            self.certificate = certificate.to_string();
-        }
-        if let Some(display_name) = fields.string("display_name")? {
-            self.display_name = display_name.to_string();
-        }
+        Ok(())
+    }
+
+    /// Stores what the request sets, and returns warnings.
+    pub(super) fn update(&mut self, name: &str, fields: &Fields) -> Result<Vec<String>, Refusal> {
+        self.parameters.update(fields, &FORMER)?;
+        SETTINGS.update(self, fields)?;
         if self.display_name.is_empty() {
             name.clone_into(&mut self.display_name);
         }
-        self.wanted.update(fields)?;
+        self.wanted.check()?;
         let wrong = |reason: String| Refusal::field(CERTIFICATE, reason);
         let now = UnixTime::now();
         let mut warnings = Vec::new();
@@ -207,6 +302,11 @@ impl Role {
                     warnings.push(warning.to_owned());
                 }
                 _ => {}
+            }
+            if is_authority(certificate) && is_signed_with_ecdsa_sha512(certificate) {
+                let warning = "a CA is signed with ECDSA and SHA-512; client certificates that are signed that way cannot \
+                               be verified, so issue them with SHA-256 or SHA-384";
+                warnings.push(warning.to_owned());
             }
         }
         Ok(warnings)
@@ -279,25 +379,7 @@ impl Role {
 }
 
 impl Wanted {
-    fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        let lists = [
-            ("allowed_names", &mut self.allowed_names),
-            ("allowed_common_names", &mut self.allowed_common_names),
-            ("allowed_dns_sans", &mut self.allowed_dns_sans),
-            ("allowed_email_sans", &mut self.allowed_email_sans),
-            ("allowed_uri_sans", &mut self.allowed_uri_sans),
-            (
-                "allowed_organizational_units",
-                &mut self.allowed_organizational_units,
-            ),
-            (REQUIRED, &mut self.required_extensions),
-            (METADATA, &mut self.allowed_metadata_extensions),
-        ];
-        for (name, list) in lists {
-            if let Some(texts) = fields.strings(name)? {
-                *list = texts;
-            }
-        }
+    fn check(&self) -> Result<(), Refusal> {
         let is_number = |text: &str| text.split('.').all(|part| part.parse::<u64>().is_ok());
         let mut required = self.required_extensions.iter().map(|text| text.split_once(':'));
         if !required.all(|required| required.is_some_and(|(number, _)| is_number(number))) {
@@ -320,7 +402,8 @@ impl Wanted {
     fn fit(&self, certificate: &Certificate) -> bool {
         let common_name = std::slice::from_ref(&certificate.common_name);
         let names = [common_name, &certificate.dns_names, &certificate.emails].concat();
-        let lists: [(&Vec<String>, &[String]); 6] = [
+        let lists: [(&Vec<String>, &[String]); 7] = [
+            (&self.allowed_organizations, &certificate.organizations),
             (&self.allowed_names, &names),
             (&self.allowed_common_names, common_name),
             (&self.allowed_dns_sans, &certificate.dns_names),
@@ -344,28 +427,26 @@ impl Wanted {
     }
 }
 
-/// Each login would have to wait for somebody else's server.
-fn refuse_ocsp(fields: &Fields) -> Result<(), Refusal> {
-    let refused = |name| {
-        let reason = "nodes ask no OCSP servers; give them the authority's revocation list (`crls/NAME`), and leave this \
-                      out";
-        Err(Refusal::field(name, reason))
-    };
-    for name in ["ocsp_enabled", "ocsp_fail_open", "ocsp_query_all_servers"] {
-        if fields.flag(name)? == Some(true) {
-            return refused(name);
-        }
+/// Returns a bundle in the form in which it is stored: unchanged if it is plain PEM, and re-encoded otherwise.
+///
+/// The handshake index counts the certificates of each stored role, so every node of every release must find the same
+/// ones in it. That is why [`Role::certificates`] reads only plain PEM.
+fn to_plain_pem(text: &str) -> Result<String, String> {
+    if text.len() > CERTIFICATES_BYTES_MAX {
+        return Err(format!("it has more than {CERTIFICATES_BYTES_MAX} bytes"));
     }
-    if fields
-        .string("ocsp_ca_certificates")?
-        .is_some_and(|said| !said.is_empty())
-    {
-        return refused("ocsp_ca_certificates");
+    let certificates = pem::parse_certificates(text);
+    let certificates = certificates.map_err(|fault| format!("failed to parse certificate: {fault}"))?;
+    let plain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    if plain.is_ok_and(|plain| plain == certificates) {
+        return Ok(text.to_owned());
     }
-    match fields.strings("ocsp_servers_override")? {
-        Some(servers) if !servers.is_empty() => refused("ocsp_servers_override"),
-        _ => Ok(()),
-    }
+    Ok(certificates.iter().map(|der| certificate_pem(der)).collect())
+}
+
+fn is_signed_with_ecdsa_sha512(certificate: &[u8]) -> bool {
+    X509Certificate::from_der(certificate)
+        .is_ok_and(|(_, certificate)| certificate.signature_algorithm.algorithm == OID_SIG_ECDSA_WITH_SHA512)
 }
 
 impl From<NotLetIn> for Refusal {
@@ -387,7 +468,6 @@ mod tests {
     use rcgen::{
         BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     };
-    use serde_json::{Value, json};
 
     fn updated(mut body: Value) -> Result<Role, Refusal> {
         if body.get(CERTIFICATE).is_none() {
@@ -418,6 +498,8 @@ mod tests {
             (json!({"allowed_email_sans": "*@b.example"}), false),
             (json!({"allowed_uri_sans": "spiffe://a/*"}), true),
             (json!({"allowed_uri_sans": "spiffe://b/*"}), false),
+            (json!({"allowed_organizations": "Other,Example*"}), true),
+            (json!({"allowed_organizations": "payments"}), false),
             (json!({"allowed_organizational_units": "payments"}), true),
             (json!({"allowed_organizational_units": "pay"}), false),
             (

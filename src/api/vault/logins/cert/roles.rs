@@ -15,7 +15,7 @@ use super::{
         names::{named, record},
         records, within_change,
     },
-    role::{Role, Wanted},
+    role::{ORGANIZATIONS, Role},
 };
 use crate::{
     api::Answer,
@@ -23,11 +23,8 @@ use crate::{
     operations::OperationError,
     registry::{Draft, RegistryError},
 };
-use conclave_cluster::model::Action;
+use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use rustls_pki_types::CertificateDer;
-use serde::Serialize;
-use serde_json::Value;
-use std::collections::BTreeMap;
 
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
@@ -47,37 +44,22 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 }
 
 async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    #[derive(Serialize)]
-    struct Shown<'a> {
-        certificate: &'a str,
-        display_name: &'a str,
-        #[serde(flatten)]
-        wanted: &'a Wanted,
-        #[serde(flatten)]
-        parameters: BTreeMap<&'static str, Value>,
-        ocsp_ca_certificates: &'a str,
-        ocsp_enabled: bool,
-        ocsp_fail_open: bool,
-        ocsp_query_all_servers: bool,
-        ocsp_servers_override: [&'a str; 0],
-    }
     let role = records::look::<Role>(&call, &named(&name)?).await?;
-    let shown = Shown {
-        certificate: &role.certificate,
-        display_name: &role.display_name,
-        wanted: &role.wanted,
-        parameters: role.parameters.shown(),
-        ocsp_ca_certificates: "",
-        ocsp_enabled: false,
-        ocsp_fail_open: false,
-        ocsp_query_all_servers: false,
-        ocsp_servers_override: [],
-    };
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::answer(&call.caller, &role.shown()))
 }
 
 async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let (name, fields) = (named(&name)?, Fields::read(&body)?);
+    if fields
+        .strings(ORGANIZATIONS)?
+        .is_some_and(|patterns| !patterns.is_empty())
+    {
+        // Nodes of an older release would ignore the restriction.
+        call.edge
+            .operations
+            .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
+            .await?;
+    }
     let record = record(&call.address, &name);
     let change = |draft: &mut Draft<'_>| {
         let (mut role, before) = present(draft, &call, &record)?;
@@ -88,10 +70,7 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
         Ok(warnings)
     };
     let mut warnings = call.change(&format!("cert role {record}"), change).await?;
-    let known = Role::fields().into_iter().map(|field| field.name);
-    // Some repeat what the path says.
-    let known: Vec<&str> = known.chain(["name"]).collect();
-    warnings.extend(fields.unknown(&known));
+    warnings.extend(fields.warnings(&Role::fields()));
     Ok(envelope::done(&call.caller, &warnings))
 }
 

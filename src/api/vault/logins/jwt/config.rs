@@ -6,9 +6,13 @@ use super::super::{
         body::Body,
         envelope,
         errors::{Refusal, invalid},
-        fields::Fields,
+        fields::{
+            Fields, Kind, Setting, Table,
+            codec::{Codec, Flag, Text, Texts},
+            field, setting,
+        },
         holder::Holder,
-        routes::{At, Field, Kind, field},
+        routes::At,
     },
     names, standing,
 };
@@ -18,11 +22,13 @@ use crate::{
     operations::OperationError,
     plaintext,
     registry::Record,
+    seal::random_bytes,
 };
 use axum::extract::State;
-use conclave_cluster::model::Action;
+use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
+use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
@@ -32,77 +38,167 @@ pub(super) fn route() -> (&'static str, At) {
     let at = At::new("Whose JWTs count.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
-        .fields(&FIELDS);
+        .fields(&SETTINGS.fields());
     ("/jwt/config", at)
 }
 
-const FIELDS: [Field; 17] = [
-    field(
+const SETTINGS: Table<Config> = Table::new(&[
+    setting!(
         "bound_issuer",
-        Kind::Text,
-        "Who has to have made a JWT out (`iss`).",
+        Text,
+        Config.bound_issuer,
+        "The issuer (`iss`) that a JWT must have."
     ),
-    field("default_role", Kind::Text, "The role of logins that name none."),
-    field(
+    setting!(
+        "default_role",
+        Text,
+        Config.default_role,
+        "The role for logins that name none."
+    ),
+    setting!(
         "jwks_ca_pem",
-        Kind::Text,
-        "The authority of `jwks_url`, in PEM; else those that the nodes' system trusts.",
+        Text,
+        Config.jwks_ca_pem,
+        "The CA of `jwks_url`, or its own certificate, in PEM. Default: the system's CAs."
     ),
-    field("jwks_url", Kind::Text, "Where a set of public keys lies (JWKS)."),
-    field(
+    setting!(
+        JWKS_PAIRS,
+        JwksPair,
+        Config.jwks_pairs,
+        "Several key sets, each an object with `jwks_url` and optionally `jwks_ca_pem`."
+    ),
+    setting!(JWKS_URL, Text, Config.jwks_url, "The URL of a key set (JWKS)."),
+    setting!(
         "jwt_supported_algs",
-        Kind::Texts,
-        "By what JWTs may be signed; all that there are here, and RS256 for OIDC.",
+        Algorithms,
+        Config.algorithms,
+        "The allowed signing algorithms. Default: all supported ones, and RS256 for OIDC."
     ),
-    field("jwt_validation_pubkeys", Kind::Texts, "Public keys in PEM."),
-    field(
+    setting!(PUBLIC_KEYS, Texts, Config.public_keys, "Public keys in PEM."),
+    setting!(
         "namespace_in_state",
-        Kind::Flag,
-        "Whether the namespace of an OIDC login travels in `state`.",
+        Flag,
+        Config.namespace_in_state,
+        "Whether an OIDC login's namespace is sent in `state` instead of the redirect URI."
     ),
-    field(
-        "oidc_client_id",
-        Kind::Text,
-        "As which client the issuer knows this mount.",
-    ),
-    field("oidc_client_secret", Kind::Text, "The client's secret."),
-    field(
+    setting!("oidc_client_id", Text, Config.client_id, "The OAuth client ID."),
+    Setting::<Config>::new(
+        field("oidc_client_secret", Kind::Text, "The OAuth client secret."),
+        |config, fields, name| {
+            config.client_secret = ClientSecret(Text::parse(fields, name)?.unwrap_or_default());
+            Ok(())
+        },
+        |_| Value::Null,
+    )
+    .write_only(),
+    setting!(
         "oidc_discovery_ca_pem",
-        Kind::Text,
-        "The authority of `oidc_discovery_url`, in PEM; else those that the nodes' system trusts.",
+        Text,
+        Config.discovery_ca_pem,
+        "The CA of `oidc_discovery_url`, or its own certificate, in PEM. Default: the system's CAs."
     ),
-    field(
-        "oidc_discovery_url",
-        Kind::Text,
-        "The issuer, without `.well-known/openid-configuration`.",
+    setting!(
+        DISCOVERY_URL,
+        Text,
+        Config.discovery_url,
+        "The issuer's URL, without `.well-known/openid-configuration`."
     ),
-    field(
+    setting!(
         "oidc_response_mode",
-        Kind::Text,
-        "How people come back from the issuer: `query`.",
+        Text,
+        Config.response_mode,
+        "Must be `query`."
     ),
-    field(
+    setting!(
         "oidc_response_types",
-        Kind::Texts,
-        "With what they come back: `code`.",
+        Texts,
+        Config.response_types,
+        "Must be `code`."
     ),
-    field(
-        "override_allowed_server_names",
-        Kind::Texts,
-        "Not supported: it must be empty.",
+    Setting::new(
+        field(
+            "override_allowed_server_names",
+            Kind::Texts,
+            "A provider's certificate must match the host in its URL.",
+        )
+        .rejected(),
+        |_, _, _| Ok(()),
+        |_| json!([]),
     ),
-    field(
-        "provider_config",
-        Kind::Object,
-        "Not supported: it must be empty.",
+    Setting::new(
+        field(
+            "provider_config",
+            Kind::Object,
+            "There is no provider-specific handling.",
+        )
+        .rejected(),
+        |_, _, _| Ok(()),
+        |_| json!({}),
     ),
-    field(
-        "skip_jwks_validation",
-        Kind::Flag,
-        "Whether it is kept also where the provider cannot be asked now.",
+    Setting::new(
+        field(
+            "skip_jwks_validation",
+            Kind::Flag,
+            "Whether the configuration is stored even if the provider cannot be reached.",
+        ),
+        // It applies to the write itself, so the handler reads it.
+        |_, _, _| Ok(()),
+        |_| Value::Null,
+    )
+    .write_only(),
+    Setting::unstored(
+        field("status", Kind::Any, "Returned by reads, and ignored in writes.").informational(),
     ),
-    field("status", Kind::Any, "What a reading shows; a writing ignores it."),
-];
+    setting!(
+        "unsupported_critical_cert_extensions",
+        Texts,
+        Config.ignored_critical_extensions,
+        "A provider's certificate with an unknown critical extension is always rejected."
+    )
+    .without_effect(),
+]);
+
+impl Codec for JwksPair {
+    type Stored = Vec<Self>;
+
+    const KIND: Kind = Kind::Any;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+        fields.deserialized(
+            name,
+            "a list of objects with `jwks_url` and optionally `jwks_ca_pem`",
+        )
+    }
+
+    fn render(stored: &Self::Stored) -> Value {
+        json!(stored)
+    }
+}
+
+/// A list of signing algorithms.
+struct Algorithms;
+
+impl Codec for Algorithms {
+    type Stored = Vec<Algorithm>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+        let parse = |text: &String| {
+            text.parse::<Algorithm>().map_err(|error| {
+                Refusal::field(name, format!("unsupported signing algorithm {text:?}: {error}"))
+            })
+        };
+        fields
+            .strings(name)?
+            .map(|texts| texts.iter().map(parse).collect())
+            .transpose()
+    }
+
+    fn render(stored: &Self::Stored) -> Value {
+        stored.iter().map(|algorithm| algorithm.name()).collect()
+    }
+}
 
 /// The configuration of a mount. What a later build adds has a default.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -121,6 +217,19 @@ pub(super) struct Config {
     discovery_url: String,
     response_mode: String,
     response_types: Vec<String>,
+    jwks_pairs: Vec<JwksPair>,
+    ignored_critical_extensions: Vec<String>,
+    /// Chosen at random by each write. Nodes cache the provider's keys under it, so a write makes every node fetch them
+    /// again.
+    revision: u64,
+}
+
+/// One of several key sets.
+#[derive(Clone, Serialize, Deserialize)]
+struct JwksPair {
+    jwks_url: String,
+    #[serde(default)]
+    jwks_ca_pem: String,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
@@ -160,7 +269,24 @@ impl Config {
                 .map(Keys::Given)
                 .map_err(|error| invalid(format!("error parsing public key: {error}")));
         }
-        self.published().map(Keys::Published)
+        if self.jwks_pairs.is_empty() {
+            return self.published().map(Keys::Published);
+        }
+        let sets = self.jwks_pairs.iter().map(|pair| {
+            let site = Site::new(&pair.jwks_url, &pair.jwks_ca_pem)
+                .map_err(|error| Refusal::field(JWKS_PAIRS, error))?;
+            Ok(Published::Jwks(site.in_revision(self.revision)))
+        });
+        sets.collect::<Result<_, Refusal>>().map(Keys::AnyPublished)
+    }
+
+    /// The providers that keys are fetched from.
+    fn providers(&self) -> Vec<Published> {
+        match self.keys() {
+            Ok(Keys::Published(at)) => vec![at],
+            Ok(Keys::AnyPublished(all)) => all,
+            Ok(Keys::Given(_)) | Err(_) => Vec::new(),
+        }
     }
 
     /// By what JWTs may be signed that somebody has already.
@@ -190,10 +316,12 @@ impl Config {
     /// Where the provider is asked.
     pub(super) fn published(&self) -> Result<Published, Refusal> {
         let site = |field, address, authority| {
-            Site::new(address, authority).map_err(|error| match error {
-                SiteError::Address => Refusal::field(field, error),
-                SiteError::Authority => Refusal::field(authority_of(field), error),
-            })
+            Site::new(address, authority)
+                .map(|site| site.in_revision(self.revision))
+                .map_err(|error| match error {
+                    SiteError::Address => Refusal::field(field, error),
+                    SiteError::Authority => Refusal::field(authority_of(field), error),
+                })
         };
         if self.jwks_url.is_empty() {
             let issuer = site(DISCOVERY_URL, &self.discovery_url, &self.discovery_ca_pem)?;
@@ -204,54 +332,13 @@ impl Config {
     }
 
     fn from(fields: &Fields) -> Result<Self, Refusal> {
-        let text = |name| {
-            Ok::<_, Refusal>(
-                fields
-                    .string(name)?
-                    .map(|text| text.to_string())
-                    .unwrap_or_default(),
-            )
+        let mut config = Self {
+            namespace_in_state: true,
+            revision: u64::from_le_bytes(random_bytes()),
+            ..Self::default()
         };
-        let texts = |name| Ok::<_, Refusal>(fields.strings(name)?.unwrap_or_default());
-        let algorithm = |name: &String| {
-            let unsupported = |error| {
-                let reason = format!("unsupported signing algorithm {name:?}: {error}");
-                Refusal::field("jwt_supported_algs", reason)
-            };
-            name.parse().map_err(unsupported)
-        };
-        let algorithms = texts("jwt_supported_algs")?;
-        let algorithms: Result<_, _> = algorithms.iter().map(algorithm).collect();
-        let config = Self {
-            bound_issuer: text("bound_issuer")?,
-            default_role: text("default_role")?.to_lowercase(),
-            jwks_ca_pem: text("jwks_ca_pem")?,
-            jwks_url: text(JWKS_URL)?,
-            algorithms: algorithms?,
-            public_keys: texts("jwt_validation_pubkeys")?,
-            namespace_in_state: fields.flag("namespace_in_state")?.unwrap_or(true),
-            client_id: text("oidc_client_id")?,
-            client_secret: ClientSecret(text("oidc_client_secret")?),
-            discovery_ca_pem: text("oidc_discovery_ca_pem")?,
-            discovery_url: text(DISCOVERY_URL)?,
-            response_mode: text("oidc_response_mode")?,
-            response_types: texts("oidc_response_types")?,
-        };
-        let is_given = |name| {
-            Ok::<_, Refusal>(
-                fields
-                    .object(name)?
-                    .is_some_and(|given| given.fields().next().is_some()),
-            )
-        };
-        if is_given("provider_config")? {
-            let reason = "nothing is done here that is special to a provider; leave it out";
-            return Err(Refusal::field("provider_config", reason));
-        }
-        if !texts("override_allowed_server_names")?.is_empty() {
-            let reason = "a provider's certificate has to be for the name at which it is asked; leave it out";
-            return Err(Refusal::field("override_allowed_server_names", reason));
-        }
+        SETTINGS.update(&mut config, fields)?;
+        config.default_role = config.default_role.to_lowercase();
         config.check().map(|()| config)
     }
 
@@ -260,10 +347,11 @@ impl Config {
             !self.discovery_url.is_empty(),
             !self.public_keys.is_empty(),
             !self.jwks_url.is_empty(),
+            !self.jwks_pairs.is_empty(),
         ];
         if sources.into_iter().filter(|is_given| *is_given).count() != 1 {
             return Err(invalid(
-                "exactly one of 'jwt_validation_pubkeys', 'jwks_url' or 'oidc_discovery_url' must be set",
+                "exactly one of 'jwt_validation_pubkeys', 'jwks_url', 'jwks_pairs' or 'oidc_discovery_url' must be set",
             ));
         }
         if self.client_id.is_empty() != self.client_secret.0.is_empty() {
@@ -290,20 +378,40 @@ impl Config {
                 "only 'code' is allowed here",
             ));
         }
+        if !self.jwks_pairs.is_empty() && !self.jwks_ca_pem.is_empty() {
+            return Err(Refusal::field(JWKS_PAIRS, "it cannot be used with 'jwks_ca_pem'"));
+        }
+        if self.jwks_pairs.len() > JWKS_PAIRS_MAX {
+            return Err(Refusal::field(
+                JWKS_PAIRS,
+                format!("it has more than {JWKS_PAIRS_MAX} entries"),
+            ));
+        }
+        let in_use = [
+            (JWKS_URL, &self.jwks_url, &self.jwks_ca_pem),
+            (DISCOVERY_URL, &self.discovery_url, &self.discovery_ca_pem),
+        ];
+        for (field, _, bundle) in in_use.into_iter().filter(|(_, url, _)| !url.is_empty()) {
+            Site::check_ca_bundle(bundle).map_err(|fault| Refusal::field(authority_of(field), fault))?;
+        }
+        for pair in &self.jwks_pairs {
+            Site::check_ca_bundle(&pair.jwks_ca_pem).map_err(|fault| Refusal::field(JWKS_PAIRS, fault))?;
+        }
         self.keys().map(drop)
     }
 
     /// Whether the provider can be asked, where there is one.
     async fn ask(&self, edge: &Edge, deadline: Instant) -> Result<(), ProviderError> {
-        match self.published() {
-            Ok(at) if self.public_keys.is_empty() => edge.identifier.providers().check(&at, deadline).await,
-            _ => Ok(()),
+        let (providers, mut checks) = (self.providers(), Vec::new());
+        for at in &providers {
+            checks.push(edge.identifier.providers().check(at, deadline));
         }
+        try_join_all(checks).await.map(drop)
     }
 
     /// What went wrong, in the words of whoever configures it.
     fn unasked(&self, error: &ProviderError) -> String {
-        let what = if self.jwks_url.is_empty() {
+        let what = if !self.discovery_url.is_empty() {
             "oidc discovery"
         } else {
             "jwks"
@@ -313,8 +421,7 @@ impl Config {
 
     /// What whoever configures it should know.
     fn warnings(&self) -> Vec<String> {
-        let published = self.published().ok().filter(|_| self.public_keys.is_empty());
-        let is_safe = published.is_none_or(|at| at.is_encrypted());
+        let is_safe = self.providers().iter().all(Published::is_encrypted);
         let warning = "the provider is asked without TLS: whoever sits between can log in as anybody";
         (!is_safe).then(|| warning.to_owned()).into_iter().collect()
     }
@@ -322,6 +429,10 @@ impl Config {
 
 const DISCOVERY_URL: &str = "oidc_discovery_url";
 const JWKS_URL: &str = "jwks_url";
+const JWKS_PAIRS: &str = "jwks_pairs";
+const PUBLIC_KEYS: &str = "jwt_validation_pubkeys";
+/// A JWT with an unknown key makes a node ask all of them.
+const JWKS_PAIRS_MAX: usize = 16;
 
 fn authority_of(field: &str) -> &'static str {
     if field == JWKS_URL {
@@ -347,28 +458,8 @@ async fn read(
     let config = Config::of(&edge, &address, edge.deadline()).await?;
     let config = config.ok_or(Refusal::Nothing)?;
     let asked = config.ask(&edge, edge.deadline()).await;
-    let algorithms: Vec<&str> = config
-        .algorithms
-        .iter()
-        .map(|algorithm| algorithm.name())
-        .collect();
-    let shown = json!({
-        "bound_issuer": config.bound_issuer,
-        "default_role": config.default_role,
-        "jwks_ca_pem": config.jwks_ca_pem,
-        "jwks_url": config.jwks_url,
-        "jwt_supported_algs": algorithms,
-        "jwt_validation_pubkeys": config.public_keys,
-        "namespace_in_state": config.namespace_in_state,
-        "oidc_client_id": config.client_id,
-        "oidc_discovery_ca_pem": config.discovery_ca_pem,
-        "oidc_discovery_url": config.discovery_url,
-        "oidc_response_mode": config.response_mode,
-        "oidc_response_types": config.response_types,
-        "override_allowed_server_names": [],
-        "provider_config": {},
-        "status": if asked.is_ok() { "valid" } else { "invalid" },
-    });
+    let mut shown = SETTINGS.render(&config);
+    shown.insert("status", json!(if asked.is_ok() { "valid" } else { "invalid" }));
     let warnings: Vec<String> = asked
         .err()
         .map(|error| config.unasked(&error))
@@ -386,6 +477,16 @@ async fn write(
     let fields = Fields::read(&body)?;
     let config = Config::from(&fields)?;
     let mut warnings = config.warnings();
+    warnings.extend(
+        PublicKey::check_pem_entries(&config.public_keys)
+            .map_err(|fault| Refusal::field(PUBLIC_KEYS, fault))?,
+    );
+    if !config.jwks_pairs.is_empty() {
+        // Nodes of an older release would find no keys.
+        edge.operations
+            .wait_briefly_for_rules(CHECKED_RETENTION, edge.deadline())
+            .await?;
+    }
     if let Err(error) = config.ask(&edge, edge.deadline()).await {
         let unasked = config.unasked(&error);
         if !fields.flag("skip_jwks_validation")?.unwrap_or(false) {
@@ -405,7 +506,7 @@ async fn write(
     operations
         .change_record::<Config>(&caller, address.home(), &record(&address), &change, deadline)
         .await?;
-    warnings.extend(fields.unknown(&FIELDS.map(|field| field.name)));
+    warnings.extend(fields.warnings(&SETTINGS.fields()));
     Ok(envelope::done(&caller, &warnings))
 }
 
@@ -431,6 +532,10 @@ mod tests {
             json!({"oidc_discovery_url": issuer, "oidc_client_id": "a"}),
             json!({"oidc_discovery_url": format!("{issuer}/.well-known/openid-configuration")}),
             json!({"jwt_validation_pubkeys": ["no key"]}),
+            json!({"jwks_url": issuer, "jwks_pairs": [{"jwks_url": issuer}]}),
+            json!({"jwks_pairs": [{"jwks_ca_pem": ""}]}),
+            json!({"jwks_pairs": [{"jwks_url": issuer, "jwks_ca_pem": "no certificate"}]}),
+            json!({"jwks_pairs": vec![json!({"jwks_url": issuer}); JWKS_PAIRS_MAX + 1]}),
             json!({"jwks_url": "file:///etc/passwd"}),
             json!({"jwks_url": issuer, "jwks_ca_pem": "no certificate"}),
             json!({"jwks_url": issuer, "jwt_supported_algs": ["none"]}),

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     api::{Answer, Edge},
+    credential,
     identity::jwt::{Claims, Expected, Jwt, VerifyError},
     operations::OperationError,
 };
@@ -38,6 +39,12 @@ pub(super) fn route() -> (&'static str, At) {
                 Kind::Text,
                 "As which role; else as the mount's default one.",
             ),
+            field(
+                "distributed_claim_access_token",
+                Kind::Text,
+                "Applies only with `provider_config`, which is not supported.",
+            )
+            .informational(),
         ])
         .on(Terms::LOGIN);
     ("/jwt/login", at)
@@ -59,7 +66,7 @@ async fn login(
     if role.record.kind == LoginKind::Oidc {
         return Err(invalid("role with oidc role_type is not allowed"));
     }
-    let jwt = jwt.filter(|jwt| !jwt.is_empty());
+    let jwt = jwt.filter(|jwt| !credential::trim(jwt).is_empty());
     let jwt = jwt.ok_or_else(|| invalid("missing token"))?;
     let proved = async {
         if !networks::include(&role.record.parameters.bound_cidrs, caller.remote.ip()) {

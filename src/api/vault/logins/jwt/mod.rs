@@ -4,6 +4,7 @@
 //! |------------|------------------------------------------------------------------------|
 //! | `config`   | whose JWTs count                                                       |
 //! | `role`     | what a JWT has to say, and what its holder gets for it                 |
+//! | `role_codecs` | the types of a role's fields                                        |
 //! | `template` | names of policies that are filled in from claims                       |
 //! | `who`      | whom a JWT makes its holder                                            |
 //! | `login`    | a JWT that somebody has already                                        |
@@ -13,6 +14,7 @@ mod config;
 mod login;
 mod oidc;
 mod role;
+mod role_codecs;
 mod template;
 mod who;
 

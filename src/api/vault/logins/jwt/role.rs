@@ -4,12 +4,16 @@ use super::{
     super::{
         super::{
             errors::{Refusal, invalid},
-            fields::Fields,
-            routes::{Field, Kind, field},
+            fields::{
+                Field, Fields, Kind, Setting, Table,
+                codec::{Count, Flag, Text, Texts},
+                field, setting,
+            },
         },
         Former, TokenParameters,
         method_roles::MethodRole,
     },
+    role_codecs::{BoundClaims, ClaimMappings, ClaimsType, Leeway, Seconds},
     template::Template,
 };
 use crate::{
@@ -18,8 +22,8 @@ use crate::{
     registry::Record,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
-use std::{collections::BTreeMap, time::Duration};
+use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 /// What is said of a role. What a later build adds has a default.
@@ -82,94 +86,146 @@ const FORMER: [Former; 6] = [
     Former::Ttl,
 ];
 
-const FIELDS: [Field; 22] = [
-    field(
+const SETTINGS: Table<Role> = Table::new(&[
+    setting!(
         "allowed_redirect_uris",
-        Kind::Texts,
-        "Where people may be sent back to.",
-    ),
-    field(
+        Texts,
+        Role.redirect_uris,
+        "The redirect URIs that an OIDC login may use."
+    )
+    .null_if_empty(),
+    setting!(
         "bound_audiences",
-        Kind::Texts,
-        "For one of these a JWT has to be made out (`aud`).",
-    ),
-    field(
+        Texts,
+        Role.bound_audiences,
+        "A JWT must have one of these audiences (`aud`)."
+    )
+    .null_if_empty(),
+    setting!(
         "bound_claims",
-        Kind::Object,
-        "Claims, and which values each may have.",
-    ),
-    field(
+        BoundClaims,
+        Role.bound_claims,
+        "Required claims, and the values that each may have."
+    )
+    .null_if_empty(),
+    setting!(
         "bound_claims_type",
-        Kind::Text,
-        "Whether these are compared as they are (`string`), or as patterns with stars (`glob`).",
+        ClaimsType,
+        Role.bound_claims_are_globs,
+        "How `bound_claims` are compared: `string`, or `glob` for patterns with `*`."
     ),
-    field("bound_subject", Kind::Text, "Whom a JWT has to be about (`sub`)."),
-    field("callback_mode", Kind::Text, "`client`, or `device`."),
-    field(
+    setting!(
+        "bound_subject",
+        Text,
+        Role.bound_subject,
+        "The subject (`sub`) that a JWT must have."
+    ),
+    setting!(
+        "callback_mode",
+        Callback,
+        Role.callback,
+        "`client` for a browser redirect, or `device` for the device flow."
+    ),
+    setting!(
         "claim_mappings",
-        Kind::Pairs,
-        "Claims, and as what each is kept with the token.",
-    ),
-    field(
+        ClaimMappings,
+        Role.claim_mappings,
+        "Claims to copy into the metadata, and the key for each."
+    )
+    .null_if_empty(),
+    setting!(
         "clock_skew_leeway",
-        Kind::Duration,
-        "How far clocks may be apart; 0: 60 s, -1: not at all.",
+        Leeway,
+        Role.clock_skew_leeway_s,
+        "The allowed clock skew. 0 means 60 s, and -1 none."
     ),
-    field(
+    setting!(
         "expiration_leeway",
-        Kind::Duration,
-        "How long a JWT without an end counts; 0: 150 s, -1: not at all.",
+        Leeway,
+        Role.expiration_leeway_s,
+        "How long a JWT without `exp` is valid. 0 means 150 s, and -1 not at all."
     ),
-    field("groups_claim", Kind::Text, "The claim with the names of groups."),
-    field(
+    setting!(
+        "groups_claim",
+        Text,
+        Role.groups_claim,
+        "The claim that lists the user's groups."
+    ),
+    setting!(
         "max_age",
-        Kind::Duration,
-        "How long ago people may have proved at the issuer who they are.",
+        Seconds,
+        Role.max_age_s,
+        "The longest time since the user authenticated at the provider."
     ),
-    field(
+    Setting::unstored(
+        field("name", Kind::Text, "The role's name, which is part of the path.").informational(),
+    ),
+    setting!(
         "not_before_leeway",
-        Kind::Duration,
-        "How long a JWT without a beginning counted before its end; 0: 150 s, -1: not at all.",
+        Leeway,
+        Role.not_before_leeway_s,
+        "How long before `exp` a JWT without `nbf` and `iat` is valid. 0 means 150 s, and -1 not at all."
     ),
-    field(
+    setting!(
         "oauth2_metadata",
-        Kind::Texts,
-        "Which of `id_token`, `access_token` and `refresh_token` are kept with the token.",
-    ),
-    field("oidc_disable_confirmation", Kind::Flag, "Without effect here."),
-    field(
+        Texts,
+        Role.oauth2_metadata,
+        "Which of `id_token`, `access_token` and `refresh_token` are copied into the token's metadata."
+    )
+    .null_if_empty(),
+    setting!(
+        "oidc_disable_confirmation",
+        Flag,
+        Role.oidc_disable_confirmation,
+        "Applies only to the callback mode `direct`, which is not supported."
+    )
+    .informational(),
+    setting!(
         "oidc_scopes",
-        Kind::Texts,
-        "What is asked for at the issuer beside `openid`.",
-    ),
-    field(
+        Texts,
+        Role.scopes,
+        "The scopes to request in addition to `openid`."
+    )
+    .null_if_empty(),
+    setting!(
         "poll_interval",
-        Kind::Integer,
-        "Seconds between two questions of a device.",
-    ),
-    field(
+        Count,
+        Role.poll_interval_s,
+        "The seconds between two polls in the device flow."
+    )
+    .write_only(),
+    setting!(
         "role_type",
-        Kind::Text,
-        "`jwt`, or `oidc`, which it is where nothing is said.",
+        LoginKind,
+        Role.kind,
+        "`jwt` or `oidc`. Default: `oidc`."
     ),
-    field(
+    setting!(
         "token_policies_template_claims",
-        Kind::Flag,
-        "Whether `{{.claim}}` in names of policies is filled in.",
+        Flag,
+        Role.are_policies_templates,
+        "Whether `{{.claim}}` in policy names is replaced by that claim."
     ),
-    field("user_claim", Kind::Text, "The claim that says who it is."),
-    field(
+    setting!(
+        "user_claim",
+        Text,
+        Role.user_claim,
+        "The claim that becomes the alias name."
+    ),
+    setting!(
         "user_claim_json_pointer",
-        Kind::Flag,
-        "Whether that is a place in the claims, like `/a/b`.",
+        Flag,
+        Role.is_user_claim_a_place,
+        "Whether `user_claim` is a JSON pointer, such as `/a/b`."
     ),
-    field(
+    setting!(
         "verbose_oidc_logging",
-        Kind::Flag,
-        "Without effect here: what issuers say is never logged.",
-    ),
-    field("name", Kind::Text, "The role's name, which stands in the path."),
-];
+        Flag,
+        Role.verbose_oidc_logging,
+        "Tokens and claims are never logged."
+    )
+    .without_effect(),
+]);
 
 impl Record for Role {
     const KIND: &'static str = "jwt role";
@@ -202,17 +258,7 @@ impl Role {
         }
     }
 
-    fn update_claims(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        self.bound_claims_are_globs = match fields.string("bound_claims_type")?.as_deref().map(String::as_str)
-        {
-            None | Some("string") => false,
-            Some("glob") => true,
-            Some(other) => return Err(invalid(format!("invalid 'bound_claims_type': {other}"))),
-        };
-        if let Some(claims) = fields.object("bound_claims")? {
-            let claims = serde_json::from_str(claims.as_str());
-            self.bound_claims = claims.map_err(|_| Refusal::field("bound_claims", "it must be an object"))?;
-        }
+    fn check(&self) -> Result<(), Refusal> {
         let is_text = |value: &Value| each(value).iter().all(Value::is_string);
         if self.bound_claims_are_globs && !self.bound_claims.values().all(is_text) {
             return Err(Refusal::field(
@@ -220,85 +266,6 @@ impl Role {
                 "claim is not a string or list of strings",
             ));
         }
-        if let Some(pairs) = fields.pairs("claim_mappings")? {
-            let pairs = pairs.unwrap_or_default().into_iter();
-            let mappings: BTreeMap<_, _> = pairs.filter_map(|(claim, key)| Some((claim, key?))).collect();
-            let mut keys: Vec<&String> = mappings.values().collect();
-            keys.sort_unstable();
-            if keys.binary_search(&&"role".to_owned()).is_ok() {
-                return Err(invalid(
-                    "metadata key \"role\" is reserved and may not be a mapping destination",
-                ));
-            }
-            if let Some(twice) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
-                return Err(invalid(format!(
-                    "multiple keys are mapped to metadata key {:?}",
-                    twice[0]
-                )));
-            }
-            self.claim_mappings = mappings;
-        }
-        Ok(())
-    }
-
-    fn update_texts(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        for (name, own) in [
-            ("bound_subject", &mut self.bound_subject),
-            ("user_claim", &mut self.user_claim),
-            ("groups_claim", &mut self.groups_claim),
-        ] {
-            if let Some(text) = fields.string(name)? {
-                *own = text.to_string();
-            }
-        }
-        for (name, own) in [
-            ("bound_audiences", &mut self.bound_audiences),
-            ("oauth2_metadata", &mut self.oauth2_metadata),
-            ("oidc_scopes", &mut self.scopes),
-            ("allowed_redirect_uris", &mut self.redirect_uris),
-        ] {
-            if let Some(texts) = fields.strings(name)? {
-                *own = texts;
-            }
-        }
-        for (name, own) in [
-            ("user_claim_json_pointer", &mut self.is_user_claim_a_place),
-            ("token_policies_template_claims", &mut self.are_policies_templates),
-            ("verbose_oidc_logging", &mut self.verbose_oidc_logging),
-        ] {
-            if let Some(flag) = fields.flag(name)? {
-                *own = flag;
-            }
-        }
-        Ok(())
-    }
-
-    fn update_times(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        for (name, own) in [
-            ("expiration_leeway", &mut self.expiration_leeway_s),
-            ("not_before_leeway", &mut self.not_before_leeway_s),
-            ("clock_skew_leeway", &mut self.clock_skew_leeway_s),
-        ] {
-            if let Some((is_negative, leeway)) = fields.duration(name)? {
-                let seconds = i64::try_from(leeway.as_secs()).unwrap_or(i64::MAX);
-                *own = if is_negative { -seconds } else { seconds };
-            }
-        }
-        let seconds = |name, time: Duration| {
-            u32::try_from(time.as_secs()).map_err(|_| Refusal::field(name, "it is longer than 136 years"))
-        };
-        if fields.duration("max_age")?.is_some() {
-            self.max_age_s = seconds("max_age", fields.lifetime("max_age")?)?;
-        }
-        if let Some(interval) = fields.integer("poll_interval")? {
-            let interval = u32::try_from(interval);
-            self.poll_interval_s =
-                interval.map_err(|_| Refusal::field("poll_interval", "it cannot be negative"))?;
-        }
-        Ok(())
-    }
-
-    fn check(&self) -> Result<(), Refusal> {
         if self.user_claim.is_empty() {
             return Err(invalid("a user claim must be defined on the role"));
         }
@@ -332,87 +299,23 @@ impl Role {
 
 impl MethodRole for Role {
     fn fields() -> Vec<Field> {
-        let mut fields = FIELDS.to_vec();
-        fields.extend(TokenParameters::fields(&FORMER));
-        fields
+        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
     }
 
     fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal> {
-        self.kind = match fields.string("role_type")?.as_deref().map(String::as_str) {
-            None | Some("" | "oidc") => LoginKind::Oidc,
-            Some("jwt") => LoginKind::Jwt,
-            Some(other) => return Err(invalid(format!("invalid 'role_type': {other}"))),
-        };
-        self.callback = match fields.string("callback_mode")?.as_deref().map(String::as_str) {
-            None | Some("client") => Callback::Client,
-            Some("device") => Callback::Device,
-            Some("direct") => {
-                let reason =
-                    "browsers that another site sends here are not let in; take 'client' or 'device'";
-                return Err(Refusal::field("callback_mode", reason));
-            }
-            Some(other) => return Err(invalid(format!("invalid 'callback_mode': {other}"))),
-        };
-        self.oidc_disable_confirmation = fields.flag("oidc_disable_confirmation")?.unwrap_or(false);
+        // These return to their defaults in a write that omits them.
+        self.kind = LoginKind::default();
+        self.callback = Callback::default();
+        self.bound_claims_are_globs = false;
+        self.oidc_disable_confirmation = false;
         self.parameters.update(fields, &FORMER)?;
-        self.update_texts(fields)?;
-        self.update_times(fields)?;
-        self.update_claims(fields)?;
-        self.check()?;
-        let is_in_vain = self.verbose_oidc_logging;
-        let warning = "verbose_oidc_logging has no effect: what issuers say is never logged";
-        Ok(is_in_vain.then(|| warning.to_owned()).into_iter().collect())
+        SETTINGS.update(self, fields)?;
+        self.check().map(|()| Vec::new())
     }
 
     fn shown(&self) -> BTreeMap<&'static str, Value> {
-        let kind = match self.kind {
-            LoginKind::Jwt => "jwt",
-            LoginKind::Oidc => "oidc",
-        };
-        let callback = match self.callback {
-            Callback::Client => "client",
-            Callback::Device => "device",
-        };
-        let claims_type = if self.bound_claims_are_globs {
-            "glob"
-        } else {
-            "string"
-        };
-        // What was never said is nothing, and no empty list.
-        let or_null = |is_there: bool, value: Value| if is_there { value } else { Value::Null };
-        let texts = |texts: &[String]| or_null(!texts.is_empty(), json!(texts));
         let mut shown = self.parameters.shown();
-        shown.extend([
-            ("allowed_redirect_uris", texts(&self.redirect_uris)),
-            ("bound_audiences", texts(&self.bound_audiences)),
-            (
-                "bound_claims",
-                or_null(!self.bound_claims.is_empty(), json!(self.bound_claims)),
-            ),
-            ("bound_claims_type", claims_type.into()),
-            ("bound_subject", self.bound_subject.as_str().into()),
-            ("callback_mode", callback.into()),
-            (
-                "claim_mappings",
-                or_null(!self.claim_mappings.is_empty(), json!(self.claim_mappings)),
-            ),
-            ("clock_skew_leeway", self.clock_skew_leeway_s.into()),
-            ("expiration_leeway", self.expiration_leeway_s.into()),
-            ("groups_claim", self.groups_claim.as_str().into()),
-            ("max_age", self.max_age_s.into()),
-            ("not_before_leeway", self.not_before_leeway_s.into()),
-            ("oauth2_metadata", texts(&self.oauth2_metadata)),
-            ("oidc_disable_confirmation", self.oidc_disable_confirmation.into()),
-            ("oidc_scopes", texts(&self.scopes)),
-            ("role_type", kind.into()),
-            (
-                "token_policies_template_claims",
-                self.are_policies_templates.into(),
-            ),
-            ("user_claim", self.user_claim.as_str().into()),
-            ("user_claim_json_pointer", self.is_user_claim_a_place.into()),
-            ("verbose_oidc_logging", self.verbose_oidc_logging.into()),
-        ]);
+        shown.extend(SETTINGS.render(self));
         if self.poll_interval_s > 0 {
             shown.insert("poll_interval", self.poll_interval_s.into());
         }
@@ -423,6 +326,7 @@ impl MethodRole for Role {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     fn updated(role: &mut Role, body: Value) -> Result<Vec<String>, Refusal> {
         role.update(&Fields::read(body.to_string().as_bytes())?)

@@ -3,6 +3,7 @@
 
 use crate::identity::jwt::Claims;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// A service account.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -12,6 +13,8 @@ pub(super) struct Account {
     pub(super) uid: String,
     /// Of the former form.
     pub(super) secret: String,
+    /// The alias metadata from its annotations, once the API server was asked for them.
+    pub(super) annotated_metadata: BTreeMap<String, String>,
 }
 
 impl Account {
@@ -30,7 +33,7 @@ impl Account {
                     namespace: text(present.get("namespace")),
                     name: text(account.get("name")),
                     uid: text(account.get("uid")),
-                    secret: String::new(),
+                    ..Self::default()
                 }
             }
             None => {
@@ -40,6 +43,7 @@ impl Account {
                     name: former("service-account.name"),
                     uid: former("service-account.uid"),
                     secret: former("secret.name"),
+                    ..Self::default()
                 }
             }
         };

@@ -69,8 +69,30 @@ pub(super) async fn labels(
     if is_refused(&answer) || answer.status == StatusCode::NOT_FOUND {
         return Ok(None);
     }
-    let namespace: Namespace = answer.read(&site)?;
+    let namespace: ApiObject = answer.read(&site)?;
     Ok(Some(namespace.metadata.labels))
+}
+
+/// The annotations of a service account. `None`: it does not exist, or the token may not read it.
+pub(super) async fn annotations(
+    calls: &Calls,
+    asked: &Asked,
+    jwt: &str,
+    account: &Account,
+    deadline: Instant,
+) -> Result<Option<BTreeMap<String, String>>, ProviderError> {
+    let site = asked.site.below(&format!(
+        "api/v1/namespaces/{}/serviceaccounts/{}",
+        account.namespace, account.name
+    ));
+    let bearer = asked.reviewer.as_ref().map_or(jwt, |reviewer| reviewer.as_str());
+    let with = |request: RequestBuilder| request.bearer_auth(bearer);
+    let answer = calls.ask(&site, Method::GET, with, deadline).await?;
+    if is_refused(&answer) || answer.status == StatusCode::NOT_FOUND {
+        return Ok(None);
+    }
+    let object: ApiObject = answer.read(&site)?;
+    Ok(Some(object.metadata.annotations))
 }
 
 fn is_refused(answer: &Answered) -> bool {
@@ -121,7 +143,7 @@ struct User {
 }
 
 #[derive(Deserialize)]
-struct Namespace {
+struct ApiObject {
     metadata: Metadata,
 }
 
@@ -129,4 +151,6 @@ struct Namespace {
 struct Metadata {
     #[serde(default)]
     labels: BTreeMap<String, String>,
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
 }

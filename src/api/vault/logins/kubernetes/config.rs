@@ -10,24 +10,29 @@ use super::super::{
         body::Body,
         envelope,
         errors::{Refusal, invalid},
-        fields::Fields,
+        fields::{
+            Fields, Kind, Setting, Table,
+            codec::{Flag, Text, Texts},
+            field, setting,
+        },
         holder::Holder,
-        routes::{At, Field, Kind, field},
+        routes::At,
     },
     names, standing,
 };
 use crate::{
     api::{Answer, Edge},
+    credential,
     identity::jwt::{KeyError, PublicKey, Site, SiteError},
     operations::OperationError,
     plaintext,
     registry::Record,
 };
 use axum::extract::State;
-use conclave_cluster::model::Action;
-use conclave_raft::files::text;
+use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
+use conclave_raft::files::{pem, text};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::Value;
 use std::{path::Path, sync::Arc};
 use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
@@ -37,43 +42,68 @@ pub(super) fn route() -> (&'static str, At) {
     let at = At::new("Which cluster the service accounts are of.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
-        .fields(&FIELDS);
+        .fields(&SETTINGS.fields());
     ("/kubernetes/config", at)
 }
 
-const FIELDS: [Field; 7] = [
-    field(
+const SETTINGS: Table<Config> = Table::new(&[
+    setting!(
         "disable_iss_validation",
-        Kind::Flag,
-        "Whether `issuer` is not looked at; it is so where nothing is said.",
+        Flag,
+        Config.ignores_issuer,
+        "Whether `issuer` is not checked. Default: true."
     ),
-    field(
+    setting!(
         "disable_local_ca_jwt",
-        Kind::Flag,
-        "Whether a node in a pod leaves the files of its own service account alone.",
+        Flag,
+        Config.ignores_own_files,
+        "Whether a node in a pod does not use its own service account's CA and token."
     ),
-    field("issuer", Kind::Text, "Who has to have made a JWT out (`iss`)."),
-    field(
+    setting!(
+        "issuer",
+        Text,
+        Config.issuer,
+        "The issuer (`iss`) that a JWT must have."
+    ),
+    setting!(
         "kubernetes_ca_cert",
-        Kind::Text,
-        "The authority of the cluster's API, in PEM.",
+        Text,
+        Config.authority,
+        "The API server's CA in PEM. Default: the pod's CA, or the system's CAs with `disable_local_ca_jwt`."
     ),
-    field(
+    setting!(
         "kubernetes_host",
-        Kind::Text,
-        "The address of the cluster's API. Without it `pem_keys` alone decide.",
+        Text,
+        Config.host,
+        "The API server's URL. Without it, only `pem_keys` verify a JWT."
     ),
-    field(
+    setting!(
         "pem_keys",
-        Kind::Texts,
-        "Public keys or certificates in PEM, by which the cluster signs.",
+        Texts,
+        Config.public_keys,
+        "The cluster's signing keys, as public keys or certificates in PEM."
     ),
-    field(
-        "token_reviewer_jwt",
-        Kind::Text,
-        "With which the cluster is asked; else with the JWT that it is asked about.",
+    Setting::<Config>::new(
+        field(
+            "token_reviewer_jwt",
+            Kind::Text,
+            "The token for requests to the API server. Default: the JWT of the login.",
+        ),
+        |config, fields, name| {
+            let token = fields.string(name)?.unwrap_or_default();
+            config.reviewer = Reviewer(credential::trim(&token).to_owned());
+            Ok(())
+        },
+        |_| Value::Null,
+    )
+    .write_only(),
+    setting!(
+        "use_annotations_as_alias_metadata",
+        Flag,
+        Config.uses_annotations,
+        "Whether the service account's `vault.hashicorp.com/alias-metadata-*` annotations become alias metadata."
     ),
-];
+]);
 
 /// The configuration of a mount. What a later build adds has a default.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -86,6 +116,7 @@ pub(super) struct Config {
     issuer: String,
     ignores_issuer: bool,
     ignores_own_files: bool,
+    pub(super) uses_annotations: bool,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
@@ -153,8 +184,9 @@ impl Config {
             ("", Some(own)) => own,
             (given, _) => given,
         };
-        if authority.is_empty() && host.starts_with("https://") {
-            let reason = "none is given, and this node has none of its own: it is in no pod of a cluster";
+        if authority.is_empty() && host.starts_with("https://") && !self.ignores_own_files {
+            let reason = "it is required because this node does not run in a pod; to use the system's CA certificates, \
+                          set disable_local_ca_jwt=true";
             return Err(Refusal::field("kubernetes_ca_cert", reason));
         }
         let site = Site::new(&host, authority).map_err(|error| {
@@ -167,8 +199,8 @@ impl Config {
         let is_own_cluster = site.is_encrypted()
             && own_authority
                 .as_deref()
-                .is_some_and(|own| own.trim() == authority.trim());
-        let reviewer = match self.reviewer.0.trim() {
+                .is_some_and(|own| is_same_bundle(own, authority));
+        let reviewer = match credential::trim(&self.reviewer.0) {
             "" if is_own_cluster => own.jwt(),
             "" => None,
             given => Some(Zeroizing::new(given.to_owned())),
@@ -177,30 +209,30 @@ impl Config {
     }
 
     fn from(fields: &Fields) -> Result<Self, Refusal> {
-        let text = |name| {
-            let text = fields.string(name)?.map(|text| text.to_string());
-            Ok::<_, Refusal>(text.unwrap_or_default())
+        let mut config = Self {
+            ignores_issuer: true,
+            ..Self::default()
         };
-        let config = Self {
-            host: text("kubernetes_host")?,
-            authority: text("kubernetes_ca_cert")?,
-            reviewer: Reviewer(text("token_reviewer_jwt")?),
-            public_keys: fields.strings("pem_keys")?.unwrap_or_default(),
-            issuer: text("issuer")?,
-            ignores_issuer: fields.flag("disable_iss_validation")?.unwrap_or(true),
-            ignores_own_files: fields.flag("disable_local_ca_jwt")?.unwrap_or(false),
-        };
+        SETTINGS.update(&mut config, fields)?;
         if config.host.is_empty() && config.public_keys.is_empty() {
             return Err(invalid("no host provided"));
         }
-        if config.ignores_own_files && config.authority.is_empty() && !config.host.is_empty() {
-            return Err(invalid(
-                "kubernetes_ca_cert must be given when disable_local_ca_jwt is true",
+        if config.uses_annotations && config.host.is_empty() {
+            return Err(Refusal::field(
+                "use_annotations_as_alias_metadata",
+                "it requires kubernetes_host",
             ));
         }
+        Site::check_ca_bundle(&config.authority)
+            .map_err(|fault| Refusal::field("kubernetes_ca_cert", fault))?;
         config.keys().map_err(|error| Refusal::field("pem_keys", error))?;
         config.asked(&OwnFiles::OF_PODS).map(|_| config)
     }
+}
+
+fn is_same_bundle(one: &str, other: &str) -> bool {
+    one.trim() == other.trim()
+        || pem::parse_certificates(one).is_ok_and(|one| pem::parse_certificates(other) == Ok(one))
 }
 
 /// What a pod has of its service account.
@@ -227,7 +259,7 @@ impl OwnFiles<'_> {
         let jwt = text::read(Path::new(self.jwt), FILE_BYTES_MAX)
             .ok()
             .map(Zeroizing::new)?;
-        Some(Zeroizing::new(jwt.trim().to_owned()))
+        Some(Zeroizing::new(credential::trim(&jwt).to_owned()))
     }
 }
 
@@ -248,15 +280,11 @@ async fn read(
         .await?;
     let config = Config::of(&edge, &address, edge.deadline()).await?;
     let config = config.ok_or(Refusal::Nothing)?;
-    let shown = json!({
-        "disable_iss_validation": config.ignores_issuer,
-        "disable_local_ca_jwt": config.ignores_own_files,
-        "issuer": config.issuer,
-        "kubernetes_ca_cert": config.authority,
-        "kubernetes_host": config.host,
-        "pem_keys": config.public_keys,
-        "token_reviewer_jwt_set": !config.reviewer.0.is_empty(),
-    });
+    let mut shown = SETTINGS.render(&config);
+    shown.insert(
+        "token_reviewer_jwt_set",
+        Value::Bool(!config.reviewer.0.is_empty()),
+    );
     Ok(envelope::answer(&caller, &shown))
 }
 
@@ -268,12 +296,20 @@ async fn write(
 ) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let config = Config::from(&fields)?;
+    let mut warnings = PublicKey::check_pem_entries(&config.public_keys)
+        .map_err(|fault| Refusal::field("pem_keys", fault))?;
     let (operations, deadline) = (&edge.operations, edge.deadline());
+    if config.uses_annotations {
+        // Nodes of an older release would log in without the metadata, which a deny rule may depend on.
+        operations
+            .wait_briefly_for_rules(CHECKED_RETENTION, deadline)
+            .await?;
+    }
     let change = |_: Result<Option<Arc<Config>>, _>| Ok(Some(config.clone()));
     operations
         .change_record::<Config>(&caller, address.home(), &record(&address), &change, deadline)
         .await?;
-    let mut warnings = fields.unknown(&FIELDS.map(|field| field.name));
+    warnings.extend(fields.warnings(&SETTINGS.fields()));
     if config.host.starts_with("http://") {
         let warning = "the cluster is asked without TLS: whoever sits between can log in as anybody";
         warnings.push(warning.to_owned());
@@ -284,6 +320,7 @@ async fn write(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
     use std::fs;
 
     fn made(body: serde_json::Value) -> Result<Config, Refusal> {
@@ -302,11 +339,11 @@ mod tests {
         let config = made(json!({"kubernetes_host": host, "kubernetes_ca_cert": authority}));
         assert_eq!(config.unwrap_or_else(|refusal| panic!("{refusal:?}")).host, host);
         assert!(made(json!({"kubernetes_host": "10.0.0.1:6443", "kubernetes_ca_cert": authority})).is_ok());
+        assert!(made(json!({"kubernetes_host": host, "disable_local_ca_jwt": true})).is_ok());
         assert!(made(json!({"pem_keys": [authority]})).is_ok());
         for refused in [
             json!({}),
             json!({"kubernetes_host": ""}),
-            json!({"kubernetes_host": host, "disable_local_ca_jwt": true}),
             json!({"kubernetes_host": host, "kubernetes_ca_cert": "no certificate"}),
             json!({"kubernetes_host": "file:///a", "kubernetes_ca_cert": authority}),
             json!({"kubernetes_host": host, "kubernetes_ca_cert": authority, "pem_keys": "no key"}),
@@ -330,6 +367,7 @@ mod tests {
             ("", "https", false, Some("own")),
             (ours.as_str(), "https", false, Some("own")),
             (other.as_str(), "https", false, None),
+            ("", "https", true, None),
             (ours.as_str(), "http", false, None),
             (ours.as_str(), "https", true, None),
         ] {

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     api::{Answer, Edge},
+    credential,
     identity::jwt::{Algorithm, Claims, Expected, Jwt, JwtError, ProviderError},
     operations::OperationError,
 };
@@ -40,6 +41,15 @@ pub(super) fn route() -> (&'static str, At) {
         .on(Terms::LOGIN);
     ("/kubernetes/login", at)
 }
+
+const ANNOTATION_PREFIX: &str = "vault.hashicorp.com/alias-metadata-";
+/// Metadata that the login sets itself. Policies rely on it, so an annotation must not replace it.
+const RESERVED_KEYS: [&str; 4] = [
+    "service_account_uid",
+    "service_account_name",
+    "service_account_namespace",
+    "service_account_secret_name",
+];
 
 /// By what clusters sign.
 const ALGORITHMS: [Algorithm; 5] = [
@@ -76,7 +86,7 @@ async fn login(
         if !networks::include(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
-        account(&edge, &config, &role.record, &jwt, deadline).await
+        account(&edge, &config, &role.record, credential::trim(&jwt), deadline).await
     };
     match proved.await {
         Ok(account) => {
@@ -105,7 +115,7 @@ fn who(name: &str, role: &Role, account: Account) -> LoggedIn {
     metadata.insert("role".to_owned(), name.to_owned());
     LoggedIn {
         alias,
-        alias_metadata: said,
+        alias_metadata: account.annotated_metadata.into_iter().chain(said).collect(),
         role: name.to_lowercase(),
         display_name,
         metadata,
@@ -123,9 +133,9 @@ async fn account(
     deadline: Instant,
 ) -> Result<Account, Refusal> {
     let asked = config.asked(&OwnFiles::OF_PODS)?;
-    let claims = claims(config, role, jwt.trim(), asked.is_some())?;
+    let claims = claims(config, role, jwt, asked.is_some())?;
     let account = Account::of(&claims);
-    let account = account.ok_or_else(|| forbidden("the token is no service account's"))?;
+    let mut account = account.ok_or_else(|| forbidden("the token is no service account's"))?;
     if !role.is_for(&account) {
         return Err(forbidden("service account name not authorized"));
     }
@@ -151,7 +161,7 @@ async fn account(
         audience => vec![audience.to_owned()],
     };
     let about = (&account, &*audiences);
-    if !cluster::confirms(calls, &asked, jwt.trim(), about, deadline)
+    if !cluster::confirms(calls, &asked, jwt, about, deadline)
         .await
         .map_err(unanswered)?
     {
@@ -165,7 +175,35 @@ async fn account(
             return Err(not_authorized());
         }
     }
+    if config.uses_annotations {
+        let annotations = cluster::annotations(calls, &asked, jwt, &account, deadline)
+            .await
+            .map_err(unanswered)?;
+        let missing = || {
+            forbidden(
+                "failed to get the service account; use_annotations_as_alias_metadata needs `get` on serviceaccounts",
+            )
+        };
+        account.annotated_metadata = alias_metadata(annotations.ok_or_else(missing)?)?;
+    }
     Ok(account)
+}
+
+/// Selects the annotations that become alias metadata.
+fn alias_metadata(annotations: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, Refusal> {
+    let mut metadata = BTreeMap::new();
+    for (name, value) in annotations {
+        let Some(key) = name.strip_prefix(ANNOTATION_PREFIX) else {
+            continue;
+        };
+        if RESERVED_KEYS.contains(&key) {
+            return Err(invalid(format!(
+                "the service account's annotation {name:?} names a reserved metadata key"
+            )));
+        }
+        metadata.insert(key.to_owned(), value);
+    }
+    Ok(metadata)
 }
 
 /// What a JWT says. Who signed it is left to the cluster where its keys are not known.

@@ -4,8 +4,11 @@ use super::{
     super::{
         super::{
             errors::{Refusal, invalid},
-            fields::Fields,
-            routes::{Field, Kind, field},
+            fields::{
+                Field, Fields, Kind, Setting, Table,
+                codec::{Codec, Text, Texts},
+                field, setting,
+            },
         },
         Former, TokenParameters,
         method_roles::MethodRole,
@@ -49,30 +52,66 @@ const NAMESPACES: &str = "bound_service_account_namespaces";
 const SELECTOR: &str = "bound_service_account_namespace_selector";
 const ALIAS: &str = "alias_name_source";
 
-const FIELDS: [Field; 6] = [
-    field(
+const SETTINGS: Table<Role> = Table::new(&[
+    setting!(
         NAMES,
-        Kind::Texts,
-        "The service accounts that it is for, perhaps with stars; `*`: all.",
+        Texts,
+        Role.names,
+        "Patterns for the names of service accounts; `*` matches all."
     ),
-    field(NAMESPACES, Kind::Texts, "Their namespaces, in the same way."),
-    field(
+    setting!(
+        NAMESPACES,
+        Texts,
+        Role.namespaces,
+        "Patterns for their namespaces."
+    ),
+    setting!(
         SELECTOR,
-        Kind::Text,
-        "Their namespaces by labels: `{\"matchLabels\": {\"team\": \"a\"}}`. One of both is enough.",
+        Text,
+        Role.selector,
+        "Further namespaces, selected by labels: `{\"matchLabels\": {\"team\": \"a\"}}`."
     ),
-    field(
+    setting!(
         "audience",
-        Kind::Text,
-        "For whom a JWT has to be made out (`aud`).",
-    ),
-    field(
+        Text,
+        Role.audience,
+        "The audience (`aud`) that a JWT must have."
+    )
+    .omitted_if_empty(),
+    setting!(
         ALIAS,
-        Kind::Text,
-        "By what a service account is known: `serviceaccount_uid`, or `serviceaccount_name`.",
+        AliasSource,
+        Role.alias,
+        "The alias name: `serviceaccount_uid` or `serviceaccount_name`."
     ),
-    field("name", Kind::Text, "The role's name, which stands in the path."),
-];
+    Setting::unstored(
+        field("name", Kind::Text, "The role's name, which is part of the path.").informational(),
+    ),
+]);
+
+impl Codec for AliasSource {
+    type Stored = Self;
+
+    const KIND: Kind = Kind::Text;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self>, Refusal> {
+        match fields.string(name)?.as_deref().map(String::as_str) {
+            None => Ok(None),
+            Some("serviceaccount_uid") => Ok(Some(Self::Uid)),
+            Some("serviceaccount_name") => Ok(Some(Self::Name)),
+            Some(_) => Err(invalid(format!(
+                "invalid {name}, must be one of: serviceaccount_uid, serviceaccount_name"
+            ))),
+        }
+    }
+
+    fn render(stored: &Self) -> Value {
+        match stored {
+            Self::Uid => json!("serviceaccount_uid"),
+            Self::Name => json!("serviceaccount_name"),
+        }
+    }
+}
 
 const FORMER: [Former; 6] = [
     Former::BoundCidrs,
@@ -146,53 +185,20 @@ impl Role {
 
 impl MethodRole for Role {
     fn fields() -> Vec<Field> {
-        let mut fields = FIELDS.to_vec();
-        fields.extend(TokenParameters::fields(&FORMER));
-        fields
+        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
     }
 
     fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal> {
         self.parameters.update(fields, &FORMER)?;
-        if let Some(names) = fields.strings(NAMES)? {
-            self.names = names;
-        }
-        if let Some(namespaces) = fields.strings(NAMESPACES)? {
-            self.namespaces = namespaces;
-        }
-        self.selector = fields
-            .string(SELECTOR)?
-            .map(|text| text.to_string())
-            .unwrap_or_default();
-        if let Some(audience) = fields.string("audience")? {
-            self.audience = audience.to_string();
-        }
-        match fields.string(ALIAS)?.as_deref().map(String::as_str) {
-            None => {}
-            Some("serviceaccount_uid") => self.alias = AliasSource::Uid,
-            Some("serviceaccount_name") => self.alias = AliasSource::Name,
-            Some(_) => {
-                let reason = "must be one of: serviceaccount_uid, serviceaccount_name";
-                return Err(invalid(format!("invalid {ALIAS}, {reason}")));
-            }
-        }
+        // A write that omits the selector removes it.
+        self.selector.clear();
+        SETTINGS.update(self, fields)?;
         self.check().map(|()| Vec::new())
     }
 
     fn shown(&self) -> BTreeMap<&'static str, Value> {
-        let alias = match self.alias {
-            AliasSource::Uid => "serviceaccount_uid",
-            AliasSource::Name => "serviceaccount_name",
-        };
         let mut shown = self.parameters.shown();
-        shown.extend([
-            (ALIAS, alias.into()),
-            (NAMES, json!(self.names)),
-            (NAMESPACES, json!(self.namespaces)),
-            (SELECTOR, self.selector.as_str().into()),
-        ]);
-        if !self.audience.is_empty() {
-            shown.insert("audience", self.audience.as_str().into());
-        }
+        shown.extend(SETTINGS.render(self));
         shown
     }
 }

@@ -40,6 +40,24 @@ pub(super) fn routes() -> [(&'static str, At); 3] {
         "Finishes a login with what the issuer gave to the browser: `state`, `code` and `client_nonce`.",
     )
     .read(Action::Login, finish::callback)
+    .fields(&[
+        state.in_query(),
+        client_nonce.in_query(),
+        field("code", Kind::Text, "The authorization code from the provider.").in_query(),
+        field(
+            "error",
+            Kind::Text,
+            "The provider's error code, if the login failed there.",
+        )
+        .in_query(),
+        field(
+            "id_token",
+            Kind::Text,
+            "Only the authorization code flow is implemented.",
+        )
+        .rejected()
+        .in_query(),
+    ])
     .on(Terms::LOGIN);
     let poll = At::new("Finishes the login of a device once somebody has agreed to it.")
         .write(Action::Login, finish::poll)
