@@ -1,7 +1,7 @@
 //! A provider on loopback that answers what a test tells it to; `tests/vault` has it too.
 
 use http_body_util::{BodyExt, Full};
-use hyper::{Request, Response, body::Bytes, server::conn::http1, service::service_fn};
+use hyper::{HeaderMap, Request, Response, body::Bytes, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::PrivatePkcs8KeyDer;
 use std::{
@@ -36,6 +36,7 @@ pub struct Question {
     /// With the query.
     pub path: String,
     pub authorization: String,
+    pub headers: HeaderMap,
     pub body: String,
 }
 
@@ -80,15 +81,32 @@ impl StandIn {
     {
         let own = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()]);
         let own = own.expect("a certificate");
-        let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
+        Self::start_with_certificate(&own.cert, &own.signing_key, answer).await
+    }
+
+    /// One that presents this certificate.
+    pub async fn start_with_certificate<A, F>(
+        certificate: &rcgen::Certificate,
+        key: &rcgen::KeyPair,
+        answer: A,
+    ) -> Self
+    where
+        A: Fn(Question) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Reply> + Send + 'static,
+    {
+        let key = PrivatePkcs8KeyDer::from(key.serialize_der());
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("the versions that there are")
             .with_no_client_auth()
-            .with_single_cert(vec![own.cert.der().clone()], key.into())
+            .with_single_cert(vec![certificate.der().clone()], key.into())
             .expect("a certificate and its key");
-        Self::listen(Some((TlsAcceptor::from(Arc::new(tls)), own.cert.pem())), answer).await
+        Self::listen(
+            Some((TlsAcceptor::from(Arc::new(tls)), certificate.pem())),
+            answer,
+        )
+        .await
     }
 
     /// How often it was asked.
@@ -163,6 +181,7 @@ async fn serve<A, F>(
                 method: head.method.to_string(),
                 path: head.uri.to_string(),
                 authorization: authorization.unwrap_or_default().to_owned(),
+                headers: head.headers.clone(),
                 body: String::from_utf8_lossy(&body).into_owned(),
             };
             let reply = answer(question).await;

@@ -129,7 +129,14 @@ impl Set {
 
     async fn published(&self) -> StandIn {
         let set = self.0.clone();
-        StandIn::start(move |_: Question| {
+        StandIn::start(move |question: Question| {
+            // Kubernetes serves its keys only with this type.
+            assert!(
+                question.headers["accept"]
+                    .to_str()
+                    .unwrap()
+                    .contains("application/jwk-set+json")
+            );
             let set = set.lock().unwrap().to_string();
             async move { Reply::of(set) }
         })
