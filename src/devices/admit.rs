@@ -38,6 +38,13 @@ impl Devices {
         if let Some(present) = &holder
             && self.keeps_its_name(present, now_ms, deadline).await?
         {
+            // The name's holder may be this very device, admitted by a concurrent copy of the request.
+            if matches!(
+                self.free(bearers, former.as_slice()),
+                Err(OperationError::Changing)
+            ) {
+                return Err(OperationError::Changing);
+            }
             if !enrols.ephemeral {
                 return Err(OperationError::AlreadyExists);
             }

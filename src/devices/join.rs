@@ -66,14 +66,9 @@ impl Devices {
         deadline: Instant,
     ) -> Result<Joined, NotJoined> {
         let name = checked_name(&joining)?;
-        let from = caller.remote.ip();
         let bearers = Named::bearers(joining.key, joining.public_key.der());
         for _ in 0..TRIES {
-            let found = self
-                .leases
-                .auth_key(joining.key.as_bytes(), from, deadline)
-                .await?;
-            let key = found.ok_or(NotJoined::Key)?;
+            let key = self.confirmed_auth_key(caller, joining.key, deadline).await?;
             let former = self.joined_by(&bearers, deadline).await?;
             if let Some(former) = &former
                 && let Some(joined) = self.again(caller, former, joining.public_key, deadline).await?
@@ -121,6 +116,24 @@ impl Devices {
             }
         }
         Err(OperationError::Overloaded.into())
+    }
+
+    /// Looks up an auth key behind a read barrier: another node may just have deleted it, or admitted a device with it.
+    async fn confirmed_auth_key(
+        &self,
+        caller: &Caller,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<AuthKey, NotJoined> {
+        let (key, from) = (key.as_bytes(), caller.remote.ip());
+        // For a key that is not valid locally, the lookup takes its own barrier, within a limit per source address.
+        let mut found = self.leases.auth_key(key, from, deadline).await?;
+        if matches!(found, Some(AuthKey::Living(..))) {
+            let barrier = self.cluster.read_barrier(deadline).await;
+            barrier.map_err(OperationError::from)?;
+            found = self.leases.auth_key(key, from, deadline).await?;
+        }
+        found.ok_or(NotJoined::Key)
     }
 
     /// Answers somebody who joined already. `None`: that device has ended, or its certificate has, and it has to join anew.

@@ -116,8 +116,7 @@ pub(super) async fn join(call: Anybody) -> Result<Answer, Failure> {
             // It is logged and counted there.
             let unknown = Err(Unidentified::TokenUnknown);
             let _ = admission::admit_as(edge, parts, unknown, Dialect::Conclave, Action::Login);
-            let message = "no machine can join with this key: it is unknown, misspelt, or lives no longer";
-            Err(Failure::new(ErrorCode::UnknownKey, message))
+            Err(Failure::new(ErrorCode::UnknownKey, why_unusable(&request.key)))
         }
         Err(NotJoined::Used) => {
             let message = "the key was already used, by another machine or with another key pair";
@@ -132,11 +131,8 @@ pub(super) async fn join(call: Anybody) -> Result<Answer, Failure> {
                            was not used";
             Err(Failure::new(ErrorCode::Conflict, message))
         }
-        // Both pass: whoever waits for it comes in.
+        // Temporary: a client that retries joins once there is capacity.
         Err(full @ NotJoined::Full) => Err(Failure::new(ErrorCode::Unavailable, full.to_string())),
-        Err(NotJoined::Operation(error @ OperationError::NeedsUpgrade)) => {
-            Err(Failure::new(ErrorCode::Unavailable, error.to_string()))
-        }
         Err(NotJoined::Operation(error)) => Err(error.into()),
     }
 }
@@ -179,6 +175,21 @@ async fn is_unapproved(edge: &Edge, arrival: &Arrival) -> Result<bool, Operation
         edge.guesses.count(from);
     }
     Ok(is_unapproved)
+}
+
+/// Why no device can join with a key. It looks only at the prefix, and so reveals nothing about which keys exist.
+fn why_unusable(key: &str) -> String {
+    let kind = if key.starts_with("tskey-client-") {
+        "an OAuth client secret"
+    } else if key.starts_with("tskey-api-") {
+        "an API key"
+    } else {
+        return "no machine can join with this key: it is unknown, misspelt, or lives no longer".to_owned();
+    };
+    format!(
+        "this is {kind}, and joining requires an auth key (tskey-auth-…): create one with `conclave keys create` or \
+         POST /api/v2/tailnet/-/keys"
+    )
 }
 
 fn no_machine() -> Failure {
