@@ -57,6 +57,28 @@ pub async fn admit(edge: &Edge, parts: &Parts, api: Dialect, action: Action) -> 
     {
         return Err(NotAdmitted::Limited(OperationError::NoMajority));
     }
+    // A key's mounts were resolved when it was admitted.
+    if caller.principal.kind() == PrincipalKind::Key {
+        return Ok(caller);
+    }
+    resolve_mounts(edge, caller).await
+}
+
+/// Binds the caller's `mount` rules to the stores at their paths. The read barrier makes every mount change that was
+/// acknowledged before the request count. A caller without such a rule pays nothing.
+pub(super) async fn resolve_mounts(edge: &Edge, mut caller: Caller) -> Result<Caller, NotAdmitted> {
+    if caller.grants.mount_paths().next().is_none() {
+        return Ok(caller);
+    }
+    let deadline = edge.deadline();
+    let resolving = async {
+        edge.sealer.keyring_by(deadline).await?;
+        edge.cluster.read_barrier(deadline).await?;
+        edge.mounts.resolve_grants(&caller.grants, deadline).await
+    };
+    // Boxed, because few callers get here.
+    let resolved = Box::pin(resolving).await.map_err(NotAdmitted::Limited)?;
+    caller.grants = resolved;
     Ok(caller)
 }
 

@@ -61,7 +61,7 @@ pub(super) async fn admit(
         ..admission::admit_as(edge, parts, Ok(identity), api, action)?
     };
     if is_caller {
-        return Ok(caller);
+        return admission::resolve_mounts(edge, caller).await;
     }
     let subject = Subject::Other("an API that a key without the scope secrets does not open");
     let denied = edge

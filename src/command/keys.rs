@@ -54,7 +54,7 @@ enum Action {
         said: Said,
     },
     /// Makes a key for Scaleway's API, and prints its access key and its secret key: the latter is shown only now. Needs
-    /// `operate`, and the rights that the key gives, on all secrets.
+    /// `operate`, and the key's permissions on all secrets in the project's mounts; an administrator can create any key.
     CreateScaleway {
         /// The project's id. Default: the default project
         #[arg(long, value_name = "ID")]

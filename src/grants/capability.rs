@@ -38,6 +38,7 @@ pub(super) fn read(json: &str) -> Result<WrittenGrant, GrantError> {
         secret,
         namespace,
         store,
+        mount,
     } = rule.unwrap_or_default();
     let secret = secret.map(|list| match texts(list) {
         // It is there, so the rule is not about the whole cluster: this is a pattern that matches nothing.
@@ -49,10 +50,12 @@ pub(super) fn read(json: &str) -> Result<WrittenGrant, GrantError> {
         secret: secret.unwrap_or_default(),
         namespace: namespace.unwrap_or_default(),
         store,
+        mount,
     })
 }
 
-const KEYS: [&str; 4] = ["action", "secret", "namespace", "store"];
+/// The keys of a rule.
+pub(super) const KEYS: [&str; 5] = ["action", "secret", "namespace", "store", "mount"];
 
 type List = Option<Vec<Option<String>>>;
 
@@ -70,6 +73,7 @@ struct Rule {
     secret: Option<List>,
     namespace: Option<String>,
     store: Option<String>,
+    mount: Option<String>,
 }
 
 impl<'de> Deserialize<'de> for Rule {
@@ -95,6 +99,8 @@ impl<'de> Deserialize<'de> for Rule {
                         rule.namespace = map.next_value::<Option<_>>()?.or(rule.namespace);
                     } else if is_key(&key, "store") {
                         rule.store = map.next_value::<Option<_>>()?.or(rule.store);
+                    } else if is_key(&key, "mount") {
+                        rule.mount = map.next_value::<Option<_>>()?.or(rule.mount);
                     } else if let Some(name) = KEYS.iter().find(|name| begins_like(&key, name)) {
                         return Err(A::Error::custom(format_args!(
                             "an unknown key that begins with {name}: is it misspelt?"
@@ -180,6 +186,7 @@ mod tests {
             "namespaces",
             "NameSpace ",
             "stores",
+            "mounts",
             "actions",
         ] {
             let misspelt =

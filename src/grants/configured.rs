@@ -4,7 +4,7 @@
 //! that was left behind is seen; the digest tells whether two nodes have the same table. So does one that
 //! would lock everybody out (`lockout`).
 
-use super::{Action, Grants, Principal, WrittenGrant, lockout};
+use super::{Action, Grants, Principal, WrittenGrant, capability::KEYS, lockout};
 use crate::name::{Tags, misleading_character};
 use conclave_raft::files::Fault;
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ impl GrantsTable {
     pub fn from_toml(text: &str) -> Result<Self, Fault> {
         let table: Self = toml::from_str(text).map_err(|error| {
             let before = error.span().map_or(0, |span| span.start);
-            Fault::at(line_at(text, before), without_quoted(error.message()))
+            Fault::at(line_at(text, before), parse_error(error.message()))
         })?;
         match table.check() {
             Ok(()) => Ok(table),
@@ -80,7 +80,7 @@ impl GrantsTable {
     pub fn from_json(text: &str) -> Result<Self, Fault> {
         let table: Self = serde_json::from_str(text).map_err(|error| {
             // It says the line at its end, where people look for it less.
-            let message = without_quoted(&error.to_string());
+            let message = parse_error(&error.to_string());
             let reason = message.split(" at line ").next().unwrap_or_default();
             Fault::at(error.line().max(1), reason)
         })?;
@@ -266,6 +266,12 @@ impl ConfiguredGrants {
         }
     }
 
+    /// Every principal with its grants.
+    pub(crate) fn all(&self) -> BTreeMap<Principal, Arc<Grants>> {
+        let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
+        state.grants.clone()
+    }
+
     /// What is in force.
     pub fn status(&self) -> GrantsStatus {
         self.state
@@ -274,6 +280,30 @@ impl ConfiguredGrants {
             .status
             .clone()
     }
+}
+
+/// A parser's message in a form that can be logged. An unknown key is named only if it resembles a known one: any other
+/// could be a secret's name in the wrong place.
+fn parse_error(message: &str) -> String {
+    const TYPO_BYTES_MAX: usize = 12;
+    const COMMON_PREFIX_BYTES: usize = 3;
+    let Some(rest) = message.strip_prefix("unknown field `") else {
+        return without_quoted(message);
+    };
+    let key = rest.split('`').next().unwrap_or_default();
+    let resembles = |known: &&str| {
+        key.to_ascii_lowercase()
+            .starts_with(&known[..COMMON_PREFIX_BYTES])
+    };
+    let is_typo = key.len() <= TYPO_BYTES_MAX
+        && key.bytes().all(|byte| byte.is_ascii_alphabetic())
+        && KEYS.iter().any(resembles);
+    let named = if is_typo {
+        format!(" `{key}`")
+    } else {
+        String::new()
+    };
+    format!("unknown field{named}; a rule has the keys {}", KEYS.join(", "))
 }
 
 /// A parser's message without what it quotes of the text: all from the first to the last quotation

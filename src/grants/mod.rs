@@ -11,9 +11,11 @@ mod fuzz;
 mod lockout;
 mod principal;
 mod rules;
+mod scope;
 
 pub use capability::UnusableRule;
 pub(crate) use configured::without_quoted;
 pub use configured::{ConfiguredGrants, GrantsStatus, GrantsTable, UnusableTable};
 pub use principal::{Principal, PrincipalError, PrincipalKind};
 pub use rules::{Action, Grant, GrantError, Grants, Reach, WrittenGrant};
+pub(crate) use scope::{MountPath, RuleScope, names_store, path_of_stored_namespace};

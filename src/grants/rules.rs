@@ -1,14 +1,18 @@
 //! Rules of actions and secret patterns, in the JSON form of setec's `acl` (`action`, `secret`).
 //!
-//! Beside setec's two keys a rule may name a `namespace` (default: the root) and a `store` (default:
-//! `secret`), both exact, since a setec name may itself contain any separator.
+//! In addition to setec's two keys, a rule may name a `namespace` and either a `store` or a `mount` (`scope.rs`). A rule
+//! that names a mount by its path matches nothing until the path has been resolved for the request.
 //!
 //! `audit` and `operate` are about the whole cluster. A rule grants them only if it names no secret
 //! pattern, or the pattern `*`: beside a narrower pattern they would promise a limit that is not there.
 
-use super::capability::{self, UnusableRule};
+use super::{
+    capability::{self, UnusableRule},
+    scope::{MountPath, RuleScope, names_store},
+};
 use crate::name::{FullName, NamespacePath, Pattern, StoreName, StorePath};
 use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// What a rule can allow.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -37,19 +41,16 @@ pub enum Action {
 pub struct Grant {
     actions: Vec<Action>,
     patterns: Vec<Pattern>,
-    place: Place,
-}
-
-/// Where a rule holds.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Place {
-    Store(StorePath),
-    Everywhere,
+    scope: RuleScope,
 }
 
 /// Everything that a caller may do.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Grants(Vec<Grant>);
+pub struct Grants {
+    rules: Arc<[Grant]>,
+    /// The stores at the mount paths that the rules name, as resolved for one request.
+    mounts: BTreeMap<MountPath, StorePath>,
+}
 
 /// On which secrets of a store something is allowed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -98,6 +99,9 @@ pub struct WrittenGrant {
     /// A store; default: `secret`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
+    /// The path of a mount in the namespace, instead of `store`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mount: Option<String>,
 }
 
 impl Action {
@@ -136,6 +140,13 @@ impl Action {
 }
 
 impl Grants {
+    fn of(rules: Vec<Grant>) -> Self {
+        Self {
+            rules: rules.into(),
+            mounts: BTreeMap::new(),
+        }
+    }
+
     /// No rights.
     pub fn none() -> Self {
         Self::default()
@@ -143,31 +154,31 @@ impl Grants {
 
     /// Every right in every store and over the cluster: what `dev` has, and those whom an API judges by rules of its own.
     pub fn all() -> Self {
-        Self(vec![Grant {
+        Self::of(vec![Grant {
             actions: Action::ALL.to_vec(),
             patterns: vec![Pattern::new(Pattern::EVERYTHING)],
-            place: Place::Everywhere,
+            scope: RuleScope::Everywhere,
         }])
     }
 
     /// These, and every right on every secret in every store: what those have whom somebody else judges by the secret.
     pub fn with_every_secret(&self) -> Self {
         let about_secrets = |action: &Action| !action.is_about_the_cluster();
-        let mut grants = self.0.clone();
+        let mut grants = self.rules.to_vec();
         grants.push(Grant {
             actions: Action::ALL.into_iter().filter(about_secrets).collect(),
             patterns: vec![Pattern::new(Pattern::EVERYTHING)],
-            place: Place::Everywhere,
+            scope: RuleScope::Everywhere,
         });
-        Self(grants)
+        Self::of(grants)
     }
 
     /// What any of several allows.
     pub fn together<'a>(several: impl IntoIterator<Item = &'a Self>) -> Self {
-        Self(
+        Self::of(
             several
                 .into_iter()
-                .flat_map(|grants| &grants.0)
+                .flat_map(|grants| grants.rules.iter())
                 .cloned()
                 .collect(),
         )
@@ -192,7 +203,7 @@ impl Grants {
                 break;
             }
         }
-        (Self(grants), unusable)
+        (Self::of(grants), unusable)
     }
 
     /// From rules as the configuration writes them. Unknown actions and rights that a pattern would
@@ -205,9 +216,9 @@ impl Grants {
     /// about a secret.
     pub fn allows(&self, action: Action, name: &FullName) -> bool {
         !action.is_about_the_cluster()
-            && self.0.iter().any(|grant| {
+            && self.rules.iter().any(|grant| {
                 grant.actions.contains(&action)
-                    && grant.place.contains(name)
+                    && self.applies(grant, &name.namespace, &name.store)
                     && grant
                         .patterns
                         .iter()
@@ -217,8 +228,15 @@ impl Grants {
 
     /// On which secrets of a store an action is allowed, where that is easily said.
     pub fn reach(&self, action: Action, store: &StorePath) -> Reach {
-        let is_about = |grant: &&Grant| grant.actions.contains(&action) && grant.place.includes(store);
-        let patterns = || self.0.iter().filter(is_about).flat_map(|grant| &grant.patterns);
+        let is_about = |grant: &&Grant| {
+            grant.actions.contains(&action) && self.applies(grant, &store.namespace, &store.store)
+        };
+        let patterns = || {
+            self.rules
+                .iter()
+                .filter(is_about)
+                .flat_map(|grant| &grant.patterns)
+        };
         if patterns().any(|pattern| pattern.as_str() == Pattern::EVERYTHING) {
             return Reach::All;
         }
@@ -238,15 +256,15 @@ impl Grants {
             let mut actions = grant.actions.iter();
             actions.any(|action| !action.is_about_the_cluster())
         };
-        let mut grants = self.0.iter();
-        grants.any(|grant| grant.place.includes(store) && is_about_secrets(grant))
+        let mut grants = self.rules.iter();
+        grants.any(|grant| self.applies(grant, &store.namespace, &store.store) && is_about_secrets(grant))
     }
 
     /// Whether `audit` or `operate` is allowed. Never for other actions.
     pub fn allows_cluster(&self, action: Action) -> bool {
         action.is_about_the_cluster()
             && self
-                .0
+                .rules
                 .iter()
                 .any(|grant| grant.actions.contains(&action) && !grant.is_limited())
     }
@@ -262,23 +280,87 @@ impl Grants {
 
     /// Whether these actions are allowed on every secret of setec's store.
     pub fn allow_on_every_secret(&self, actions: &[Action]) -> bool {
-        let setec = StorePath::setec();
-        let is_about_all = |grant: &&Grant| {
-            grant.place.includes(&setec)
-                && grant
-                    .patterns
-                    .iter()
-                    .any(|pattern| pattern.as_str() == Pattern::EVERYTHING)
-        };
-        actions.iter().all(|action| {
-            let mut about_all = self.0.iter().filter(is_about_all);
-            about_all.any(|grant| grant.actions.contains(action))
+        self.allow_on_whole_store(actions, &StorePath::setec())
+    }
+
+    /// Whether this is an administrator: `operate`, and every action on every secret of the default mount.
+    pub(crate) fn is_administrator(&self) -> bool {
+        self.allows_cluster(Action::Operate) && self.allows_every_secret()
+    }
+
+    /// Whether these actions are allowed on every secret of a store.
+    pub(crate) fn allow_on_whole_store(&self, actions: &[Action], store: &StorePath) -> bool {
+        self.allow_on_whole(actions, |grant| {
+            self.applies(grant, &store.namespace, &store.store)
         })
+    }
+
+    /// Whether these actions are allowed on every secret of whatever is mounted at a path, now or later.
+    pub(crate) fn allow_on_whole_mount(&self, actions: &[Action], mount: &MountPath) -> bool {
+        self.allow_on_whole(actions, |grant| match &grant.scope {
+            RuleScope::Mount(named) => named == mount,
+            RuleScope::Store(_) => false,
+            RuleScope::Everywhere => true,
+        })
+    }
+
+    fn allow_on_whole(&self, actions: &[Action], applies: impl Fn(&Grant) -> bool) -> bool {
+        let is_everything = |pattern: &Pattern| pattern.as_str() == Pattern::EVERYTHING;
+        actions.iter().all(|action| {
+            self.rules.iter().any(|grant| {
+                grant.actions.contains(action) && grant.patterns.iter().any(is_everything) && applies(grant)
+            })
+        })
+    }
+
+    /// Whether a rule applies to the store that has this storage name.
+    fn applies(&self, grant: &Grant, namespace: &NamespacePath, store: &StoreName) -> bool {
+        match &grant.scope {
+            RuleScope::Store(named) => names_store(named, namespace, store),
+            RuleScope::Mount(path) => {
+                let mounted = self.mounts.get(path);
+                mounted.is_some_and(|mounted| mounted.namespace == *namespace && mounted.store == *store)
+            }
+            RuleScope::Everywhere => true,
+        }
+    }
+
+    /// The mount paths that the rules name, possibly with repetitions.
+    pub(crate) fn mount_paths(&self) -> impl Iterator<Item = &MountPath> {
+        self.rules.iter().filter_map(|grant| match &grant.scope {
+            RuleScope::Mount(path) => Some(path),
+            RuleScope::Store(_) | RuleScope::Everywhere => None,
+        })
+    }
+
+    /// The same rules, with the stores that are at their mount paths.
+    pub(crate) fn with_mounts(&self, mounts: BTreeMap<MountPath, StorePath>) -> Self {
+        let rules = self.rules.clone();
+        Self { rules, mounts }
+    }
+
+    /// The same rules, with the mount paths that were resolved for `other`.
+    pub(crate) fn with_mounts_of(&self, other: &Self) -> Self {
+        self.with_mounts(other.mounts.clone())
+    }
+
+    /// Whether both are copies of the same grants, apart from resolved mount paths.
+    pub(crate) fn shares_rules_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.rules, &other.rules)
+    }
+
+    /// The 1-based position and the scope of each rule that has an action on secrets. The scope is `None` if the rule has no
+    /// pattern, and so matches no secret.
+    pub(crate) fn secret_rules(&self) -> impl Iterator<Item = (usize, Option<&RuleScope>)> {
+        let numbered = (1_usize..).zip(self.rules.iter());
+        numbered
+            .filter(|(_, grant)| grant.actions.iter().any(|action| !action.is_about_the_cluster()))
+            .map(|(position, grant)| (position, (!grant.patterns.is_empty()).then_some(&grant.scope)))
     }
 
     /// Whether nothing is allowed.
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(|grant| grant.actions.is_empty())
+        self.rules.iter().all(|grant| grant.actions.is_empty())
     }
 
     fn build(written: &[WrittenGrant], strictness: Strictness) -> Result<Self, GrantError> {
@@ -289,7 +371,7 @@ impl Grants {
             .iter()
             .map(|rule| Grant::build(rule, strictness))
             .collect::<Result<_, _>>()
-            .map(Self)
+            .map(Self::of)
     }
 }
 
@@ -297,22 +379,6 @@ impl Grants {
 enum Strictness {
     Refuse,
     SkipUnknown,
-}
-
-impl Place {
-    fn contains(&self, name: &FullName) -> bool {
-        match self {
-            Self::Store(store) => store.contains(name),
-            Self::Everywhere => true,
-        }
-    }
-
-    fn includes(&self, whole: &StorePath) -> bool {
-        match self {
-            Self::Store(store) => store == whole,
-            Self::Everywhere => true,
-        }
-    }
 }
 
 impl Grant {
@@ -328,15 +394,19 @@ impl Grant {
                 None => return Err(GrantError::UnknownAction),
             }
         }
-        let malformed = |error: crate::name::NameError| GrantError::Malformed(error.to_string());
+        if written.mount.is_some() && actions.iter().any(|action| action.is_about_the_cluster()) {
+            if strictness == Strictness::Refuse {
+                return Err(GrantError::Malformed(
+                    "audit and operate apply to the whole cluster: grant them in a rule without `mount`"
+                        .to_owned(),
+                ));
+            }
+            actions.retain(|action| !action.is_about_the_cluster());
+        }
         let grant = Self {
             actions,
             patterns: written.secret.iter().map(Pattern::new).collect(),
-            place: Place::Store(StorePath {
-                namespace: NamespacePath::new(written.namespace.as_str()).map_err(malformed)?,
-                store: StoreName::new(written.store.as_deref().unwrap_or(StoreName::SETEC))
-                    .map_err(malformed)?,
-            }),
+            scope: RuleScope::of(written)?,
         };
         if strictness == Strictness::Refuse
             && grant.is_limited()
@@ -429,6 +499,48 @@ mod tests {
         assert!(
             Grants::all().allows(Action::Get, &elsewhere) && Grants::all().allows(Action::Get, &other_store)
         );
+    }
+
+    #[test]
+    fn a_namespace_is_named_by_its_path_or_its_storage_name() {
+        let secret = |store: &str| StorePath::of_told(store).unwrap().secret(name("a").name);
+        for namespace in ["team", "team~1"] {
+            let rule = json!({"action": ["get"], "secret": ["*"], "namespace": namespace, "store": "kv_1"});
+            let grants = grants(json!([rule])).unwrap();
+            assert!(grants.allows(Action::Get, &secret("team~1/kv_1")));
+            for other in ["kv_1", "team~1/kv_2", "team/app~2/kv_1", "teams~1/kv_1"] {
+                assert!(!grants.allows(Action::Get, &secret(other)), "{other}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_mount_rule_matches_only_the_store_that_its_path_resolved_to() {
+        let unresolved = grants(json!([{"action": ["get"], "secret": ["*"], "mount": "/apps/kv/"}])).unwrap();
+        let store = StorePath::of_told("kv_1").unwrap();
+        let secret = store.secret(name("a").name);
+        assert!(!unresolved.allows(Action::Get, &secret) && !unresolved.allows(Action::Get, &name("a")));
+        let path = MountPath::new(NamespacePath::root(), "apps/kv").unwrap();
+        let resolved = unresolved.with_mounts([(path, store)].into());
+        assert!(resolved.allows(Action::Get, &secret) && !resolved.allows(Action::Get, &name("a")));
+        assert!(resolved.shares_rules_with(&unresolved));
+    }
+
+    #[test]
+    fn a_mount_that_could_not_be_enforced_is_rejected() {
+        for rule in [
+            json!({"action": ["get"], "secret": ["*"], "mount": "kv", "store": "secret"}),
+            json!({"action": ["get"], "secret": ["*"], "mount": "team-*"}),
+            json!({"action": ["get"], "secret": ["*"], "mount": "/"}),
+            json!({"action": ["operate"], "mount": "kv"}),
+        ] {
+            assert!(
+                matches!(grants(json!([rule])), Err(GrantError::Malformed(_))),
+                "{rule}"
+            );
+            let (from_capability, _) = Grants::from_capability([rule.to_string().as_str()]);
+            assert!(from_capability.is_empty(), "{rule}");
+        }
     }
 
     #[test]

@@ -403,6 +403,7 @@ mod tests {
             secret: patterns.iter().map(|pattern| (*pattern).to_owned()).collect(),
             namespace: String::new(),
             store: None,
+            mount: None,
         };
         Grants::from_written(&[written]).expect("it is a rule")
     }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     grants::{Action, Grants, WrittenGrant},
-    name::{Folder, NamespacePath, StorePath, Uuid},
+    name::{Folder, NamespacePath, StoreName, StorePath, Uuid},
     seal::random_bytes,
 };
 use conclave_cluster::model::LeaseId;
@@ -61,6 +61,10 @@ pub struct ProjectRights {
     pub permission: Permission,
     /// With which secrets: those in this folder and below it.
     pub folder: Folder,
+    /// The paths of the region mounts to which the key is limited: those in which its creator had these permissions.
+    /// `None`: every region, for a key that an administrator created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub only_mounts: Option<Vec<StoreName>>,
 }
 
 /// What may be done with secrets. Each includes the ones before it.
@@ -213,6 +217,11 @@ impl ApiKey {
 }
 
 impl ProjectRights {
+    /// Whether the key may be used in the region whose mount has this path.
+    pub fn includes_mount(&self, path: &StoreName) -> bool {
+        self.only_mounts.as_ref().is_none_or(|paths| paths.contains(path))
+    }
+
     /// These rights, on the secrets of one of the project's stores.
     pub fn grants(&self, store: &StorePath) -> Grants {
         let pattern = self.folder.pattern();
@@ -227,6 +236,7 @@ impl ProjectRights {
             secret: vec![pattern.map_or_else(String::new, |pattern| pattern.as_str().to_owned())],
             namespace: store.namespace.as_str().to_owned(),
             store: Some(store.store.as_str().to_owned()),
+            mount: None,
         };
         Grants::from_written(&[rule])
             .expect("names that are kept are names, and all actions are about secrets")
@@ -327,6 +337,7 @@ mod tests {
     #[test]
     fn a_permission_holds_in_its_folder_and_its_store() {
         let rights = |permission, folder| ProjectRights {
+            only_mounts: None,
             project: Uuid::from_bytes([0; 16]),
             namespace: NamespacePath::root(),
             permission,

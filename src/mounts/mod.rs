@@ -6,6 +6,7 @@
 //! | `mount`     | what a path leads to                                              |
 //! | `table`     | all that lies in one namespace, as it was at one index            |
 //! | `find`      | what a request's path leads to                                    |
+//! | `grants`    | the mounts that grants name                                       |
 //! | `ids`       | which namespace an id belongs to                                  |
 //! | `change`    | mounting, changing, moving and taking away                        |
 //! | `log_out`   | ending the tokens of all who logged in at a mount                 |
@@ -22,6 +23,7 @@
 mod change;
 mod children;
 mod find;
+mod grants;
 mod ids;
 mod log_out;
 mod mount;

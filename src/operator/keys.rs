@@ -3,13 +3,17 @@
 use super::Operator;
 use crate::{
     audit::Subject,
+    grants::MountPath,
     leases::{Allowed, ApiKey, By, Granted, Lease, Names, NewLease, Permission, ProjectRights, Reminder},
-    name::{Folder, NamespacePath, Uuid},
+    name::{Folder, NamespacePath, StoreName, StorePath, Uuid},
     operations::{Caller, OperationError, Recording},
 };
 use conclave_cluster::model::{Action, LeaseId};
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// The operation's name in the audit log.
+const CREATE_SCALEWAY: &str = "keys create-scaleway";
 
 /// A key for Scaleway's API that is to be.
 pub struct NewScalewayKey {
@@ -45,21 +49,15 @@ impl Operator {
     /// So many keys are listed.
     pub const API_KEYS_LISTED: usize = 10_000;
 
-    /// Makes a key for Scaleway's API, and answers for which project. Beside the right `operate` it needs the rights that it
-    /// gives, on all secrets.
+    /// Creates a key for Scaleway's API and returns it with its project. The caller is an administrator, or has `operate`
+    /// and the key's permissions in the project's mounts.
     pub async fn make_scaleway_key(
         &self,
         caller: &Caller,
         new: NewScalewayKey,
     ) -> Result<(Granted<ApiKey>, Uuid), OperationError> {
-        const WHAT: &str = "keys create-scaleway";
-        self.record(caller, WHAT, Recording::Required).await?;
+        self.record(caller, CREATE_SCALEWAY, Recording::Required).await?;
         let deadline = self.deadline();
-        if !caller.grants.allow_on_every_secret(new.permission.actions()) {
-            let subject = Subject::Other(WHAT);
-            let denied = self.operations.deny(caller, Action::Operate, subject, deadline);
-            return Err(denied.await);
-        }
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
         if new.folder.pattern().is_none() {
             return Err(invalid("path: a key cannot be limited to a path with a `*`"));
@@ -75,6 +73,8 @@ impl Operator {
         let found = found.filter(|found| found.namespace.path == namespace);
         let found =
             found.ok_or_else(|| invalid("project: there is no such namespace as is configured for it"))?;
+        let only_mounts = self.mounts_of_key(caller, &namespace, new.permission, deadline);
+        let only_mounts = only_mounts.await?;
         let (root, names) = (NamespacePath::root(), ApiKey::scaleway_names());
         // It dies with its namespace.
         let mut parent = found.namespace.anchor;
@@ -101,6 +101,7 @@ impl Operator {
                     namespace,
                     permission: new.permission,
                     folder: new.folder,
+                    only_mounts,
                 }),
             },
         );
@@ -108,6 +109,55 @@ impl Operator {
             .leases
             .grant_as(caller, Action::Grant, &root, names, key, deadline);
         Ok((granted.await?, project))
+    }
+
+    /// The region mounts to which a Scaleway key of this caller is limited. `None`: no limit, for an administrator.
+    ///
+    /// # Errors
+    /// Denied: the project has a mount in which the caller lacks the key's permissions, or they hold them in no region.
+    async fn mounts_of_key(
+        &self,
+        caller: &Caller,
+        namespace: &NamespacePath,
+        permission: Permission,
+        deadline: Instant,
+    ) -> Result<Option<Vec<StoreName>>, OperationError> {
+        let (grants, actions) = (caller.rights(), permission.actions());
+        if grants.is_administrator() {
+            return Ok(None);
+        }
+        self.cluster.read_barrier(deadline).await?;
+        let (mut held, mut lacks_one) = (Vec::new(), false);
+        for region in self.scaleway.regions.values() {
+            let mount = MountPath {
+                namespace: namespace.clone(),
+                path: format!("{}/", region.as_str()),
+            };
+            // Scaleway's API reaches the default store under this name even after it was moved.
+            let setec = StorePath::setec();
+            let store = if *namespace == setec.namespace && *region == setec.store {
+                Some(setec)
+            } else {
+                self.mounts.store_at(&mount, deadline).await?
+            };
+            let is_held = match &store {
+                Some(store) => grants.allow_on_whole_store(actions, store),
+                None => grants.allow_on_whole_mount(actions, &mount),
+            };
+            if is_held {
+                held.push(region.clone());
+            } else {
+                lacks_one |= store.is_some();
+            }
+        }
+        if lacks_one || held.is_empty() {
+            let subject = Subject::Other(CREATE_SCALEWAY);
+            return Err(self
+                .operations
+                .deny(caller, Action::Operate, subject, deadline)
+                .await);
+        }
+        Ok(Some(held))
     }
 
     /// Makes a key of Tailscale's API, which belongs to the caller. Beside the right `operate` it needs all others on all

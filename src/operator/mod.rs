@@ -9,6 +9,7 @@
 //! | `root_token`   | the first token of Vault's API                         |
 //! | `shares`       | what people do with their shares of the seal key       |
 //! | `keys`         | keys of other APIs                                     |
+//! | `grants`       | configured grants that match nothing                   |
 //! | `error`        | why something was not done                             |
 //!
 //! Backups, and how much audit is kept, are operations on what is stored: `src/operations`.
@@ -16,6 +17,7 @@
 mod certificates;
 mod cluster;
 mod error;
+mod grants;
 mod keys;
 mod root_token;
 mod seal;

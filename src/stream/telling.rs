@@ -17,6 +17,7 @@ use crate::{
     grants::{Grants, PrincipalKind},
     identity::{By, ConnectionIdentity, Recognised, Unidentified},
     metric_definitions,
+    mounts::Mounts,
     operations::{Caller, OperationError},
     seal::SealedReason,
 };
@@ -36,6 +37,8 @@ pub struct Telling {
     connection: Arc<ConnectionIdentity>,
     /// With the rights that it had when it was looked last.
     caller: Caller,
+    /// Resolves the caller's `mount` rules. Without it they match nothing once the grants are read again.
+    mounts: Option<Arc<Mounts>>,
     filter: Filter,
     /// As events name it.
     source: String,
@@ -85,12 +88,19 @@ impl Telling {
             streams: streams.clone(),
             connection,
             caller,
+            mounts: None,
             filter,
             phase: Phase::Beginning,
             heartbeat_due: now + HEARTBEAT,
             look_due: now + LOOK,
             open,
         })
+    }
+
+    /// Makes the caller's `mount` rules follow their paths while the stream is open.
+    pub(crate) fn following_mounts(mut self, mounts: Arc<Mounts>) -> Self {
+        self.mounts = Some(mounts);
+        self
     }
 
     /// What is sent.
@@ -251,7 +261,20 @@ impl Telling {
         Ok(events.into())
     }
 
+    /// Brings the caller's permissions up to date before a batch is filtered.
     async fn look(&mut self) -> Result<(), ClosingReason> {
+        self.look_at_caller().await?;
+        // For every batch: it may hold the first change in a new mount.
+        let names_mounts = self.caller.grants.mount_paths().next().is_some();
+        if let Some(mounts) = self.mounts.clone().filter(|_| names_mounts) {
+            let grants = self.caller.grants.clone();
+            let resolved = mounts.resolve_grants(&grants, Instant::now() + PATIENCE).await;
+            self.caller.grants = resolved.map_err(|error| reason(&error))?;
+        }
+        Ok(())
+    }
+
+    async fn look_at_caller(&mut self) -> Result<(), ClosingReason> {
         let now = Instant::now();
         if now < self.look_due && self.streams.operations.still_stands(&self.caller) {
             return Ok(());

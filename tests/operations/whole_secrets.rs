@@ -217,6 +217,7 @@ async fn a_key_that_may_write_takes_nothing_from_those_who_read() {
     api.write(secret, "one").await.ok().unwrap();
     let holder = |permission| {
         let rights = ProjectRights {
+            only_mounts: None,
             project: Uuid::from_bytes([0; 16]),
             namespace: NamespacePath::root(),
             permission,

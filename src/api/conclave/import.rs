@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     api::{Edge, base64_value},
-    grants::{Action as Right, Grants},
+    grants::Grants,
     identity::{By, Judge, Judgement, Unjudged},
     metadata::SecretMetadata,
     mounts::{Engine, Found},
@@ -66,25 +66,34 @@ pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, Failure> 
     }))
 }
 
-/// The store that a mount's path leads to, and the caller, whose call is done only while it does. What is granted names stores
-/// and no mounts: so whoever may make a token for all of them may write into each.
+/// The store at a mount path, and the caller, whose request succeeds only while it is mounted there. An administrator can
+/// create a root token, and so may import into every mount.
 async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePath, Caller), Failure> {
     let path = format!("{}/", mount.trim_matches('/'));
-    let found = edge.mounts.find("", &path, edge.deadline()).await?;
+    let deadline = edge.deadline();
+    let mut found = edge.mounts.find("", &path, deadline).await?;
+    // `find` confirms only that a path has no mount. Another node may just have replaced the one that is known here.
+    if found
+        .as_ref()
+        .is_some_and(|found| found.mounted.is_some() && store_at(found).is_none())
+    {
+        let barrier = edge.cluster.read_barrier(deadline).await;
+        barrier.map_err(OperationError::from)?;
+        found = edge.mounts.look("", &path, By::Namespaces, deadline).await?;
+    }
     let led = found.and_then(|found| Some((store_at(&found)?, found.by)));
     let Some((store, by)) = led else {
         let message = format!("no key/value store is mounted at {path:?}");
         return Err(Failure::new(ErrorCode::NotFound, message));
     };
     let rights = caller.rights();
-    let may_do_everything = rights.allows_cluster(Right::Operate) && rights.allows_every_secret();
     let judge = Leading {
         edge: edge.clone(),
         path,
         store: store.clone(),
     };
     let caller = Caller {
-        grants: match may_do_everything {
+        grants: match rights.is_administrator() {
             true => Arc::new(Grants::all()),
             false => caller.grants.clone(),
         },

@@ -11,7 +11,12 @@ use conclave_raft::node::Role;
 
 pub(super) async fn show(ThoughCutOff(call): ThoughCutOff) -> Result<Json<Status>, Failure> {
     call.edge.operator.look_at_status(&call.caller).await?;
-    Ok(Json(status(&call.edge)))
+    let edge = &call.edge;
+    let unmatched = edge.operator.unmatched_grants_warning(&edge.grants).await;
+    let mut status = status(edge);
+    let warnings = status.grants_warning.take().into_iter().chain(unmatched);
+    status.grants_warning = warnings.reduce(|first, second| format!("{first}; {second}"));
+    Ok(Json(status))
 }
 
 fn status(edge: &Edge) -> Status {

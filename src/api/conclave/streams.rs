@@ -46,7 +46,9 @@ async fn open(streamed: Streamed, uri: &Uri, headers: &HeaderMap, call: Call) ->
     let position = edge.streams.position(beginning)?;
     let connection = call.arrival.connection.clone();
     let telling = Telling::new(&edge.streams, connection, caller.clone(), filter, position, open)?;
-    Ok(Answer::events(telling.parts()))
+    Ok(Answer::events(
+        telling.following_mounts(edge.mounts.clone()).parts(),
+    ))
 }
 
 /// Whether a stream that a client comes back to has ended for good. An `EventSource` comes back for ever, wherever a

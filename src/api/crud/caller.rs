@@ -77,7 +77,10 @@ impl FromRequestParts<Arc<Edge>> for Call {
                     device: None,
                 };
                 let caller = admission::admit_as(edge, parts, Ok(identity), Dialect::Crud, action)?;
-                (caller, Some(Arc::new(claims)))
+                (
+                    admission::resolve_mounts(edge, caller).await?,
+                    Some(Arc::new(claims)),
+                )
             }
         };
         Ok(Self {

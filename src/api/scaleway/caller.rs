@@ -101,10 +101,15 @@ impl Call {
         let (region, mounted_at) = region(edge, parts)?;
         let led = place::led(edge, &rights, &mounted_at, By::Namespaces, false, deadline).await?;
         let led = led.ok_or(Denied::Unknown)?;
+        let is_included = rights.includes_mount(&mounted_at);
         let identity = Identity {
             principal: named(&key),
             device: None,
-            grants: rights.grants(&led.store).into(),
+            grants: if is_included {
+                rights.grants(&led.store).into()
+            } else {
+                Arc::default()
+            },
         };
         let mut caller = admission::admit_as(edge, parts, Ok(identity), Dialect::Scaleway, asked(parts))?;
         let holder = Holder {
@@ -118,7 +123,7 @@ impl Call {
             mounted_at,
             store: led.store,
         };
-        let may_make = leading.rights.permission >= Permission::Write && makes_a_secret(parts);
+        let may_make = is_included && leading.rights.permission >= Permission::Write && makes_a_secret(parts);
         let mut led_by = led.by;
         if let Some(namespace) = led.free.filter(|_| may_make) {
             let (rights, region) = (&leading.rights, &leading.mounted_at);
@@ -144,6 +149,7 @@ impl Call {
             namespace: edge.scaleway.namespace_of(project).ok_or(Denied::Unknown)?,
             permission: Permission::Full,
             folder: Folder::new("/").expect("the folder of all secrets"),
+            only_mounts: None,
         };
         let deadline = edge.deadline();
         let led = place::led(edge, &rights, &mounted_at, By::Namespaces, false, deadline).await?;

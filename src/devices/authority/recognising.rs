@@ -167,8 +167,9 @@ impl Judge for DeviceJudge {
 
     fn changed_grants(&self, before: &Arc<Grants>) -> Option<Arc<Grants>> {
         // Where it acts with other rights than its own, as in renewing its certificate, it keeps these.
-        let are_its_own = Arc::ptr_eq(before, &self.grants);
-        self.changed().clone().filter(|_| are_its_own)
+        let are_its_own = before.shares_rules_with(&self.grants);
+        let changed = self.changed().clone().filter(|_| are_its_own)?;
+        Some(Arc::new(changed.with_mounts_of(before)))
     }
 }
 
