@@ -81,11 +81,22 @@ impl fmt::Display for Finding {
 
 /// Loads a configuration and checks it. The configuration is `None` when it cannot be read.
 pub fn check(path: &Path, overrides: &[Override]) -> (Option<Config>, Vec<Finding>) {
+    check_with(path, overrides, false)
+}
+
+/// The findings of `conclave config check`. Unlike for the server, an unusable grants file is an error: the command is the
+/// gate before a reload or a restart.
+pub(crate) fn check_strictly(path: &Path, overrides: &[Override]) -> Vec<Finding> {
+    check_with(path, overrides, true).1
+}
+
+fn check_with(path: &Path, overrides: &[Override], is_strict: bool) -> (Option<Config>, Vec<Finding>) {
     let text = text::read(path, FILE_LIMIT_BYTES).unwrap_or_default();
     match load(path, overrides) {
         Err(error) => (None, unusable(path, &text, &error)),
         Ok(config) => {
             let mut checker = Checker::new(path, &text, overrides);
+            checker.is_strict = is_strict;
             checker.check_all(&config);
             checker.check_variables(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()));
             (Some(config), checker.findings)
@@ -127,6 +138,8 @@ struct Checker<'a> {
     path: &'a Path,
     text: &'a str,
     overrides: &'a [Override],
+    /// Whether an unusable grants file is an error.
+    is_strict: bool,
     findings: Vec<Finding>,
 }
 
@@ -136,6 +149,7 @@ impl<'a> Checker<'a> {
             path,
             text,
             overrides,
+            is_strict: false,
             findings: Vec::new(),
         }
     }
@@ -494,6 +508,11 @@ impl<'a> Checker<'a> {
             }
             Some(_) => match config.grants.read_table() {
                 Ok(table) => ("grants.file", table),
+                Err(message) if self.is_strict => {
+                    let message = format!("{message}; a node that starts with this file denies every caller");
+                    self.file_error("grants.file", message);
+                    return;
+                }
                 // Only a warning, for a node that votes is worth more than one that does not start.
                 Err(message) => {
                     self.warning(

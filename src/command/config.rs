@@ -54,19 +54,22 @@ impl Source {
 impl Config {
     pub fn run(self, format: Format) -> Result<(), Failure> {
         let Action::Check { source } = self.action;
-        let (_, findings) = config_check::check(&source.file, &source.overrides());
+        let findings = config_check::check_strictly(&source.file, &source.overrides());
         for finding in &findings {
             format.print(finding, || finding.to_string())?;
         }
-        let errors = findings
+        let errors: Vec<_> = findings
             .iter()
             .filter(|finding| finding.severity == Severity::Error)
-            .count();
-        if errors > 0 {
-            return Err(Failure::Invalid(format!(
-                "{} has {errors} error(s)",
-                source.file.display()
-            )));
+            .collect();
+        if !errors.is_empty() {
+            let message = format!("{} has {} error(s)", source.file.display(), errors.len());
+            let are_in_named_files = errors.iter().all(|error| error.may_pass);
+            return Err(if are_in_named_files {
+                Failure::Other(message)
+            } else {
+                Failure::Invalid(message)
+            });
         }
         match format {
             Format::Text => write_line(&format!("{} can be used", source.file.display())),
