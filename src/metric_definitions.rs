@@ -385,13 +385,15 @@ pub(crate) fn outcome(status: StatusCode) -> &'static str {
     match status.as_u16() {
         200..=299 => "ok",
         304 => "not_modified",
-        400 | 405 | 413 => "invalid",
-        403 => "denied",
-        404 => "not_found",
+        300..=399 => "redirected",
+        401 | 403 => "denied",
+        404 | 410 => "not_found",
         408 => "too_slow",
         409 | 412 => "refused",
         421 => "unknown_host",
         429 => "rate_limited",
+        400..=499 | 501 => "invalid",
+        502 => "upstream_failed",
         503 | 504 | 507 => UNAVAILABLE,
         _ => "error",
     }
@@ -402,6 +404,15 @@ mod tests {
     use super::*;
     use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString};
     use std::{collections::BTreeSet, sync::Mutex};
+
+    #[test]
+    fn only_failures_of_the_node_feed_the_alert() {
+        let alerting = (200..=507).filter(|status| {
+            let status = StatusCode::from_u16(*status).unwrap();
+            ["error", UNAVAILABLE].contains(&outcome(status))
+        });
+        assert_eq!(alerting.collect::<Vec<u16>>(), [500, 503, 504, 505, 506, 507]);
+    }
 
     #[test]
     fn histograms_have_buckets() {
