@@ -8,6 +8,7 @@ mod fuzz;
 mod joins;
 mod leadership;
 mod map_places;
+mod members;
 mod operations;
 mod parts;
 pub(crate) mod peer_message;

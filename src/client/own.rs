@@ -8,11 +8,11 @@ use super::{
 use crate::api::conclave::messages::{
     AddMember, ApiKeyList, ApproveDevice, AuditArchived, AuditCheckpoint, AuditCheckpointRequest,
     AuditExport, AuditExportRequest, AuditKey, AuditLimit, AuditList, AuditListRequest, AuthorityRotated,
-    CertificateList, CertificateRevoked, ClusterMembers, CreateApiKey, CreateAuthKey, CreateScalewayKey,
-    DeleteApiKey, DeleteDevice, DeletedApiKey, DeviceEntry, DeviceList, ErrorBody, ErrorCode, Health,
-    ListDevices, MadeKey, MemberChanged, MemberId, Rekey, RemovedMount, RemovedMounts, RestoreMount,
-    RevokeCertificate, RootToken, RotateAuthority, ScalewayKey, SealStatus, Status, TransferLeadership,
-    Verification, Verify, VersionCreated,
+    CertificateList, CertificateRevoked, ClusterMembers, ClusterVersions, CreateApiKey, CreateAuthKey,
+    CreateScalewayKey, DeleteApiKey, DeleteDevice, DeletedApiKey, DeviceEntry, DeviceList, ErrorBody,
+    ErrorCode, Health, ListDevices, MadeKey, MemberChanged, MemberId, Rekey, RemovedMount, RemovedMounts,
+    RestoreMount, RevokeCertificate, RootToken, RotateAuthority, ScalewayKey, SealStatus, Status,
+    TransferLeadership, Verification, Verify, VersionCreated,
 };
 use bytes::Bytes;
 use reqwest::{
@@ -110,6 +110,11 @@ impl Client {
     /// The members of the cluster as one node knows them.
     pub async fn members(&self) -> Result<ClusterMembers, ClientError> {
         self.look("cluster").await
+    }
+
+    /// The state machine version in effect, and the one that each member supports.
+    pub async fn cluster_versions(&self) -> Result<ClusterVersions, ClientError> {
+        self.look("cluster/versions").await
     }
 
     /// Adds a waiting node as a learner.

@@ -7,9 +7,10 @@ use super::{
 };
 use crate::{
     api::conclave::messages::{NodeRole, Status as NodeStatus},
-    client::ClientError,
+    client::{Client, ClientError},
 };
 use clap::Args;
+use conclave_cluster::apply::NEWEST_RULES;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -60,6 +61,9 @@ impl Status {
                 if let Some(note) = differing_grants(&addresses, &answers) {
                     super::output::write_line(&note)?;
                 }
+                if let Some(note) = pending_upgrade(&client, &answers).await {
+                    super::output::write_line(&note)?;
+                }
             }
         }
         conclusion(answers).map_err(Failure::from)
@@ -84,6 +88,24 @@ fn conclusion(answers: Vec<Result<NodeStatus, ClientError>>) -> Result<(), Clien
     };
     errors.sort_by_key(telling);
     errors.pop().map_or(Ok(()), |error| Err(error.of_reading()))
+}
+
+/// Names the members that keep the state machine version from being raised. Only upgraded nodes can tell.
+async fn pending_upgrade(client: &Client, answers: &[Result<NodeStatus, ClientError>]) -> Option<String> {
+    for (position, answer) in answers.iter().enumerate() {
+        if answer
+            .as_ref()
+            .is_ok_and(|status| status.rules_version < NEWEST_RULES)
+        {
+            let node = client
+                .at(position)
+                .with_timeout(client.timeout().min(NODE_TIMEOUT));
+            if let Ok(versions) = node.cluster_versions().await {
+                return versions.waiting_for();
+            }
+        }
+    }
+    None
 }
 
 /// A node left behind shows by its digest, also where it reports no error.
@@ -115,15 +137,25 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// So long before the audit is full it is said.
 const AUDIT_WARNING_MS: u64 = 30 * DAY_MS;
 
-const HEADINGS: [&str; 10] = [
-    "ADDRESS", "NODE", "ID", "ROLE", "LEADER", "TERM", "APPLIED", "SEAL", "GRANTS", "VERSION",
+const HEADINGS: [&str; 11] = [
+    "ADDRESS",
+    "NODE",
+    "ID",
+    "ROLE",
+    "LEADER",
+    "TERM",
+    "APPLIED",
+    "SEAL",
+    "GRANTS",
+    "VERSION",
+    "STATE-MACHINE",
 ];
 
-fn row(address: &str, answer: &Result<NodeStatus, ClientError>) -> [String; 10] {
+fn row(address: &str, answer: &Result<NodeStatus, ClientError>) -> [String; 11] {
     let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     match answer {
         Err(_) => {
-            let mut row: [String; 10] = std::array::from_fn(|_| "-".to_owned());
+            let mut row: [String; 11] = std::array::from_fn(|_| "-".to_owned());
             address.clone_into(&mut row[0]);
             "no answer".clone_into(&mut row[3]);
             row
@@ -149,6 +181,7 @@ fn row(address: &str, answer: &Result<NodeStatus, ClientError>) -> [String; 10] 
             .to_owned(),
             beginning(&status.grants_digest).to_owned(),
             status.version.clone(),
+            status.rules_version.to_string(),
         ],
     }
 }

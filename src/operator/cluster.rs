@@ -41,7 +41,7 @@ impl Operator {
         let deadline = Instant::now() + LEADER_TIME;
         let standing = self.cluster.members_standing(deadline).await?;
         Ok(StandingMembers {
-            raft: self.cluster.raft_status_now(deadline).await,
+            raft: self.raft_status(deadline).await,
             standing: standing.into_iter().map(|one| (one.raft_id, one)).collect(),
         })
     }
@@ -53,13 +53,35 @@ impl Operator {
         // So that a command sees what the one before it did, through whichever node.
         let deadline = Instant::now() + LOOK_TIME;
         let barrier = self.cluster.read_barrier(deadline).await;
-        let raft = self.cluster.raft_status_now(deadline).await;
+        let raft = self.raft_status(deadline).await;
         Ok(Members {
             are_confirmed: barrier.is_ok_and(|confirmed| raft.applied_index >= Some(confirmed.index)),
             raft,
             snapshots: self.cluster.snapshots_sent(),
             disks: self.cluster.disks(),
         })
+    }
+
+    /// The Raft status, with the addresses that this node connects to. A membership record keeps the address that its node
+    /// had when it joined.
+    async fn raft_status(&self, deadline: Instant) -> RaftStatus {
+        let mut raft = self.cluster.raft_status_now(deadline).await;
+        for member in raft.members.values_mut() {
+            if let Some(address) = self.cluster.configured_address(&member.record.name) {
+                address.clone_into(&mut member.record.address);
+            }
+        }
+        raft
+    }
+
+    /// Each member's name, and the newest state machine version that it supports: `None` if it does not answer.
+    pub(crate) async fn supported_versions(
+        &self,
+        caller: &Caller,
+    ) -> Result<Vec<(String, Option<u32>)>, OperationError> {
+        self.record(caller, "cluster versions", Recording::WhenPossible)
+            .await?;
+        Ok(self.cluster.supported_rules(Instant::now() + LOOK_TIME).await)
     }
 
     /// Adds a node that waits with an empty directory, within `patience`.

@@ -4,8 +4,8 @@ use super::{
     call::{Call, Json, ThoughCutOff, patience},
     errors::Failure,
     messages::{
-        AddMember, ClusterMembers, ErrorCode, MemberChanged, MemberEntry, MemberId, NodeVerification,
-        TransferLeadership, Verification, Verify,
+        AddMember, ClusterMembers, ClusterVersions, ErrorCode, MemberChanged, MemberEntry, MemberId,
+        MemberVersion, NodeVerification, TransferLeadership, Verification, Verify,
     },
     status::hexadecimal,
 };
@@ -48,6 +48,23 @@ pub(super) async fn members(ThoughCutOff(call): ThoughCutOff) -> Result<Json<Clu
         unconfirmed: !are_confirmed,
         members: raft.members.iter().map(shown).collect(),
     }))
+}
+
+pub(super) async fn versions(ThoughCutOff(call): ThoughCutOff) -> Result<Json<ClusterVersions>, Failure> {
+    Ok(Json(ask_versions(&call).await?))
+}
+
+/// Asks every member which state machine version it supports.
+pub(super) async fn ask_versions(call: &Call) -> Result<ClusterVersions, Failure> {
+    let members = call.edge.operator.supported_versions(&call.caller).await?;
+    let shown = |(name, supported_rules_version)| MemberVersion {
+        name,
+        supported_rules_version,
+    };
+    Ok(ClusterVersions {
+        rules_version: call.edge.cluster.rules_in_force(),
+        members: members.into_iter().map(shown).collect(),
+    })
 }
 
 pub(super) async fn add(call: Call) -> Changed {

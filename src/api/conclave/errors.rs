@@ -93,7 +93,6 @@ impl From<OperationError> for Failure {
             OperationError::ActiveVersion
             | OperationError::CheckAndSet
             | OperationError::CheckAndSetRequired
-            | OperationError::NeedsUpgrade
             | OperationError::VersionUsed
             | OperationError::NumbersExhausted
             | OperationError::AlreadyExists
@@ -102,6 +101,10 @@ impl From<OperationError> for Failure {
             | OperationError::NotDeleted
             | OperationError::NotRestorable
             | OperationError::PreconditionFailed(_) => ErrorCode::Conflict,
+            OperationError::NeedsUpgrade => {
+                let message = format!("{error}; `conclave status` names the nodes that it waits for");
+                return Self::new(ErrorCode::Unavailable, message);
+            }
             OperationError::Sealed { .. } => ErrorCode::Sealed,
             OperationError::OutcomeUnknown => ErrorCode::OutcomeUnknown,
             OperationError::NoMajority

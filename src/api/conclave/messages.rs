@@ -17,6 +17,7 @@
 //! | `POST /conclave/v1/secrets/create-version` | [`CreateVersion`] | [`VersionCreated`] | `create-version`, and `activate` to activate |
 //! | `POST /conclave/v1/secrets/import` | [`ImportSecret`] | [`SecretImported`] | `put`, `create-version`, `activate` and `delete` |
 //! | `GET /conclave/v1/cluster` | – | [`ClusterMembers`] | `operate` |
+//! | `GET /conclave/v1/cluster/versions` | – | [`ClusterVersions`] | `operate` |
 //! | `POST /conclave/v1/cluster/add` | [`AddMember`] | [`MemberChanged`] | `operate` |
 //! | `POST /conclave/v1/cluster/promote` | [`MemberId`] | [`MemberChanged`] | `operate` |
 //! | `POST /conclave/v1/cluster/remove` | [`MemberId`] | [`MemberChanged`] | `operate` |
@@ -35,7 +36,7 @@
 //! | `POST /conclave/v1/mounts/restore` | [`RestoreMount`] | [`RemovedMount`] | `operate` |
 //! | `POST /conclave/v1/vault/root-token` | – | [`RootToken`] | `operate`, and all others on all secrets |
 //! | `GET /conclave/v1/keys` | – | [`ApiKeyList`] | `operate` |
-//! | `POST /conclave/v1/keys/create-scaleway` | [`CreateScalewayKey`] | [`ScalewayKey`] | `operate`, and those that it gives on all secrets |
+//! | `POST /conclave/v1/keys/create-scaleway` | [`CreateScalewayKey`] | [`ScalewayKey`] | `operate`, and the key's permissions in its mounts |
 //! | `POST /conclave/v1/keys/create` | [`CreateAuthKey`] | [`MadeKey`] | `operate` |
 //! | `POST /conclave/v1/keys/create-api` | [`CreateApiKey`] | [`MadeKey`] | `operate` |
 //! | `POST /conclave/v1/keys/delete` | [`DeleteApiKey`] | [`DeletedApiKey`] | `operate` |
@@ -55,9 +56,11 @@
 
 mod devices;
 mod import;
+mod versions;
 
 pub use devices::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevices};
 pub use import::{AboutSecret, ImportSecret, ImportVersion, InBase64, OnEnd, SecretImported, StateThere};
+pub use versions::{ClusterVersions, MemberVersion};
 
 use crate::{
     audit::bundle::{Hash, Preimage, ProvenRecord},

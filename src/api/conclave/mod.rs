@@ -91,6 +91,7 @@ pub(super) fn router() -> Router<Arc<Edge>> {
         .route("secrets/create-version", CreateVersion, post(secrets::create))
         .route("secrets/import", CreateVersion, post(import::secret))
         .route("cluster", Operate, get(cluster::members))
+        .route("cluster/versions", Operate, get(cluster::versions))
         .route("cluster/add", Operate, post(cluster::add))
         .route("cluster/promote", Operate, post(cluster::promote))
         .route("cluster/remove", Operate, post(cluster::remove))

@@ -3,12 +3,20 @@
 
 use super::{
     call::{Call, Json},
+    cluster::ask_versions,
     errors::Failure,
-    messages::RootToken,
+    messages::{ErrorCode, RootToken},
 };
+use crate::operations::OperationError;
 
 pub(super) async fn root_token(call: Call) -> Result<Json<RootToken>, Failure> {
-    let granted = call.edge.operator.make_root_token(&call.caller).await?;
+    let made = call.edge.operator.make_root_token(&call.caller).await;
+    if matches!(made, Err(OperationError::NeedsUpgrade))
+        && let Some(reason) = ask_versions(&call).await?.waiting_for()
+    {
+        return Err(Failure::new(ErrorCode::Unavailable, reason));
+    }
+    let granted = made?;
     Ok(Json(RootToken {
         token: granted.bearer,
         accessor: granted.lease.handle.to_string(),

@@ -1,0 +1,44 @@
+//! What operators are shown about members beyond the membership records.
+
+use super::{
+    Cluster,
+    peer_message::{PeerAnswer, PeerRequest},
+};
+use crate::apply::NEWEST_RULES;
+use bytes::Bytes;
+use conclave_raft::{codec, identity::RaftId};
+use futures::future::join_all;
+use tokio::time::Instant;
+
+impl Cluster {
+    /// A node's address in this node's configuration. Connections use it instead of the one in the membership record.
+    pub fn configured_address(&self, node_name: &str) -> Option<&str> {
+        let mut nodes = self.inner.options.nodes.iter();
+        let (_, address) = nodes.find(|(name, _)| name == node_name)?;
+        Some(address)
+    }
+
+    /// Each member's name, and the newest state machine version that it supports: `None` if it did not answer in time.
+    pub async fn supported_rules(&self, deadline: Instant) -> Vec<(String, Option<u32>)> {
+        let status = self.inner.raft.status().borrow().clone();
+        let own_id = status.raft_id;
+        let asked = status.members.into_iter().map(|(id, member)| async move {
+            let supported = if Some(id) == own_id {
+                Some(NEWEST_RULES)
+            } else {
+                self.rules_supported_by(id, deadline).await
+            };
+            (member.record.name, supported)
+        });
+        join_all(asked).await
+    }
+
+    async fn rules_supported_by(&self, member: RaftId, deadline: Instant) -> Option<u32> {
+        let request = Bytes::from(codec::encode(&PeerRequest::Clock));
+        let answer = self.inner.raft.call(member, request, deadline).await.ok()?;
+        match codec::decode(&answer).ok()? {
+            PeerAnswer::Clock { rules_known, .. } => Some(rules_known),
+            _ => None,
+        }
+    }
+}
