@@ -43,6 +43,25 @@ impl ValueSource {
         Ok(value)
     }
 
+    /// Reads the value for the secret `name`. Without `--file` or piped input, a name with `=` is most likely Vault's
+    /// `NAME=VALUE`, and sending it would put the value into the audit log.
+    pub fn read_for(&self, name: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        if self.file.is_some() || !name.contains('=') {
+            return self.read();
+        }
+        if !io::stdin().is_terminal() {
+            let value = self.read()?;
+            if !value.is_empty() {
+                return Ok(value);
+            }
+        }
+        Err(Failure::Usage(
+            "the argument looks like NAME=VALUE, but all of it would be the secret's name; nothing was sent. Give only \
+             the name, and the value at the prompt or on standard input. If the name does contain `=`, use --file"
+                .to_owned(),
+        ))
+    }
+
     /// Tells people of an empty value that they may not have meant. It is stored all the same: scripts put one on
     /// purpose, and theirs looks no different.
     pub fn warn_if_empty(&self, value: &[u8], version: u32, format: Format) {
@@ -81,15 +100,23 @@ impl Confirmation {
                 "{question} Nobody can be asked here: add --yes."
             )));
         }
-        eprint!("{question} Type \"yes\" to go on: ");
-        io::stderr().flush()?;
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer)?;
-        if answer.trim() == "yes" {
-            Ok(())
-        } else {
-            Err(Failure::Other("nothing was done".into()))
-        }
+        confirm_on_terminal(question)
+    }
+}
+
+/// Asks for a yes if standard input is a terminal, and otherwise goes on: for commands that scripts run without `--yes`.
+pub fn confirm_on_terminal(question: &str) -> Result<(), Failure> {
+    if !io::stdin().is_terminal() {
+        return Ok(());
+    }
+    eprint!("{question} Type \"yes\" to go on: ");
+    io::stderr().flush()?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    if answer.trim() == "yes" {
+        Ok(())
+    } else {
+        Err(Failure::Other("nothing was done".into()))
     }
 }
 

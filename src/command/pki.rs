@@ -5,6 +5,7 @@
 use super::{
     Failure,
     connection::Connection,
+    input::confirm_on_terminal,
     output::{Format, table, write_line},
 };
 use crate::{
@@ -75,7 +76,7 @@ enum Action {
         /// Its SHA-256 fingerprint, where the file is gone: `conclave pki list` shows it, and DIR/issued.txt.
         #[arg(long, value_name = "HEX", group = "which")]
         fingerprint: Option<String>,
-        /// Also if it is the certificate that you call with, or one that a node uses now.
+        /// Do not ask on a terminal, and revoke it even if you call with it or a node uses it now.
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -300,7 +301,13 @@ impl Pki {
                     fingerprint,
                     although_in_use: yes,
                 };
-                let revoked = connection.client()?.revoke_certificate(&request).await?;
+                let client = connection.client()?;
+                if !yes {
+                    confirm_on_terminal(
+                        "The certificate will be revoked on every node. This cannot be undone.",
+                    )?;
+                }
+                let revoked = client.revoke_certificate(&request).await?;
                 format.print(&revoked, || {
                     let name = revoked.name.as_deref().unwrap_or("unknown name");
                     let since = if revoked.was_revoked {

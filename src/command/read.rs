@@ -3,7 +3,7 @@
 use super::{
     Failure,
     connection::Connection,
-    output::{Format, is_command, table, write_bytes, write_line},
+    output::{Format, is_command, say, table, write_bytes, write_line},
 };
 use crate::client::SecretInfo;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -88,6 +88,10 @@ const HEADINGS: [&str; 3] = ["NAME", "ACTIVE", "VERSIONS"];
 impl List {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let secrets = self.connection.client()?.list().await?;
+        // setec's API returns an empty list in both cases.
+        if secrets.is_empty() && format == Format::Text {
+            say("No secrets to list: there are none, or you lack the `info` permission for them.");
+        }
         let described: Vec<_> = secrets.iter().map(Described::of).collect();
         format.print(&described, || {
             if described.is_empty() {

@@ -75,7 +75,7 @@ pub struct DeleteVersion {
 impl Put {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let client = self.connection.client()?;
-        let value = self.value.read()?;
+        let value = self.value.read_for(&self.name)?;
         let version = client.put(&self.name, &value).await?;
         self.value.warn_if_empty(&value, version, format);
         format.print(&json!({"name": self.name, "version": version}), || {
@@ -87,7 +87,7 @@ impl Put {
 impl CreateVersion {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let client = self.connection.client()?;
-        let value = self.value.read()?;
+        let value = self.value.read_for(&self.name)?;
         client.create_version(&self.name, self.number, &value).await?;
         self.value.warn_if_empty(&value, self.number, format);
         format.print(&json!({"name": self.name, "version": self.number}), || {

@@ -92,6 +92,20 @@ async fn people_at_a_terminal() {
         assert_eq!(found.status.code(), Some(if expected == 0 { 3 } else { 0 }));
     }
 
+    // A revocation asks on a terminal only, because scripts run it without --yes.
+    let fingerprint = "ab".repeat(32);
+    let revoke = ["pki", "revoke", "--fingerprint", &fingerprint];
+    let mut asking = Terminal::run(&cluster, &revoke).await;
+    asking.answer("cannot be undone", "no").await;
+    assert_eq!(asking.end().await.1, 1);
+    assert!(cluster.succeed(&revoke).contains("is revoked"));
+
+    let (shown, code) = Terminal::run(&cluster, &["put", "password=typed"])
+        .await
+        .end()
+        .await;
+    assert!(code == 2 && shown.contains("NAME=VALUE"), "{shown}");
+
     verified_at_a_terminal(&cluster).await;
 }
 

@@ -107,10 +107,24 @@ pub(super) fn read_message<'m, T: Deserialize<'m>>(body: &'m [u8]) -> Result<T, 
         }
     };
     serde_json::from_slice(body).map_err(|error| {
-        // serde_json quotes wrong values, which may be long.
-        let message: String = format!("invalid request: {error}").chars().take(300).collect();
+        // The name of an unknown field may be long.
+        let reason = without_value(&error.to_string());
+        let message: String = format!("invalid request: {reason}").chars().take(300).collect();
         Failure::new(ErrorCode::InvalidRequest, message)
     })
+}
+
+/// A message of serde without the value that it quotes, which may be a secret in the wrong field.
+fn without_value(message: &str) -> String {
+    let quotes_value = ["invalid type: ", "invalid value: ", "unknown variant "];
+    if !quotes_value.iter().any(|start| message.starts_with(start)) {
+        return message.to_owned();
+    }
+    let (found, expected) = message
+        .rsplit_once(", expected ")
+        .unwrap_or((message, "another value"));
+    let kind = found.split(['"', '`']).next().unwrap_or_default().trim_end();
+    format!("{kind}, expected {expected}")
 }
 
 #[cfg(test)]
@@ -144,6 +158,24 @@ mod tests {
                 read_message::<MemberId>(body).unwrap_err().code,
                 ErrorCode::InvalidRequest
             );
+        }
+    }
+
+    #[test]
+    fn a_wrong_value_is_not_echoed() {
+        for (body, reason) in [
+            (r#"{"limit": "hunter2"}"#, "invalid type: string, expected"),
+            (
+                r#"{"limit": "a\", expected hunter2"}"#,
+                "invalid type: string, expected",
+            ),
+            (r#"{"secret": 31337}"#, "invalid type: integer, expected"),
+            (r#"{"limits": "hunter2"}"#, "unknown field `limits`"),
+        ] {
+            let failure = read_message::<AuditListRequest>(body.as_bytes()).unwrap_err();
+            let shown = format!("{failure:?}");
+            assert!(shown.contains(reason), "{shown}");
+            assert!(!shown.contains("hunter2") && !shown.contains("31337"), "{shown}");
         }
     }
 
