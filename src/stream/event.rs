@@ -60,6 +60,10 @@ pub(super) fn of_record_for_vault(
 /// What a stream of changes says of a record, if it is that of a change.
 pub(super) fn of_change(Numbered { log, number, .. }: Numbered<'_>, entry: &AuditEntry) -> Option<String> {
     let became = became(entry.action).filter(|_| entry.outcome == OutcomeKind::Done)?;
+    // Creating a secret without a version is audited as a write, but no value was stored.
+    if matches!(entry.action, Action::Put | Action::CreateVersion) && entry.version.is_none() {
+        return None;
+    }
     let record = entry.plain.as_ref().ok()?.as_ref()?;
     // Whoever hears that a version was created takes it for the active one.
     let became = if record.leaves_inactive() { "put" } else { became };
