@@ -25,6 +25,8 @@ pub struct Below<'f> {
     /// What entries do not repeat of them.
     folder: &'f str,
     depth: Depth,
+    /// Whether names with a `/` after the prefix are skipped.
+    skips_subfolders: bool,
     /// The next name to look at is this or a later one.
     from: String,
     /// What was found so far.
@@ -44,6 +46,7 @@ impl<'f> Below<'f> {
             prefix: folder,
             folder,
             depth,
+            skips_subfolders: false,
             from,
             entries: Vec::new(),
         }
@@ -55,8 +58,17 @@ impl<'f> Below<'f> {
             prefix,
             folder: "",
             depth: Depth::All,
+            skips_subfolders: false,
             from: prefix.to_owned().max(behind(after)),
             entries: Vec::new(),
+        }
+    }
+
+    /// The same without the names in subfolders of the prefix. Each subfolder costs one lookup, whatever its size.
+    pub fn without_subfolders(self) -> Self {
+        Self {
+            skips_subfolders: true,
+            ..self
         }
     }
 
@@ -82,6 +94,12 @@ impl<'f> Below<'f> {
                     return true;
                 }
                 names_max -= 1;
+                if self.skips_subfolders
+                    && let Some(slash) = name[self.prefix.len()..].find('/')
+                {
+                    entered = Some(behind_folder(&name[..=self.prefix.len() + slash]));
+                    break;
+                }
                 let entry = match self.depth {
                     Depth::Folder => rest.split_inclusive('/').next().unwrap_or_default(),
                     Depth::All => rest,
@@ -160,6 +178,19 @@ mod tests {
         assert_eq!(beginning("a", "a"), ["a/b", "ab"]);
         assert_eq!(beginning("é", "a"), ["é/a"]);
         assert_eq!(beginning("a", "b"), [""; 0]);
+    }
+
+    #[test]
+    fn subfolders_can_be_skipped() {
+        let names = shelf(&["a", "a/b", "a/b/c", "a/b/d", "a/b0", "a/c/d", "a/e", "b"]);
+        let direct = |prefix, after| {
+            let mut below = Below::beginning(prefix, after).without_subfolders();
+            while below.look(&names, usize::MAX, 2, |_| true) {}
+            below.entries
+        };
+        assert_eq!(direct("", ""), ["a", "b"]);
+        assert_eq!(direct("a/", ""), ["a/b", "a/b0", "a/e"]);
+        assert_eq!(direct("a/", "a/b/c"), ["a/b0", "a/e"]);
     }
 
     fn shelf(names: &[&str]) -> Shelf {

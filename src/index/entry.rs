@@ -33,6 +33,8 @@ pub struct Said {
     pub tags: Box<[Box<str>]>,
     /// What kind of secret a dialect takes it for.
     pub kind: Box<str>,
+    /// The products that own it in Scaleway's API.
+    pub used_by: Box<[Box<str>]>,
     /// State time in milliseconds when a caller last changed this, or its name; 0: never.
     pub changed_ms: u64,
     /// Whether it is protected, and how its versions end by themselves; nothing else.

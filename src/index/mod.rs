@@ -184,7 +184,32 @@ impl NameIndex {
         search: &Search,
         filter: impl Fn(&FullName) -> bool,
     ) -> Result<Found<Entries>, IndexError> {
-        let below = Below::beginning(&search.prefix, &search.after);
+        self.search_in(
+            store,
+            Below::beginning(&search.prefix, &search.after),
+            search,
+            filter,
+        )
+    }
+
+    /// As [`Self::search`], but only for the secrets directly in the folder `search.prefix`.
+    pub fn search_folder(
+        &self,
+        store: &StorePath,
+        search: &Search,
+        filter: impl Fn(&FullName) -> bool,
+    ) -> Result<Found<Entries>, IndexError> {
+        let below = Below::beginning(&search.prefix, &search.after).without_subfolders();
+        self.search_in(store, below, search, filter)
+    }
+
+    fn search_in(
+        &self,
+        store: &StorePath,
+        below: Below<'_>,
+        search: &Search,
+        filter: impl Fn(&FullName) -> bool,
+    ) -> Result<Found<Entries>, IndexError> {
         let mut is_shown = in_store(store, filter);
         let is_found = |name: &SecretName| name.as_str().contains(&search.piece) && is_shown(name);
         self.look_below(store, below, search.limit, is_found)

@@ -44,6 +44,8 @@ pub struct SelectedSecret {
     pub tags: Vec<String>,
     /// What kind of secret a dialect takes it for.
     pub kind: String,
+    /// The products that own it in Scaleway's API.
+    pub used_by: Vec<String>,
 }
 
 /// One level of folders: these and the secrets directly in it.
@@ -183,6 +185,7 @@ impl NameIndex {
                 description: said.description.into(),
                 tags: said.tags.into_iter().map(String::from).collect(),
                 kind: said.kind.into(),
+                used_by: said.used_by.into_iter().map(String::from).collect(),
             }
         });
         Ok(shown.collect())

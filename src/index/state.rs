@@ -230,6 +230,7 @@ fn said(keyring: &Keyring, secret: SecretId, record: &SecretDescription) -> Resu
         description: metadata.description.into(),
         tags: metadata.tags.into_iter().map(String::into).collect(),
         kind: metadata.kind.into(),
+        used_by: metadata.used_by.into_iter().map(String::into).collect(),
         changed_ms: metadata.changed_ms,
         settings: SecretSettings {
             keep_versions: None,

@@ -1,13 +1,54 @@
 //! Which versions the secrets of a listing have now.
 
 use super::{
-    HeldVersions, IndexError, NameIndex,
+    Entries, Found, HeldVersions, IndexError, NameIndex, Section,
     entry::{Entry, Seen},
 };
-use conclave_cluster::model::SecretId;
-use std::sync::Arc;
+use crate::name::{FullName, SecretName, StorePath};
+use conclave_cluster::{
+    model::{Place, SecretId, VersionState},
+    state::StateView,
+};
+use std::{io, sync::Arc};
 
 impl NameIndex {
+    /// As [`Self::page`], without the secrets whose active version is deleted, disabled or expired at this state time in
+    /// milliseconds. Reads three rows for each secret that it passes.
+    pub fn page_without_deleted(
+        &self,
+        store: &StorePath,
+        section: &Section,
+        filter: impl Fn(&FullName) -> bool,
+        now_ms: u64,
+    ) -> Result<Found<Entries>, IndexError> {
+        let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
+        let (mut rest, mut entries) = (section.clone(), Vec::new());
+        loop {
+            // Rows are read between pages, so that the index is not locked meanwhile.
+            let Found { found, is_complete } = self.page(store, &rest, &filter)?;
+            rest.after = found.entries.last().cloned().unwrap_or_default();
+            for entry in found.entries {
+                let is_deleted = match SecretName::new(format!("{}{entry}", section.folder)) {
+                    Ok(name) if !entry.ends_with('/') => {
+                        is_active_hidden(&view, &keyring.place(&store.secret(name)), now_ms)?
+                    }
+                    _ => false,
+                };
+                if !is_deleted {
+                    entries.push(entry);
+                }
+            }
+            rest.limit = section.limit - entries.len();
+            if rest.limit == 0 || !found.has_more {
+                let has_more = found.has_more;
+                return Ok(Found {
+                    found: Entries { entries, has_more },
+                    is_complete,
+                });
+            }
+        }
+    }
+
     /// Reads again of which versions the index does not know any more how they are. What left its place meanwhile is left
     /// out.
     pub(super) fn see(
@@ -45,4 +86,21 @@ impl NameIndex {
             .zip(seen)
             .filter_map(|(entry, seen)| Some((entry, seen?))))
     }
+}
+
+/// Whether the active version of the secret at a place has a value that cannot be read.
+fn is_active_hidden(view: &StateView, place: &Place, now_ms: u64) -> io::Result<bool> {
+    let Some(secret) = view.place(place)?.and_then(|place| place.secret) else {
+        return Ok(false);
+    };
+    let Some(active) = view.secret(&secret)?.and_then(|record| record.active) else {
+        return Ok(false);
+    };
+    let state = view
+        .version(&secret, active)?
+        .map(|version| version.state_at(now_ms));
+    Ok(!matches!(
+        state,
+        None | Some(VersionState::Enabled | VersionState::Destroyed)
+    ))
 }

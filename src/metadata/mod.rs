@@ -38,6 +38,8 @@ pub struct SecretMetadata {
     pub changed_ms: u64,
     /// How it was when it was copied from another server: whoever copies again tells by it whether somebody changed it here.
     pub imported: String,
+    /// The products that were added as owners through Scaleway's API. Informational: it grants nothing.
+    pub used_by: Vec<String>,
     /// Fields of later builds, as they were written.
     pub(crate) others: BTreeMap<String, String>,
 }
@@ -51,6 +53,7 @@ const CHANGES: &str = "changes";
 const CHECK_AND_SET_REQUIRED: &str = "check_and_set_required";
 const CHANGED_MS: &str = "changed_ms";
 const IMPORTED: &str = "imported";
+const USED_BY: &str = "used_by";
 
 /// A deletion of a whole secret that can be undone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,6 +86,23 @@ pub enum MetadataError {
 impl SecretMetadata {
     /// The most bytes of it, as JSON.
     pub const LIMIT_BYTES: usize = fields::LIMIT_BYTES;
+
+    /// The key in [`Self::custom`] that names the secret's creator.
+    pub const CREATED_BY: &str = "created_by";
+    /// The key in [`Self::custom`] that holds the time of creation.
+    pub const CREATED_AT: &str = "created_at";
+    /// The key in [`Self::custom`] that names the secret's owner.
+    pub const OWNER: &str = "owner";
+
+    /// Resets the creator, creation time and owner to what they were. A policy decision point authorizes by them.
+    pub fn keep_ownership_of(&mut self, before: &Self) {
+        for key in [Self::CREATED_BY, Self::CREATED_AT, Self::OWNER] {
+            match before.custom.get(key) {
+                Some(value) => self.custom.insert(key.to_owned(), value.clone()),
+                None => self.custom.remove(key),
+            };
+        }
+    }
 
     /// Whether nothing is said.
     pub fn is_empty(&self) -> bool {
@@ -117,6 +137,7 @@ impl SecretMetadata {
         fields.put(CHECK_AND_SET_REQUIRED, &self.check_and_set_required);
         fields.put(CHANGED_MS, &self.changed_ms);
         fields.put(IMPORTED, &self.imported);
+        fields.put(USED_BY, &self.used_by);
         fields
     }
 
@@ -133,6 +154,7 @@ impl SecretMetadata {
             check_and_set_required: fields.take(CHECK_AND_SET_REQUIRED)?,
             changed_ms: fields.take(CHANGED_MS)?,
             imported: fields.take(IMPORTED)?,
+            used_by: fields.take(USED_BY)?,
             others: fields.others(),
         })
     }
@@ -196,6 +218,7 @@ mod tests {
             check_and_set_required: bool,
             changed_ms: u64,
             imported: String,
+            used_by: Vec<String>,
         ) {
             let keyring = Keyring::generate();
             let metadata = SecretMetadata {
@@ -208,6 +231,7 @@ mod tests {
                 check_and_set_required,
                 changed_ms,
                 imported,
+                used_by,
                 ..SecretMetadata::default()
             };
             let sealed = metadata.seal(&keyring, SECRET).expect("it is small");

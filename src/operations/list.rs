@@ -100,6 +100,37 @@ impl Operations {
         Ok(self.read_names(caller, store, deadline, read).await?.into())
     }
 
+    /// As [`Self::search`], but only for the secrets directly in the folder `search.prefix`.
+    pub async fn search_folder(
+        &self,
+        caller: &Caller,
+        store: &StorePath,
+        search: Search,
+        deadline: Instant,
+    ) -> Result<Page, OperationError> {
+        let asked = store.clone();
+        let read = move |index: &NameIndex, grants: &Grants, _| {
+            index.search_folder(&asked, &search, |name| grants.allows(Right::Info, name))
+        };
+        Ok(self.read_names(caller, store, deadline, read).await?.into())
+    }
+
+    /// As [`Self::page`], without the secrets whose active version is deleted, disabled or expired. Folders stay, and so do
+    /// secrets whose active version is destroyed or missing, as in Vault.
+    pub async fn page_without_deleted(
+        &self,
+        caller: &Caller,
+        store: &StorePath,
+        section: Section,
+        deadline: Instant,
+    ) -> Result<Page, OperationError> {
+        let asked = store.clone();
+        let read = move |index: &NameIndex, grants: &Grants, now_ms| {
+            index.page_without_deleted(&asked, &section, |name| grants.allows(Right::Info, name), now_ms)
+        };
+        Ok(self.read_names(caller, store, deadline, read).await?.into())
+    }
+
     /// Finds secrets of a store by what is said of them, a page at a time. Rights are those of [`Self::list`]: only what the
     /// caller has `info` for counts.
     pub async fn select(

@@ -54,7 +54,8 @@ pub struct Rules {
     pub same_value: SameValue,
     /// Check-and-set: which version the caller takes for the active one.
     pub follows: Follows,
-    /// Whether what the store sets for its secrets holds too ([`super::StoreSettings`]).
+    /// Whether what the store sets for its secrets always applies ([`super::StoreSettings`]). Otherwise it applies only
+    /// if the store opted in.
     pub obeys_store: bool,
     /// With that: how many versions a secret keeps that such a write makes, where nobody says it.
     pub keep_versions: Option<u32>,

@@ -8,11 +8,12 @@ use super::{
 };
 use crate::{
     audit::Subject,
-    grants::Action as Right,
+    grants::{Action as Right, Grants, Reach},
     name::StorePath,
     seal::{Keyring, SYSTEM_NAMESPACE, random_bytes},
 };
 use conclave_cluster::{
+    apply::{CHECKED_RETENTION, FETCH},
     command::{Create, Expected, Operation, Precondition, Refusal},
     model::{Action, Place, Sealed, SecretId, SecretRecord, SecretSettings, Token},
     state::StateView,
@@ -20,7 +21,8 @@ use conclave_cluster::{
 use std::io;
 use tokio::time::Instant;
 
-/// What a store sets for its secrets. Only writes by rules that say so obey it ([`super::Rules::obeys_store`]).
+/// What a store sets for its secrets. Every write obeys it, except that setec's do so only with
+/// [`Self::applies_to_setec`] and that an import copies versions as they are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreSettings {
     /// The most versions kept with a value; older ones are destroyed by a write. Where the secret sets a number too, the
@@ -30,6 +32,9 @@ pub struct StoreSettings {
     pub check_and_set_required: bool,
     /// After so many milliseconds a version is deleted, recoverably. Where the secret sets a time too, the shorter counts.
     pub lifetime_ms: Option<u64>,
+    /// Whether writes without [`super::Rules::obeys_store`] obey these settings too. Opt-in, because setec's clients
+    /// cannot send check-and-set and do not expect versions to expire.
+    pub applies_to_setec: bool,
 }
 
 impl Operations {
@@ -47,7 +52,8 @@ impl Operations {
     }
 
     /// Changes what a store sets: `change` is given that, and asked again where somebody else changed it meanwhile. Needs
-    /// `operate`, for it can make later writes destroy what is there.
+    /// `operate`. The settings make later writes destroy values, so a caller who is not an administrator also needs `put`
+    /// and `delete` on every secret of the store.
     pub async fn configure_store(
         &self,
         caller: &Caller,
@@ -57,12 +63,23 @@ impl Operations {
     ) -> Result<(), OperationError> {
         let call = Call::begin(self, caller, Action::Configure, Subject::Store(store), deadline).await?;
         call.require(Right::Operate, None).await?;
+        if !may_set_rules(&caller.rights(), store) {
+            call.look_at_rights_again().await?;
+            if !may_set_rules(&caller.rights(), store) {
+                return call.refuse(None).await;
+            }
+        }
         let place = place(&call.keyring, store);
         let mut tries = Tries::default();
         loop {
             self.cluster.read_barrier(deadline).await?;
             let stored = Stored::read(&self.cluster.view(), &place)?;
-            let settings = change(stored.settings())?.into();
+            let settings = change(stored.settings())?;
+            if settings.applies_to_setec {
+                // A node of an earlier release would ignore the option.
+                self.wait_briefly_for_rules(CHECKED_RETENTION, deadline).await?;
+            }
+            let settings = SecretSettings::from(settings);
             let mut step = call.step(match stored {
                 Stored::Nothing => Operation::Create {
                     place,
@@ -109,6 +126,37 @@ impl Operations {
         self.cluster.read_barrier(call.deadline).await?;
         Ok(Stored::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
     }
+
+    /// The settings that a setec write obeys, if the store opted in.
+    ///
+    /// Without the opt-in this reads only local state, so that a put takes one quorum round trip. The returned
+    /// precondition fails the put if that state was stale.
+    pub(super) async fn opted_in_settings(
+        &self,
+        call: &Call<'_>,
+        store: &StorePath,
+    ) -> Result<(Option<StoreSettings>, Option<Precondition>), OperationError> {
+        let place = place(&call.keyring, store);
+        let stored = Stored::read(&self.cluster.view(), &place)?;
+        if stored.settings().applies_to_setec {
+            let settings = self.obeyed_settings(call, store).await?;
+            return Ok((settings.applies_to_setec.then_some(settings), None));
+        }
+        let unchanged = match stored {
+            Stored::Nothing => Precondition::StillThere { place, secret: None },
+            Stored::Settings { secret, revision, .. } => Precondition::Unchanged { secret, revision },
+        };
+        Ok((
+            None,
+            (self.cluster.rules_in_force() >= FETCH).then_some(unchanged),
+        ))
+    }
+}
+
+/// Whether a caller who has `operate` may set the rules for all secrets of a store.
+fn may_set_rules(grants: &Grants, store: &StorePath) -> bool {
+    let covers_store = |right| grants.reach(right, store) == Reach::All;
+    grants.allows_every_secret() || (covers_store(Right::Put) && covers_store(Right::Delete))
 }
 
 /// What is stored for a store.
@@ -156,6 +204,8 @@ impl From<StoreSettings> for SecretSettings {
             keep_versions: settings.keep_versions,
             check_and_set_required: settings.check_and_set_required,
             default_lifetime_ms: settings.lifetime_ms,
+            // The stored format cannot gain a field, and this one is otherwise unused: the record is never deleted.
+            protected: settings.applies_to_setec,
             ..Self::default()
         }
     }
@@ -167,6 +217,7 @@ impl From<&SecretSettings> for StoreSettings {
             keep_versions: settings.keep_versions,
             check_and_set_required: settings.check_and_set_required,
             lifetime_ms: settings.default_lifetime_ms,
+            applies_to_setec: settings.protected,
         }
     }
 }
@@ -222,6 +273,11 @@ impl Obeyed {
 }
 
 impl StoreSettings {
+    /// Whether a rule is set that setec's writes do not obey.
+    pub fn exempts_setec(&self) -> bool {
+        !self.applies_to_setec && *self != Self::default()
+    }
+
     /// How many versions are kept of a secret that itself sets this. The greater number counts.
     pub(super) fn keep(&self, own: Option<u32>) -> Option<u32> {
         own.max(self.keep_versions)

@@ -109,7 +109,7 @@ async fn written_elsewhere(crud: &Crud, setec: &Setec, vault: &Vault, scaleway: 
         .await;
     assert_eq!(value(crud, "from/scaleway#password").await, "p");
 
-    // A field that is put into what others wrote leaves the rest as it was, and nobody is named whom nobody knows.
+    // A field that is put into what others wrote leaves the rest as it was, and does not make the writer its owner.
     crud.write(&format!("{SECRET}from/vault#b"), json!("d"))
         .await
         .expect(200);
@@ -118,10 +118,7 @@ async fn written_elsewhere(crud: &Crud, setec: &Setec, vault: &Vault, scaleway: 
         (json!({ "a": [1, null], "b": "d" }), 2)
     );
     let metadata = vault.get("secret/metadata/from/vault").await.expect(200).json();
-    assert!(
-        metadata["data"]["custom_metadata"]["owner"].is_string(),
-        "{metadata}"
-    );
+    assert!(metadata["data"]["custom_metadata"].is_null(), "{metadata}");
 }
 
 /// A mount of Vault's API is one here, if it keeps versions.

@@ -263,8 +263,8 @@ async fn what_is_deleted_comes_back_as_it_was_while_its_place_is_free() {
     let a = api.create("a", SecretSettings::default()).await.unwrap();
     assert!(api.remove(a, WEEK_MS).await.is_ok());
     assert!(
-        matches!(api.look(a).await, Err(OperationError::NotFound)),
-        "without a version it is gone at once"
+        api.look(a).await.is_ok_and(|seen| seen.secret.deletion.is_some()),
+        "a secret without a version can be restored too"
     );
 
     let a = api.create("a", SecretSettings::default()).await.unwrap();

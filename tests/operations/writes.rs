@@ -2,9 +2,10 @@
 //! what is said of a secret.
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
+use crate::support::lone_node;
 use conclave::{
     audit::AuditQuery,
-    name::StorePath,
+    name::{StoreName, StorePath},
     operations::{
         Caller, Change, Configuration, Depth, Fetched, Follows, New, OperationError, Rules, SecretFacts,
         Section, StoreSettings, Versions, Written,
@@ -517,4 +518,92 @@ async fn rights_are_those_of_what_is_done() {
             .await
             .is_ok()
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_are_set_only_with_permission_to_delete_what_they_cover() {
+    let node = OneNode::start().await;
+    let edge = node.unsealed().await;
+    let other = StorePath {
+        store: StoreName::new("other").unwrap(),
+        ..StorePath::setec()
+    };
+    let all = ["get", "info", "put", "create-version", "activate", "delete"];
+    let operate = json!({ "action": ["operate"] });
+    let in_other =
+        |pattern: &str| json!({ "action": ["put", "delete"], "secret": [pattern], "store": "other" });
+    for (grants, store, is_allowed) in [
+        (json!([operate]), &other, false),
+        (json!([in_other("*")]), &other, false),
+        (json!([operate, in_other("app/*")]), &other, false),
+        (json!([operate, in_other("*")]), &StorePath::setec(), false),
+        (json!([operate, in_other("*")]), &other, true),
+        (json!([operate, { "action": all, "secret": ["*"] }]), &other, true),
+    ] {
+        let caller = caller("uri:operator", grants.clone());
+        let change = |settings: StoreSettings| Ok(settings);
+        let configured = edge
+            .operations
+            .configure_store(&caller, store, &change, deadline())
+            .await;
+        match is_allowed {
+            true => configured.unwrap(),
+            false => assert!(matches!(configured, Err(OperationError::Denied)), "{grants}"),
+        }
+    }
+
+    // Clearing a secret's own limit brings back the default, which can be lower.
+    let [owner, writer] = [
+        root(),
+        caller(
+            "uri:writer",
+            json!([{ "action": ["put", "activate"], "secret": ["*"] }]),
+        ),
+    ]
+    .map(|caller| Activating { edge: &edge, caller });
+    let keep =
+        |versions: Option<u32>| move |wanted: &mut Configuration| wanted.metadata.keep_versions = versions;
+    assert!(matches!(
+        writer.configure(keep(Some(50))).await,
+        Err(OperationError::Denied)
+    ));
+    owner.configure(keep(Some(50))).await.unwrap();
+    assert!(matches!(
+        writer.configure(keep(None)).await,
+        Err(OperationError::Denied)
+    ));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_setec_put_obeys_an_opt_in_made_at_another_node() {
+    let folder = tempfile::tempdir().unwrap();
+    let clusters = lone_node::start_three(folder.path()).await;
+    let nodes: Vec<OneNode> = clusters.into_iter().map(OneNode::of).collect();
+    let key_file = nodes[0].key_file("seal.key");
+    let edges: Vec<Edge> = nodes.iter().map(|node| node.edge(&key_file)).collect();
+    for edge in &edges {
+        edge.wait(|status| status.sealed.is_none()).await;
+    }
+    let (root, store) = (root(), StorePath::setec());
+    for round in 0..18 {
+        let applies_to_setec = round % 2 == 1;
+        let change = |_: StoreSettings| {
+            Ok(StoreSettings {
+                check_and_set_required: true,
+                applies_to_setec,
+                ..StoreSettings::default()
+            })
+        };
+        let (first, second) = (&edges[round % 3], &edges[(round + 1) % 3]);
+        first
+            .operations
+            .configure_store(&root, &store, &change, deadline())
+            .await
+            .unwrap();
+        let put = second.put(&root, "app", &round.to_string()).await;
+        match applies_to_setec {
+            true => assert!(matches!(put, Err(OperationError::CheckAndSetRequired)), "{put:?}"),
+            false => assert!(put.is_ok(), "{put:?}"),
+        }
+    }
 }

@@ -199,13 +199,14 @@ async fn protection(scaleway: &Scaleway, setec: &Setec) {
 }
 
 async fn deletion(scaleway: &Scaleway, setec: &Setec) {
-    // Without versions it is gone at once.
+    // A secret without versions is scheduled for deletion like any other.
     let empty = scaleway.create("empty", json!({})).await;
     let path = format!("secrets/{}", id(&empty));
     let answer = scaleway.delete(&path).await.expect(204);
     assert!(answer.body.is_empty());
-    scaleway.get(&path).await.expect(404);
-    scaleway.delete(&path).await.expect(404);
+    let deleted = scaleway.get(&path).await.expect(200).json();
+    assert!(deleted["deletion_requested_at"].is_string(), "{deleted}");
+    scaleway.delete(&path).await.expect(204);
 
     let made = scaleway.create("short", json!({ "path": "/lived" })).await;
     let path = format!("secrets/{}", id(&made));
@@ -268,6 +269,8 @@ async fn owners(scaleway: &Scaleway) {
     for said in [
         json!({}),
         json!({ "product": "edge_services" }),
+        json!({ "product": "s2s_vpn" }),
+        json!({ "product": "edge_services" }),
         json!({ "product": "unknown_product" }),
     ] {
         scaleway
@@ -275,7 +278,18 @@ async fn owners(scaleway: &Scaleway) {
             .await
             .expect(204);
     }
-    assert_eq!(scaleway.get(&path).await.expect(200).json(), made);
+    let malformed = json!({ "product": "Edge Services" });
+    scaleway
+        .post(&format!("{path}/add-owner"), malformed)
+        .await
+        .expect(400);
+    let owners = json!(["edge_services", "s2s_vpn"]);
+    assert_eq!(scaleway.get(&path).await.expect(200).json()["used_by"], owners);
+    let list = format!("secrets?project_id={}&name=owned", scaleway.project_id);
+    assert_eq!(
+        scaleway.get(&list).await.expect(200).json()["secrets"][0]["used_by"],
+        owners
+    );
 }
 
 async fn what_is_not_there(scaleway: &Scaleway) {

@@ -36,7 +36,7 @@ async fn versions_are_kept_as_their_users_want() {
     vault
         .post("secret/config", json!({"max_versions": 4}))
         .await
-        .expect(204);
+        .expect(200);
     for _ in 0..4 {
         vault.put("ten", json!({})).await;
     }

@@ -37,9 +37,9 @@ pub(super) struct Allowed {
 }
 
 /// Who made a secret, and whose it is: pairs that Vault's API shows too.
-pub(super) const CREATED_BY: &str = "created_by";
-pub(super) const CREATED_AT: &str = "created_at";
-pub(super) const OWNER: &str = "owner";
+pub(super) const CREATED_BY: &str = SecretMetadata::CREATED_BY;
+pub(super) const CREATED_AT: &str = SecretMetadata::CREATED_AT;
+pub(super) const OWNER: &str = SecretMetadata::OWNER;
 /// What a policy decision point calls what it decides about.
 const SECRET: &str = "secret";
 
@@ -317,8 +317,9 @@ struct Refused {
     refusal: Refusal,
 }
 
+/// The properties of an existing secret. `exists` lets a policy tell one without an owner from a new one.
 fn properties(said: &SecretMetadata) -> Map<String, Value> {
     let pairs = [OWNER, CREATED_BY, CREATED_AT].into_iter();
     let known = pairs.filter_map(|name| Some((name.to_owned(), said.custom.get(name)?.as_str().into())));
-    known.collect()
+    known.chain([("exists".to_owned(), Value::Bool(true))]).collect()
 }

@@ -35,7 +35,7 @@ async fn names(call: &Call, query: &Query, piece: String) -> Answered {
         Some(after) => name_in_store(&SecretUri::parse(after)?),
     };
     let (caller, store) = call.allow_listing(&uri).await?;
-    // What was decided about is this folder, and not what else begins so.
+    // A decision covers this directory only: neither names that merely start like it, nor its subdirectories.
     let is_folder = prefix.is_empty() || prefix.ends_with('/');
     let prefix = match call.edge.crud.decision_point {
         Some(_) if !is_folder => prefix + "/",
@@ -48,7 +48,14 @@ async fn names(call: &Call, query: &Query, piece: String) -> Answered {
         limit: limit as usize,
     };
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let page = operations.search(&caller, &store, search, deadline).await?;
+    let page = match call.edge.crud.decision_point {
+        Some(_) => {
+            operations
+                .search_folder(&caller, &store, search, deadline)
+                .await?
+        }
+        None => operations.search(&caller, &store, search, deadline).await?,
+    };
     let named = |name: &String| match uri.provider {
         Provider::Yaml => format!("yaml://{name}"),
         Provider::Objects { .. } => uri.beside(name).to_string(),

@@ -49,8 +49,13 @@ impl Place {
             });
         }
         let path = format!("{}/", uri.mount);
-        let found = edge.mounts.find("", &path, edge.deadline()).await?;
-        let led = found.and_then(|found| Some((store_at(&found, &path)?, found.by)));
+        let mut led = find_store(edge, &path).await?;
+        if led.is_none() {
+            // Another node may just have upgraded the mount to version 2.
+            let barrier = edge.cluster.read_barrier(edge.deadline()).await;
+            barrier.map_err(OperationError::from)?;
+            led = find_store(edge, &path).await?;
+        }
         let foreign =
             || UriCode::TenantMountMismatch.because("the URI's mount is none of this cluster's stores");
         let (store, by) = led.ok_or_else(foreign)?;
@@ -113,6 +118,12 @@ pub(super) fn name_in_store(uri: &SecretUri) -> String {
         Provider::Yaml => format!("{}/{}", uri.mount, uri.path),
         Provider::Objects { .. } => uri.path.clone(),
     }
+}
+
+/// The versioned store at a mount path, and the preconditions under which it stays there.
+async fn find_store(edge: &Edge, path: &str) -> Result<Option<(StorePath, Vec<Precondition>)>, Refusal> {
+    let found = edge.mounts.find("", path, edge.deadline()).await?;
+    Ok(found.and_then(|found| Some((store_at(&found, path)?, found.by))))
 }
 
 fn store_at(found: &Found<'_>, path: &str) -> Option<StorePath> {

@@ -198,7 +198,7 @@ async fn put_field(call: &Call, allowed: &Allowed, key: &str, value: &str) -> Re
     Err(OperationError::Overloaded.into())
 }
 
-/// Writes a version, and says who made the secret and whose it is where nobody did.
+/// Writes a version. If that creates the secret, the caller becomes its owner.
 async fn write_as(
     call: &Call,
     allowed: &Allowed,
@@ -219,16 +219,14 @@ async fn write_as(
         .await?)
 }
 
-/// Says who made a secret, when, and whose it is, where nobody did.
+/// Sets the creator, creation time and owner. The write applies them only if it creates the secret.
 pub(super) fn stamp(
     call: &Call,
 ) -> impl Fn(&mut SecretMetadata) -> Result<(), OperationError> + Send + Sync + use<> {
     let (subject, now) = (call.subject(), format!("{:.0}", Timestamp::now()));
     move |said| {
         for (name, value) in [(CREATED_BY, &subject), (CREATED_AT, &now), (OWNER, &subject)] {
-            said.custom
-                .entry(name.to_owned())
-                .or_insert_with(|| value.clone());
+            said.custom.insert(name.to_owned(), value.clone());
         }
         Ok(())
     }

@@ -28,6 +28,7 @@ pub(super) struct Known<'a> {
     pub(super) description: &'a str,
     pub(super) tags: Vec<&'a str>,
     pub(super) kind: &'a str,
+    pub(super) used_by: &'a [String],
 }
 
 /// A secret.
@@ -48,7 +49,7 @@ pub(super) struct Secret<'a> {
     protected: bool,
     path: String,
     ephemeral_policy: Option<EphemeralPolicy>,
-    used_by: [&'static str; 0],
+    used_by: &'a [String],
     deletion_requested_at: Option<String>,
     key_id: Option<&'static str>,
     region: Arc<str>,
@@ -84,6 +85,7 @@ impl<'a> From<&'a Seen> for Known<'a> {
             description: &secret.metadata.description,
             tags: secret.metadata.tags.iter().map(String::as_str).collect(),
             kind: &secret.metadata.kind,
+            used_by: &secret.metadata.used_by,
         }
     }
 }
@@ -107,7 +109,7 @@ impl<'a> Secret<'a> {
             protected: known.settings.protected,
             path: folder.to_string(),
             ephemeral_policy: EphemeralPolicy::of(known.settings),
-            used_by: [],
+            used_by: known.used_by,
             deletion_requested_at: known.deletion.map(|deletion| time(deletion.since_ms)),
             key_id: None,
             region: place.region.clone(),
@@ -203,6 +205,7 @@ mod tests {
             description: "",
             tags: vec!["b", "a"],
             kind: "",
+            used_by: &[],
         };
         let secret = Secret::new(&place(), known)?;
         Some(String::from_utf8(one(&secret).body().to_vec()).expect("it is JSON"))

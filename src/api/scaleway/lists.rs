@@ -177,6 +177,7 @@ impl<'a> From<&'a SelectedSecret> for Known<'a> {
             description: &secret.description,
             tags: secret.tags.iter().map(String::as_str).collect(),
             kind: &secret.kind,
+            used_by: &secret.used_by,
         }
     }
 }

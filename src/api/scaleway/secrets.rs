@@ -4,6 +4,7 @@ use super::{
     Answered,
     address::OfSecret,
     answers::{self, Secret},
+    argument::Reason,
     body::Fields,
     caller::Call,
     ephemeral::RESTORABLE_MS,
@@ -44,7 +45,7 @@ pub(super) async fn change(call: Call, secret: OfSecret, fields: Fields) -> Answ
     }
 }
 
-/// Without versions it is gone at once, and else after some days in which it can be restored.
+/// Schedules the secret for deletion. It can be restored for seven days.
 pub(super) async fn delete(call: Call, secret: OfSecret) -> Answered {
     let change = Change::Remove {
         recoverable_ms: RESTORABLE_MS,
@@ -78,11 +79,42 @@ pub(super) async fn unprotect(call: Call, secret: OfSecret) -> Answered {
     configured(&call, secret, &protecting(false)).await
 }
 
-/// There are no products here that could own a secret: whoever may change it is told that it is done.
+/// Adds a product to the secret's `used_by`. No product runs here, so that grants nothing.
 pub(super) async fn add_owner(call: Call, secret: OfSecret, fields: Fields) -> Answered {
-    fields.text("product")?;
-    configured(&call, secret, &|present| Ok(Configuration::of(present))).await?;
+    let product = product(&fields)?;
+    let add = |present: &SecretFacts| {
+        let mut wanted = Configuration::of(present);
+        let used_by = &mut wanted.metadata.used_by;
+        if let Some(product) = product.as_ref().filter(|product| !used_by.contains(product)) {
+            if used_by.len() >= OWNERS_MAX {
+                return Err(OperationError::Invalid(format!(
+                    "a secret has at most {OWNERS_MAX} owners"
+                )));
+            }
+            used_by.push(product.clone());
+        }
+        Ok(wanted)
+    };
+    configured(&call, secret, &add).await?;
     Ok(answers::done())
+}
+
+const OWNERS_MAX: usize = 16;
+const PRODUCT_BYTES_MAX: usize = 64;
+
+/// The product that a request names. Any identifier is accepted, because the SDKs' list of products grows.
+fn product(fields: &Fields) -> Result<Option<String>, Refusal> {
+    const PRODUCT: &str = "product";
+    let product = fields
+        .text(PRODUCT)?
+        .map(|product| product.to_string())
+        .unwrap_or_default();
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+    if product.len() > PRODUCT_BYTES_MAX || !product.bytes().all(is_allowed) {
+        let help = "it has to name a product, such as `edge_services` or `s2s_vpn`";
+        return Err(Reason::Format.of(PRODUCT, help).into());
+    }
+    Ok(Some(product).filter(|product| !matches!(product.as_str(), "" | "unknown_product")))
 }
 
 fn protecting(protected: bool) -> impl Fn(&SecretFacts) -> Result<Configuration, OperationError> {

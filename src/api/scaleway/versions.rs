@@ -123,7 +123,7 @@ pub(super) async fn delete(call: Call, version: OfVersion) -> Answered {
     Ok(answers::done())
 }
 
-/// It ends as a new version would: by the secret's policy as that is now.
+/// A version keeps limits that are still running. Otherwise it gets those of the secret's current policy.
 pub(super) async fn enable(call: Call, version: OfVersion) -> Answered {
     switched(&call, version, VersionChange::Enable).await
 }

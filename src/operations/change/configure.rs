@@ -44,6 +44,30 @@ impl Configuration {
             settings: facts.settings.clone(),
         }
     }
+
+    /// Whether the rules for versions differ. Setting them needs `delete`, because they can destroy or hide values.
+    fn has_other_rules_than(&self, before: &Self) -> bool {
+        self.settings != before.settings || self.metadata.keep_versions != before.metadata.keep_versions
+    }
+
+    /// Applies metadata check-and-set to a caller that did not check and count its own change.
+    fn count_change(&mut self, before: &Self) -> Result<(), OperationError> {
+        let is_counted = self.metadata.changes != before.metadata.changes;
+        let is_covered = self.metadata.custom != before.metadata.custom
+            || self.metadata.keep_versions != before.metadata.keep_versions
+            || self.settings.check_and_set_required != before.settings.check_and_set_required
+            || self.settings.default_lifetime_ms != before.settings.default_lifetime_ms;
+        if is_counted || !is_covered {
+            return Ok(());
+        }
+        if before.metadata.check_and_set_required {
+            let reason = "the secret has metadata_cas_required, and this API cannot send metadata_cas: \
+                          turn it off through the Vault API first";
+            return Err(OperationError::PreconditionFailed(reason.to_owned()));
+        }
+        self.metadata.changes = self.metadata.changes.saturating_add(1);
+        Ok(())
+    }
 }
 
 /// A secret whose configuration is to change.
@@ -68,7 +92,7 @@ impl Changing<'_> {
         let _turn = operations.changes.take(&place, self.deadline).await?;
         let present = self.configured(&call, place).await?;
         let facts = present.as_ref().map(|present| &present.facts);
-        let wanted = configure(facts).map(|mut wanted| {
+        let wanted = configure(facts).and_then(|mut wanted| {
             let before = facts.map(Configuration::of).unwrap_or_default();
             if wanted.metadata.keep_versions != before.metadata.keep_versions {
                 // It is in force at once. Where nobody says it any more, the next write sees to it.
@@ -76,7 +100,10 @@ impl Changing<'_> {
                 wanted.settings.keep_versions = keep_versions.or(before.settings.keep_versions);
             }
             wanted.name = wanted.name.filter(|name| name != self.name());
-            wanted
+            if facts.is_some() {
+                wanted.count_change(&before)?;
+            }
+            Ok(wanted)
         });
         let new_name = wanted.as_ref().ok().and_then(|wanted| wanted.name.clone());
         let steps = match (wanted, &present) {
@@ -90,6 +117,7 @@ impl Changing<'_> {
                 present.steps(&mut call, place, wanted)
             }
             (Ok(wanted), None) => {
+                authorize_creation(&call, &wanted).await?;
                 call.made_of = Some(Precondition::StillThere { place, secret: None });
                 creation(&call, self.name(), place, wanted).map(|step| vec![step])
             }
@@ -117,7 +145,7 @@ impl Changing<'_> {
         present: &Configured,
         wanted: &Configuration,
     ) -> Result<(), OperationError> {
-        if wanted.settings != present.facts.settings || wanted.name.is_some() {
+        if wanted.has_other_rules_than(&Configuration::of(&present.facts)) || wanted.name.is_some() {
             call.require(Right::Delete, None).await?;
         }
         if let Some(name) = &wanted.name {
@@ -203,7 +231,8 @@ impl Configured {
 }
 
 impl Operations {
-    /// Makes a secret without a version, and answers with all that is said of it. Needs `put`.
+    /// Makes a secret without a version, and answers with all that is said of it. Needs `put`, and `delete` too if it
+    /// sets rules for its versions.
     ///
     /// # Errors
     /// [`OperationError::AlreadyExists`] where one is there; whoever deletes it recoverably makes way.
@@ -216,6 +245,7 @@ impl Operations {
     ) -> Result<Seen, OperationError> {
         let call = Call::begin(self, caller, Action::Put, Subject::Secret(name), deadline).await?;
         call.require(Right::Put, None).await?;
+        authorize_creation(&call, &configuration).await?;
         self.wait_briefly_for_rules(FETCH, deadline).await?;
         let place = call.keyring.place(name);
         let answer = call.propose_steps(vec![creation(&call, name, place, configuration)?]);
@@ -230,6 +260,14 @@ impl Operations {
         };
         self.see_changed(caller, &changed, deadline).await
     }
+}
+
+/// Creating a secret with rules needs the same permission as adding them later.
+async fn authorize_creation(call: &Call<'_>, wanted: &Configuration) -> Result<(), OperationError> {
+    if wanted.has_other_rules_than(&Configuration::default()) {
+        call.require(Right::Delete, None).await?;
+    }
+    Ok(())
 }
 
 /// Makes a secret of which something is said, and that has no version.

@@ -3,6 +3,7 @@
 mod configure;
 mod going_back;
 mod one_version;
+mod scheduled;
 mod versions;
 mod whole;
 
@@ -31,7 +32,7 @@ pub enum Change<'a> {
     Delete(Versions),
     /// That is undone, also where a lifetime had ended: they get a new one.
     Undelete(Vec<Version>),
-    /// The values of these versions go for good.
+    /// The values of these versions are destroyed, also in a secret of this name that is scheduled for deletion.
     Destroy(Vec<Version>),
     /// All of these versions change their state, or none does: not if one is not there, or cannot be changed so.
     All(Vec<Version>, VersionChange),
@@ -39,8 +40,8 @@ pub enum Change<'a> {
     /// version, where there is none. It is asked again where somebody else changed the secret meanwhile.
     Configure(&'a Configure<'a>),
     /// One version changes its state. Where that hides the active one, the highest below it that can be read becomes active:
-    /// so whoever disables the newest goes back to the one before, and comes back with it. One that is enabled, or restored
-    /// after its end, gets the limits of a new one.
+    /// so whoever disables the newest goes back to the one before, and comes back with it. A version that is enabled or
+    /// restored after it expired gets the limits of a new one, which needs `delete`.
     Switch {
         /// Which one.
         which: Which,
@@ -54,12 +55,12 @@ pub enum Change<'a> {
         /// How.
         configure: &'a ConfigureVersion<'a>,
     },
-    /// The whole secret is deleted, and can be restored for so many milliseconds. One without a version is gone at once.
+    /// The whole secret is deleted, and can be restored for so many milliseconds.
     Remove {
         /// For how long.
         recoverable_ms: u64,
     },
-    /// That is undone, for its versions too, which are as they were.
+    /// That is undone. Versions that are scheduled for deletion are restored with it.
     Restore,
 }
 

@@ -113,6 +113,10 @@ impl Changing<'_> {
             ..metadata.clone()
         };
         if present.needs_new_limits(change) {
+            if has_expired(version, present.applied.time_ms) {
+                // Reviving a version changes when it expires, which `activate` does not permit.
+                call.require(Right::Delete, Some(number)).await?;
+            }
             steps.push(self.renewing(&call, &present, then).await?);
         } else if then != metadata && change != VersionChange::Destroy {
             steps.push(self.saying(&call, secret, number, &then)?);
@@ -172,6 +176,23 @@ impl Changing<'_> {
             call.require(Right::Delete, Some(facts.version)).await?;
         }
         let expiry = Some(wanted.expires_ms).filter(|expires_ms| *expires_ms != before.expires_ms);
+        if expiry.is_some() {
+            let store = self
+                .operations
+                .obeyed_settings(&call, &self.name().store_path())
+                .await?;
+            let latest_ms = store
+                .lifetime_ms
+                .map(|lifetime_ms| present.applied.time_ms.saturating_add(lifetime_ms));
+            let is_after = |limit_ms: Option<u64>| {
+                limit_ms.is_some_and(|limit_ms| wanted.expires_ms.is_none_or(|ms| ms > limit_ms))
+            };
+            if is_after(before.expires_ms) && is_after(latest_ms) {
+                let reason = "the version cannot expire later than the mount's delete_version_after allows";
+                let error = OperationError::PreconditionFailed(reason.to_owned());
+                return Err(call.record_failure(place, error).await);
+            }
+        }
         let disclosures_left = Some(wanted.disclosures_left);
         let mut steps = vec![call.step(Operation::ConfigureVersion {
             at: at(place),
@@ -244,7 +265,7 @@ impl Changing<'_> {
     }
 
     /// Says this of a version, and leaves its limits.
-    fn saying(
+    pub(super) fn saying(
         &self,
         call: &Call<'_>,
         secret: &SecretView,
@@ -309,19 +330,23 @@ impl Present {
         Ok(opened.await??)
     }
 
-    /// Whether a version that can be read again needs other limits than those that it had.
+    /// Whether a version that becomes readable again gets the secret's default limits. Limits that are still running stay,
+    /// so that disabling and enabling a version cannot lift or extend them.
     fn needs_new_limits(&self, change: VersionChange) -> bool {
         let version = &self.version;
-        let has_ended = version.disclosures_left == Some(0)
-            || version
-                .expires_ms
-                .is_some_and(|expires_ms| expires_ms <= self.applied.time_ms);
+        let is_expired = has_expired(version, self.applied.time_ms);
+        let is_unlimited = version.expires_ms.is_none() && version.disclosures_left.is_none();
         match change {
-            VersionChange::Enable => version.state == VersionState::Disabled,
-            VersionChange::Undelete => has_ended && matches!(version.state, VersionState::Deleted { .. }),
+            VersionChange::Enable => version.state == VersionState::Disabled && (is_expired || is_unlimited),
+            VersionChange::Undelete => is_expired && matches!(version.state, VersionState::Deleted { .. }),
             _ => false,
         }
     }
+}
+
+/// Whether a version's lifetime is over or its reads are used up.
+pub(super) fn has_expired(version: &VersionView, now_ms: u64) -> bool {
+    version.disclosures_left == Some(0) || version.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
 }
 
 /// The version that is meant, if it is there.

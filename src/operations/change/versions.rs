@@ -1,6 +1,6 @@
 //! The states of several versions, and which one is active.
 
-use super::{Changed, Changing, Versions};
+use super::{Changed, Changing, Versions, scheduled::Occupants};
 use crate::{
     audit::Subject,
     grants::Action as Right,
@@ -11,7 +11,7 @@ use crate::{
     },
 };
 use conclave_cluster::{
-    apply::{CHANGED_VERSIONS_MAX, FETCH},
+    apply::{CHANGED_VERSIONS_MAX, CHECKED_RETENTION, FETCH},
     command::{Operation, Precondition, VersionChange},
     model::{Action, Place, Version},
 };
@@ -67,6 +67,9 @@ impl Changing<'_> {
             .await?;
         self.require_living(&call).await?;
         let place = call.keyring.place(self.name());
+        if change == VersionChange::Destroy && matches!(unfit, Unfit::LeftOut) {
+            return self.destroy_versions(&mut call, place, &versions).await;
+        }
         let change = match change {
             VersionChange::UndeleteFor { .. } => VersionChange::UndeleteFor {
                 lifetime_ms: self.new_lifetime_ms(&call, &place).await?,
@@ -88,6 +91,27 @@ impl Changing<'_> {
         let applied = Applied::from(&answer);
         outcome(answer.outcome)??;
         Ok(self.changed(applied))
+    }
+
+    /// Destroys versions in whichever secret of this name has them.
+    async fn destroy_versions(
+        &self,
+        call: &mut Call<'_>,
+        place: Place,
+        versions: &[Version],
+    ) -> Result<Changed, OperationError> {
+        let occupants = Occupants::read(call, place).await?.with_any_of(versions);
+        if occupants.has_scheduled() {
+            self.operations
+                .wait_briefly_for_rules(CHECKED_RETENTION, self.deadline)
+                .await?;
+        }
+        let steps = occupants.steps(call, |at| Operation::ChangeKnownVersions {
+            at,
+            versions: versions.to_vec(),
+            change: VersionChange::Destroy,
+        });
+        self.done(call, steps).await
     }
 
     /// How long a version lives that comes back now: as long as a new one.

@@ -113,11 +113,6 @@ impl Operations {
             };
             let made;
             let value = match &new.value {
-                New::Value(_) if terms.store.check_and_set_required && follows.is_none() => {
-                    return Err(call
-                        .record_failure(place, OperationError::CheckAndSetRequired)
-                        .await);
-                }
                 New::Value(value) => value,
                 New::Of(make) => {
                     let by_store = terms.store.check_and_set_required;

@@ -4,8 +4,8 @@ use crate::{
     metadata::{SecretMetadata, VersionMetadata},
     name::FullName,
     operations::{
-        AboutSecret, OperationError, Operations, PutVersion, Rules, SecretFacts, StoreSettings, VersionFacts,
-        Written,
+        AboutSecret, Follows, OperationError, Operations, PutVersion, Rules, SecretFacts, StoreSettings,
+        VersionFacts, Written,
         call::{Applied, Call, at, unexpected_answer},
         store_settings::Obeyed,
     },
@@ -78,11 +78,28 @@ impl Operations {
                     return Err(OperationError::Invalid(error.to_string()));
                 }
             }
-            let obeyed = match present {
-                Some(secret) if rules.obeys_store => self.obeyed(call, secret, rules, &terms.store).await?,
-                Some(secret) => self.kept_by_now(call, name, secret).await?,
-                None => Obeyed::default(),
+            let (store, store_unchanged) = match rules.obeys_store {
+                true => (Some(terms.store), None),
+                false => self.opted_in_settings(call, &name.store_path()).await?,
             };
+            if store.is_some_and(|store| store.check_and_set_required) && rules.follows == Follows::Anything {
+                return Err(call
+                    .record_failure(place, OperationError::CheckAndSetRequired)
+                    .await);
+            }
+            let obeyed = match (present, &store) {
+                (None, _) => Obeyed::default(),
+                (Some(secret), None) => self.kept_by_now(call, name, secret).await?,
+                (Some(secret), Some(store)) => {
+                    let mut obeyed = self.obeyed(call, secret, rules, store).await?;
+                    if !rules.obeys_store && store.keep_versions.is_none() {
+                        // setec has no default retention, and must not lift that of the API that created the secret.
+                        obeyed.settings = self.kept_by_now(call, name, secret).await?.settings;
+                    }
+                    obeyed
+                }
+            };
+            let store = store.unwrap_or_default();
             let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
             let looked_at = match self.look_before(call, present, secret, rules, terms).await {
                 Ok(looked_at) => looked_at,
@@ -92,7 +109,7 @@ impl Operations {
                 name: call.keyring.seal_name(secret, name),
                 metadata: looked_at.as_ref().and_then(|new| new.metadata.clone()),
                 settings: SecretSettings {
-                    keep_versions: terms.store.keep_versions.or(rules.keep_versions),
+                    keep_versions: store.keep_versions.or(rules.keep_versions),
                     ..SecretSettings::default()
                 },
             });
@@ -107,7 +124,7 @@ impl Operations {
             let told = looked_at
                 .as_ref()
                 .and_then(|looked_at| looked_at.metadata.clone());
-            let limits = Limits::new(rules, &terms.store, present.map(|_| obeyed.lifetime_ms));
+            let limits = Limits::new(rules, &store, present.map(|_| obeyed.lifetime_ms));
             let metadata = terms
                 .metadata
                 .map(|metadata| metadata.seal(&call.keyring, secret));
@@ -128,6 +145,7 @@ impl Operations {
                 on_end: limits.on_end,
             }));
             put.preconditions.clone_from(&terms.preconditions);
+            put.preconditions.extend(store_unchanged);
             // Mostly the put alone, and a step is large.
             let mut steps = Vec::with_capacity(terms.before.len() + 1);
             steps.extend_from_slice(&terms.before);
@@ -229,6 +247,10 @@ impl Operations {
                 let before = call.open_metadata(secret, sealed, index).await??;
                 let mut then = before.clone();
                 about(&mut then)?;
+                if present.is_some() {
+                    // Otherwise permission to write one field would be enough to become the owner and read the rest.
+                    then.keep_ownership_of(&before);
+                }
                 match then == before {
                     true => None,
                     false => Some(then.seal(&call.keyring, secret)?),

@@ -242,8 +242,10 @@ def check_deletion(api: SecretV1Beta1API, secret: Secret) -> None:
     again = api.create_secret(name="first", path=FOLDER, protected=False)
     assert again.id != secret.id
     api.delete_secret(secret_id=again.id)
-    gone = fails(404, "not_found", lambda: api.get_secret(secret_id=again.id))
-    assert (gone["resource"], gone["resource_id"]) == ("secret", again.id)
+    assert api.get_secret(secret_id=again.id).deletion_requested_at is not None
+    unknown = "00000000-0000-4000-8000-000000000001"
+    gone = fails(404, "not_found", lambda: api.get_secret(secret_id=unknown))
+    assert (gone["resource"], gone["resource_id"]) == ("secret", unknown)
 
 
 def check_refusals(api: SecretV1Beta1API, client: Client) -> None:

@@ -75,6 +75,7 @@ fn shown(call: &Call, keys: &[String], infos: Option<Vec<Info>>) -> Answer {
 async fn keys(call: &Call, named: &Named, depth: Depth) -> Result<Vec<String>, Refusal> {
     let limit = listing::limit(call)?.unwrap_or(usize::MAX);
     let mut after = query::parameter(call.query(), "after").unwrap_or_default();
+    let excludes_deleted = query::flag_in(call.query(), "exclude_deleted")?;
     let mut keys = Vec::new();
     loop {
         let section = Section {
@@ -84,9 +85,15 @@ async fn keys(call: &Call, named: &Named, depth: Depth) -> Result<Vec<String>, R
             limit: limit - keys.len(),
         };
         let operations = &call.edge.operations;
-        let page = operations
-            .page(&call.caller, &named.store, section, call.deadline())
-            .await?;
+        let (caller, store, deadline) = (&call.caller, &named.store, call.deadline());
+        let page = match excludes_deleted {
+            true => {
+                operations
+                    .page_without_deleted(caller, store, section, deadline)
+                    .await?
+            }
+            false => operations.page(caller, store, section, deadline).await?,
+        };
         after = page.entries.last().cloned().unwrap_or_default();
         keys.extend(page.entries.iter().filter(|entry| has_path(entry)).cloned());
         if keys.len() >= limit || !page.has_more {

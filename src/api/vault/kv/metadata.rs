@@ -257,7 +257,10 @@ impl Wanted {
         }
         if let Some(lifetime_ms) = self.rules.lifetime_ms {
             made.settings.default_lifetime_ms = lifetime_ms;
-            made.settings.default_on_end = EndAction::Delete;
+            // Clients send `0s` by default, which must not change a rule that they did not set.
+            if lifetime_ms.is_some() {
+                made.settings.default_on_end = EndAction::Delete;
+            }
         }
         if let Some(pairs) = &self.custom {
             let said = &mut made.metadata.custom;

@@ -169,7 +169,7 @@ fn second_version() -> Vec<(&'static str, At)> {
             At::new("Rules for all secrets of the store.")
                 .read(Info, store_config::read)
                 .write(Configure, store_config::write)
-                .fields(&rules::FIELDS),
+                .fields(&store_config::FIELDS),
         ),
         (
             "/kv2/{*path}",

@@ -327,6 +327,7 @@ impl<'a> Making<'a> {
             present => Some(SecretMetadata {
                 imported: Told::new(metadata, settings).fingerprint(),
                 changed_ms: present.map_or(0, |_| now_ms),
+                used_by: present.map_or_else(Vec::new, |present| present.metadata.used_by.clone()),
                 others: present.map_or_else(Default::default, |present| present.metadata.others.clone()),
                 ..metadata.clone()
             }),
