@@ -147,7 +147,9 @@ async fn a_store_moves_with_its_history() {
     let mover = new.identity("uri:mover");
     let require = async |is_required: bool| {
         let rules = json!({"cas_required": is_required});
-        there.post("secret/config", rules).await.expect(204);
+        // A rule comes with a warning that setec's writes are exempt.
+        let status = if is_required { 200 } else { 204 };
+        there.post("secret/config", rules).await.expect(status);
     };
     require(true).await;
     let again = run(&new, &mover, &old.api(0), there.token(), Some(&old), &["--json"]).await;
