@@ -474,3 +474,17 @@ async fn administrators_say_who_is_who() {
         .expect(204);
     send(root.request("LIST", "identity/entity/id")).await.expect(404);
 }
+
+#[tokio::test]
+async fn a_write_by_name_cannot_reach_another_entity() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let created = root.post("identity/entity", json!({"name": "admin"})).await;
+    let body = json!({"id": created.expect(200).json()["data"]["id"], "disabled": true});
+
+    root.post("identity/entity/name/app", body.clone())
+        .await
+        .expect(400);
+    assert_eq!(data(&root, "identity/entity/name/admin").await["disabled"], false);
+    root.post("identity/entity/name/admin", body).await.expect(204);
+}

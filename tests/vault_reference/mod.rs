@@ -1,1 +1,9 @@
-//! Conclave compared with a real Vault server.
+//! Conclave compared with a real Vault server, and the effect of the settings that it accepts.
+//!
+//! The tests in `differential` and `openapi` that start Vault are ignored by default; `make clients` runs them.
+
+mod credentials_in_audit;
+mod differential;
+mod openapi;
+pub mod server;
+mod settings;

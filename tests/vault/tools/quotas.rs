@@ -36,7 +36,7 @@ async fn whoever_is_over_a_quota_is_refused_at_each_node() {
         let shown = data(here.get(&format!("{QUOTAS}/app")).await);
         let expected = json!({
             "type": "rate-limit", "name": "app", "path": "secret/data/app/*", "role": "", "rate": 2, "interval": 3600,
-            "block_interval": 0, "inheritable": false,
+            "block_interval": 0, "inheritable": false, "group_by": "ip",
         });
         assert_eq!(shown, expected);
         for left in ["1", "0"] {

@@ -159,7 +159,7 @@ async fn list(
 async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let (id, name) = (said::text(&fields, "id")?, said::text(&fields, "name")?);
-    let created = store(&call, id, name, &fields).await?;
+    let created = store(&call, id, name, Rename::Allowed, &fields).await?;
     if created.is_none() {
         // On this path Vault 2.0 answers an update with 200 and no data.
         let warnings = fields.warnings(&request_fields());
@@ -175,7 +175,14 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
 async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let name = said::text(&fields, "name")?;
-    let created = store(&call, Some(id.as_str().to_owned()), name, &fields).await?;
+    let created = store(
+        &call,
+        Some(id.as_str().to_owned()),
+        name,
+        Rename::Allowed,
+        &fields,
+    )
+    .await?;
     Ok(written(&call, created, &fields))
 }
 
@@ -185,7 +192,14 @@ async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Ref
         return Err(Refusal::field("name", "it is too long"));
     }
     let id = said::text(&fields, "id")?;
-    let created = store(&call, id, Some(name.as_str().to_owned()), &fields).await?;
+    let created = store(
+        &call,
+        id,
+        Some(name.as_str().to_owned()),
+        Rename::Forbidden,
+        &fields,
+    )
+    .await?;
     Ok(written(&call, created, &fields))
 }
 
@@ -198,11 +212,20 @@ fn written(call: &Call, created: Option<Entity>, fields: &Fields) -> Answer {
     envelope::answer_with_warnings(&call.caller, &shown, &warnings)
 }
 
+/// Whether an ID may select an entity that does not have the given name yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rename {
+    Allowed,
+    /// The request was authorized for the name in its path, so it must not reach any other entity.
+    Forbidden,
+}
+
 /// Creates or updates an entity, and returns it if it is new.
 async fn store(
     call: &Call,
     id: Option<String>,
     name: Option<String>,
+    rename: Rename,
     fields: &Fields,
 ) -> Result<Option<Entity>, Refusal> {
     SETTINGS.update(&mut Entity::default(), fields)?;
@@ -222,6 +245,10 @@ async fn store(
                     return Err(OperationError::Invalid(
                         "entity name is already in use".to_owned(),
                     ));
+                }
+                (Some(_), None) if rename == Rename::Forbidden => {
+                    let reason = "id: it is not the ID of the entity that the path names";
+                    return Err(OperationError::Invalid(reason.to_owned()));
                 }
                 _ => {}
             }

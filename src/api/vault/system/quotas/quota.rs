@@ -84,8 +84,10 @@ pub(super) const SETTINGS: Table<Quota> = Table::new(&[
         Quota.is_inheritable,
         "Whether it applies to child namespaces without a quota."
     ),
-    Setting::unstored(
+    Setting::new(
         field("group_by", Kind::Text, "Requests are always grouped by `ip`.").rejected_unless(&["ip"]),
+        |_, _, _| Ok(()),
+        |_| "ip".into(),
     ),
     Setting::unstored(field("secondary_rate", Kind::Integer, "It needs grouping by entity.").rejected()),
     Setting::unstored(field("name", Kind::Text, "Not read: the path names the quota.").informational()),
