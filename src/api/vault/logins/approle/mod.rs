@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     api::{Answer, Edge},
+    credential,
     leases::Lease,
     name::NamespacePath,
     operations::OperationError,
@@ -69,7 +70,7 @@ async fn login(
     let fields = Fields::read(&body)?;
     let said = |name| {
         let said = fields.string(name)?.unwrap_or_default();
-        Ok::<_, Refusal>(said.trim().to_owned())
+        Ok::<_, Refusal>(credential::trim(&said).to_owned())
     };
     let (role_id, secret_id) = (said("role_id")?, zeroize::Zeroizing::new(said("secret_id")?));
     if role_id.is_empty() {

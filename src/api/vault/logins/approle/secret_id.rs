@@ -15,7 +15,10 @@ use super::{
     },
     role::{ROLE_NAME, Role},
 };
-use crate::leases::{Kept, Lease};
+use crate::{
+credential,
+leases::{Kept, Lease},
+};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -211,12 +214,12 @@ impl<'a> Shown<'a> {
 /// The secret-id that somebody chose.
 pub(super) fn chosen(fields: &Fields) -> Result<zeroize::Zeroizing<String>, Refusal> {
     let chosen = fields.string("secret_id")?;
-    let chosen = chosen.filter(|chosen| !chosen.trim().is_empty());
+    let chosen = chosen.filter(|chosen| !credential::trim(chosen).is_empty());
     let chosen = chosen.ok_or_else(|| invalid("missing secret_id"))?;
     if chosen.len() > CHOSEN_BYTES_MAX {
         return Err(Refusal::field("secret_id", "it has more than 4096 bytes"));
     }
-    Ok(chosen.trim().to_owned().into())
+    Ok(credential::trim(&chosen).to_owned().into())
 }
 
 const CHOSEN_BYTES_MAX: usize = 4096;

@@ -32,7 +32,7 @@ pub(super) async fn wanted(edge: &Edge, way: &Way, body: &[u8]) -> Result<Option
     };
     let said = |name: &'static str| {
         let said = fields.string(name).ok().flatten().filter(|said| !said.is_empty());
-        said.map(|said| said.trim().to_owned())
+        said.map(|said| crate::credential::trim(&said).to_owned())
     };
     let deadline = edge.deadline();
     match address.mounted.mount.engine {
