@@ -222,6 +222,27 @@ async fn alias_metadata_feeds_policy_templates() {
 }
 
 #[tokio::test]
+async fn templates_take_slashes_and_wildcards_only_if_the_policy_allows_them() {
+    let (_cluster, root) = start().await;
+    let auth = auth_of_role(&root, json!({"token_policies": "team"})).await;
+    let holder = holder(&root, &auth);
+    let rule = r#"path "secret/data/{{identity.entity.metadata.team}}" { capabilities = ["read"] }"#;
+    for (setting, team, path) in [
+        ("allow_slashes_in_identity_templates", "a/b", "secret/data/a/b"),
+        ("allow_wildcards_in_identity_templates", "a*", "secret/data/ab"),
+    ] {
+        let entity = json!({"id": auth["entity_id"], "metadata": {"team": team}});
+        root.post("identity/entity", entity).await.expect(200);
+        for is_allowed in [false, true] {
+            let policy = json!({"policy": rule, setting: is_allowed});
+            root.post("sys/policies/acl/team", policy).await.expect(204);
+            let status = holder.get(path).await.status;
+            assert_eq!(status == 404, is_allowed, "{setting}: {status}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn warnings_name_only_what_has_no_effect() {
     let (_cluster, root) = start().await;
     let warnings = |response: Answer| response.expect(200).json()["warnings"].to_string();

@@ -227,7 +227,11 @@ impl Codec for RoleId {
 
     fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
         match fields.string(name)? {
-            Some(id) if credential::trim(&id).is_empty() || id.len() > ID_BYTES_MAX || id.contains(char::is_control) => {
+            Some(id)
+                if credential::trim(&id).is_empty()
+                    || id.len() > ID_BYTES_MAX
+                    || id.contains(char::is_control) =>
+            {
                 let reason = "it is empty, has more than 4096 bytes, or control characters";
                 Err(Refusal::field(name, reason))
             }

@@ -16,8 +16,8 @@ use super::{
     role::{ROLE_NAME, Role},
 };
 use crate::{
-credential,
-leases::{Kept, Lease},
+    credential,
+    leases::{Kept, Lease},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use ipnet::IpNet;
