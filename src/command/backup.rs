@@ -1,5 +1,7 @@
 //! `conclave backup FILE`: the whole state in a file. `conclave backup verify FILE`: whether it is whole, and whose.
 
+mod target;
+
 use super::{
     Failure, backup_file,
     connection::Connection,
@@ -7,7 +9,10 @@ use super::{
     output::{Format, Stream},
     progress::{Progress, mebibytes},
 };
-use crate::audit::{Checkpoint, written};
+use crate::{
+    audit::{Checkpoint, written},
+    seal::{describe_seal_key, seal_key_id_of},
+};
 use bytes::{Buf, Bytes};
 use clap::{Args, Subcommand};
 use conclave_cluster::backup::{self, BackupError, Contents, Header};
@@ -17,6 +22,7 @@ use std::{
     path::{Path, PathBuf},
     sync::mpsc::{Receiver, sync_channel},
 };
+use target::ReplacedFile;
 use tokio::task::spawn_blocking;
 
 /// Takes a backup of the whole cluster from any node, while it serves. It holds ciphertext only: whoever restores it
@@ -24,7 +30,8 @@ use tokio::task::spawn_blocking;
 #[derive(Args, Debug)]
 #[command(subcommand_negates_reqs = true)]
 pub struct Backup {
-    /// The file to write; "-" is standard output.
+    /// The file to write; "-" is standard output. An earlier backup of this cluster is replaced once the new one is
+    /// verified. Any other file is first saved as FILE.replaced.
     #[arg(required = true)]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -72,6 +79,13 @@ struct Described<'c> {
     audit_records: u64,
     /// Whether the given keys signed it.
     signed: bool,
+    /// The seal key that opens it.
+    seal_key_id: Option<String>,
+    /// Whether a file was replaced, and where it was saved if it was not a backup of this cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    replaced: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replaced_saved_as: Option<String>,
 }
 
 impl Backup {
@@ -85,6 +99,7 @@ impl Backup {
 }
 
 async fn take(file: &Path, connection: &Connection, format: Format) -> Result<(), Failure> {
+    target::check_name(file)?;
     let mut download = connection.client()?.backup().await?;
     let mut output = NewFile::begin(file, 0o600)?;
     let progress = Progress::start(format, "taking a backup".to_owned());
@@ -111,8 +126,20 @@ async fn take(file: &Path, connection: &Connection, format: Format) -> Result<()
     let checkpoint = Signers::default().check(&contents);
     let checkpoint = checkpoint.map_err(|reason| failure(file, BackupError::Unsound(reason)))?;
     let stream = output.summary_stream();
+    let replaced = if output.can_be_repeated() {
+        target::prepare_to_replace(file, &contents.header)?
+    } else {
+        None
+    };
     output.finish()?;
-    print(&contents, &checkpoint, None, format, stream)
+    if let (Some(ReplacedFile::Preserved(saved)), Format::Text) = (&replaced, format) {
+        format.say(&format!(
+            "Warning: {} was not a backup of this cluster. It was saved as {}.",
+            file.display(),
+            saved.display()
+        ));
+    }
+    print(&contents, &checkpoint, None, replaced.as_ref(), format, stream)
 }
 
 /// How far the file may be ahead of its verification.
@@ -155,6 +182,7 @@ fn verify_file(file: &Path, signers: &Signers, format: Format) -> Result<(), Fai
         &contents,
         &checkpoint,
         Some(!signers.key.is_empty()),
+        None,
         format,
         Stream::Output,
     )
@@ -214,6 +242,7 @@ fn print(
     contents: &Contents,
     checkpoint: &Checkpoint,
     is_signed: Option<bool>,
+    replaced: Option<&ReplacedFile>,
     format: Format,
     stream: Stream,
 ) -> Result<(), Failure> {
@@ -228,6 +257,12 @@ fn print(
         bytes: contents.bytes,
         audit_records: checkpoint.roots.size,
         signed: is_signed == Some(true),
+        seal_key_id: contents.keyring.as_ref().and_then(seal_key_id_of),
+        replaced: replaced.is_some(),
+        replaced_saved_as: match replaced {
+            Some(ReplacedFile::Preserved(saved)) => Some(saved.display().to_string()),
+            _ => None,
+        },
     };
     format.print_to(stream, &described, || {
         let signed = match is_signed {
@@ -235,8 +270,14 @@ fn print(
             Some(true) => format!("\nsigned by {}", checkpoint.origin),
             Some(false) => "\nwho wrote it was not checked: give --key".to_owned(),
         };
+        let seal_key = described.seal_key_id.as_deref();
+        let seal_key = seal_key.map_or_else(|| "none".to_owned(), describe_seal_key);
+        let replaced = match replaced {
+            Some(ReplacedFile::EarlierBackup { time_ms }) => format!("\nreplaced the backup of {}", written(*time_ms)),
+            _ => String::new(),
+        };
         format!(
-            "cluster {:?} ({}) on {}, up to entry {}\n{} rows in {} MiB, and {} audit records\ndigest {}{signed}",
+            "cluster {:?} ({}) on {}, up to entry {}\n{} rows in {} MiB, and {} audit records\ndigest {}\nseal key {seal_key}{signed}{replaced}",
             described.cluster_name,
             described.cluster_id,
             written(described.time_ms),

@@ -1,5 +1,12 @@
 //! The node on whose machine `conclave restore` or `conclave cluster recover` founds a cluster. It must not run.
 
+mod credentials;
+mod lease_kinds;
+mod seal_key;
+
+pub use credentials::{CredentialCounts, CredentialOptions, Survivors};
+pub use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck};
+
 use super::{Failure, config::Source, output::Format};
 use crate::{audit::written, config, node::make_data_dir};
 use conclave_cluster::founding::{Founded, Founder};
@@ -9,7 +16,7 @@ use std::{fs, os::unix::fs::MetadataExt};
 
 /// Finds the node that is configured. `None`: an earlier run had come so far that the cluster is founded now, which is
 /// said.
-pub fn find(source: &Source, format: Format) -> Result<Option<Founder>, Failure> {
+pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, ConfiguredSeal)>, Failure> {
     // What it needs is read, and no more: neither keys nor certificates have to be there.
     let config = config::load(&source.file, &source.overrides());
     let config = config.map_err(|error| Failure::Invalid(error.to_string()))?;
@@ -28,6 +35,7 @@ pub fn find(source: &Source, format: Format) -> Result<Option<Founder>, Failure>
             data_dir.display()
         )));
     }
+    let seal = ConfiguredSeal::of(&config);
     let founder = Founder {
         address: address.to_owned(),
         cluster_name: config.cluster_name,
@@ -35,7 +43,7 @@ pub fn find(source: &Source, format: Format) -> Result<Option<Founder>, Failure>
         data_dir,
     };
     match founder.finish_earlier()? {
-        None => Ok(Some(founder)),
+        None => Ok(Some((founder, seal))),
         Some(cluster_id) => {
             let cluster_id = cluster_id.to_string();
             format.print(&json!({"cluster_id": cluster_id}), || {
@@ -47,13 +55,20 @@ pub fn find(source: &Source, format: Format) -> Result<Option<Founder>, Failure>
 }
 
 /// Says what was founded.
-pub fn report(founded: &Founded, format: Format) -> Result<(), Failure> {
+pub fn report(
+    founded: &Founded,
+    seal: &SealCheck,
+    counts: &CredentialCounts,
+    format: Format,
+) -> Result<(), Failure> {
     let cluster_id = founded.cluster_id.to_string();
     let digest: String = founded.digest.iter().map(|byte| format!("{byte:02x}")).collect();
     let set_aside = founded.set_aside.as_ref().map(|path| path.display().to_string());
     let printed = json!({
         "cluster_id": cluster_id, "entry": founded.entry, "time_ms": founded.time_ms, "digest": digest,
-        "living_leases": founded.living_leases, "set_aside": set_aside
+        "living_leases": founded.living_leases, "set_aside": set_aside,
+        "seal_key_id": seal.seal_key_id, "seal_key_verified": seal.keyring().is_some(),
+        "credentials": counts.to_json()
     });
     format.print(&printed, || {
         let mut text = format!(
@@ -61,12 +76,7 @@ pub fn report(founded: &Founded, format: Format) -> Result<(), Failure> {
             founded.entry,
             written(founded.time_ms)
         );
-        if founded.living_leases > 0 {
-            text += &format!(
-                "tokens and keys without an end that are valid as they were then, whatever became of them since: {}\n",
-                founded.living_leases
-            );
-        }
+        text += &format!("seal key {}\n{}", seal.needed(), counts.to_text());
         if let Some(path) = set_aside {
             text += &format!("what the node had before lies in {path}\n");
         }

@@ -1,23 +1,36 @@
 //! `conclave cluster recover`: the last node goes on alone.
 
-use super::{Failure, config::Source, founder, input::Confirmation, output::Format, progress::Progress};
+use super::{
+    Failure,
+    config::Source,
+    founder::{self, CredentialOptions, Survivors},
+    input::Confirmation,
+    output::Format,
+    progress::Progress,
+};
 use clap::Args;
-use conclave_cluster::founding::Survivor;
+use conclave_cluster::{founding::Survivor, state::StateView};
 use conclave_raft::state_machine::LogPosition;
 
 /// Founds a new cluster of one node on what this machine's node has, while it is stopped: for when most nodes of its
 /// cluster are lost for good. What only they had is lost.
+///
+/// Tokens and keys are kept, except single-use and counted credentials and pending logins. The command shows how many
+/// before it asks for confirmation.
 #[derive(Args, Debug)]
 pub struct Recover {
     #[command(flatten)]
     confirmation: Confirmation,
+    #[command(flatten)]
+    credentials: CredentialOptions,
     #[command(flatten)]
     source: Source,
 }
 
 impl Recover {
     pub fn run(self, format: Format) -> Result<(), Failure> {
-        let Some(founder) = founder::find(&self.source, format)? else {
+        let shares = self.credentials.unseal_keys()?;
+        let Some((founder, configured)) = founder::find(&self.source, format)? else {
             return Ok(());
         };
         let node = founder.node_name.clone();
@@ -32,11 +45,26 @@ impl Recover {
                  never run on their data again: they could go on as the old cluster."
             );
         }
-        self.confirmation
-            .require("A new cluster will be founded on this node alone.")?;
-        let progress = Progress::start(format, "recovering".to_owned());
-        let founded = survivor.recover()?;
+        let survivors = self.credentials.survivors(Survivors::WithOrWithoutExpiry);
+        let mut progress = Some(Progress::start(format, "reading the log".to_owned()));
+        let mut reviewed = None;
+        let founded = survivor.recover_reviewed(|view: &StateView| {
+            // A wrong key is only a warning here: the node's data is no less readable after the recovery than before.
+            let seal = configured.check(view, shares)?;
+            let (selection, counts) = survivors.select(view, &seal)?;
+            drop(progress.take());
+            seal.warn(format);
+            if format == Format::Text {
+                format.say(counts.to_text().trim_end());
+            }
+            self.confirmation
+                .require("A new cluster will be founded on this node alone.")?;
+            progress = Some(Progress::start(format, "recovering".to_owned()));
+            reviewed = Some((seal, counts));
+            Ok::<_, Failure>(selection)
+        })?;
         drop(progress);
-        founder::report(&founded, format)
+        let (seal, counts) = reviewed.expect("a recovery is reviewed before it takes effect");
+        founder::report(&founded, &seal, &counts, format)
     }
 }

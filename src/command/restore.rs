@@ -5,15 +5,21 @@ use super::{
     backup::{Signers, failure, progress},
     backup_file,
     config::Source,
-    founder,
+    founder::{self, CredentialOptions, KeyringAccess, Survivors},
     output::Format,
 };
 use clap::Args;
-use conclave_cluster::backup::{BackupError, Contents};
+use conclave_cluster::{
+    backup::{BackupError, Contents},
+    state::StateView,
+};
 use std::path::PathBuf;
 
-/// Founds a new cluster of one node on a backup, on this machine, while the node is stopped. Its data directory must
-/// belong to no cluster. The node opens it with the seal key that the old cluster had.
+/// Restores a backup into a new cluster of one node. Run it on the node's host while the node is stopped. Its data
+/// directory must belong to no cluster, and its seal key must be the one that the backup names.
+///
+/// By default, tokens and keys with an expiry are revoked, and those without one are kept. Single-use and counted
+/// credentials and pending logins are always revoked.
 #[derive(Args, Debug)]
 pub struct Restore {
     /// What `conclave backup` wrote, or `vault operator raft snapshot save`.
@@ -21,6 +27,11 @@ pub struct Restore {
     backup: PathBuf,
     #[command(flatten)]
     signers: Signers,
+    /// Also keep tokens and keys with an expiry. Those that were revoked after the backup become valid again.
+    #[arg(long, conflicts_with = "revoke_credentials")]
+    keep_credentials: bool,
+    #[command(flatten)]
+    credentials: CredentialOptions,
     #[command(flatten)]
     source: Source,
 }
@@ -28,16 +39,39 @@ pub struct Restore {
 impl Restore {
     pub fn run(self, format: Format) -> Result<(), Failure> {
         let backup = backup_file::open(&self.backup).map_err(|error| failure(&self.backup, error.into()))?;
-        let Some(founder) = founder::find(&self.source, format)? else {
+        let shares = self.credentials.unseal_keys()?;
+        let Some((founder, configured)) = founder::find(&self.source, format)? else {
             return Ok(());
         };
+        let survivors = self.credentials.survivors(if self.keep_credentials {
+            Survivors::WithOrWithoutExpiry
+        } else {
+            Survivors::WithoutExpiry
+        });
         let accept = |contents: &Contents| self.signers.check(contents).map(drop);
-        let founded = founder.restore(backup, progress(format, "restoring"), accept);
+        let mut reviewed = None;
+        let review = |view: &StateView| {
+            let seal = configured.check(view, shares)?;
+            if let KeyringAccess::WrongSeal(reason) = &seal.access {
+                return Err(Failure::Invalid(format!(
+                    "{} needs seal key {}, but {reason}. Configure the seal key that the cluster had when the backup \
+                     was taken; nothing was changed",
+                    self.backup.display(),
+                    seal.needed()
+                )));
+            }
+            let (selection, counts) = survivors.select(view, &seal)?;
+            seal.warn(format);
+            reviewed = Some((seal, counts));
+            Ok(selection)
+        };
+        let founded = founder.restore_reviewed(backup, progress(format, "restoring"), accept, review);
         let founded = founded.map_err(|error| match error {
             // It names what it is about.
             BackupError::Io(error) => error.into(),
             unsound @ BackupError::Unsound(_) => failure(&self.backup, unsound),
-        })?;
-        founder::report(&founded, format)
+        })??;
+        let (seal, counts) = reviewed.expect("a restore is reviewed before it takes effect");
+        founder::report(&founded, &seal, &counts, format)
     }
 }

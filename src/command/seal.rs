@@ -56,7 +56,8 @@ enum Action {
         connection: Connection,
     },
     /// Wraps the keyring under another key file. Give the file to every node first, and let their
-    /// configurations name it afterwards. One node does it, which --addresses has to name alone.
+    /// configurations name it afterwards. One node does it, which --addresses has to name alone. Keep the
+    /// previous key: earlier backups can only be restored with it.
     Rekey {
         /// The new key file, by its absolute path on that node.
         key_file: PathBuf,
@@ -149,16 +150,34 @@ impl Seal {
                         "the key file is looked for on one node: name that one alone with --addresses";
                     return Err(Failure::Usage(message.into()));
                 };
+                let before = client.seal_status().await.ok();
+                let previous = before.and_then(|status| status.seal_key_id);
                 let status = client.seal_rekey(&Rekey { key_file }).await?;
-                format.print(&json!({"address": address, "seal": status}), || {
-                    format!(
-                        "{address}: the keyring is wrapped under the seal key {}",
-                        status.seal_key_id.as_deref().unwrap_or("?")
-                    )
-                })
+                let warning =
+                    earlier_backups_warning(previous.filter(|id| Some(id) != status.seal_key_id.as_ref()));
+                if format == Format::Text {
+                    format.say(&format!("Warning: {warning}"));
+                }
+                format.print(
+                    &json!({"address": address, "seal": status, "warning": warning}),
+                    || {
+                        format!(
+                            "{address}: the keyring is wrapped under the seal key {}",
+                            status.seal_key_id.as_deref().unwrap_or("?")
+                        )
+                    },
+                )
             }
         }
     }
+}
+
+fn earlier_backups_warning(previous_key_id: Option<String>) -> String {
+    let id = previous_key_id.map(|id| format!(" {id}")).unwrap_or_default();
+    format!(
+        "earlier backups can only be restored with the previous seal key{id}. Keep it as long as you keep them, and \
+         take a new backup now."
+    )
 }
 
 /// A node that does not know the route answers 404, in plain text.

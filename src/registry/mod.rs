@@ -22,6 +22,7 @@
 
 mod draft;
 mod look;
+mod offline;
 mod record;
 mod records;
 mod stored;
@@ -30,6 +31,7 @@ mod written;
 pub use draft::{Draft, Planned};
 pub(crate) use draft::{Plan, told};
 pub use look::{Page, Seen};
+pub(crate) use offline::stored_records;
 pub use record::{DamagedRecord, Record};
 pub use records::Records;
 

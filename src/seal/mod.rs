@@ -16,6 +16,7 @@ mod key;
 mod key_file;
 mod key_files;
 mod keyring;
+mod offline;
 mod opening;
 mod pgp_key;
 mod provider;
@@ -40,6 +41,7 @@ pub use key::{Key, mac_once};
 pub use key_file::{KeyFile, KeyFileError};
 pub use key_files::KeyFiles;
 pub use keyring::{Keyring, OpenError};
+pub use offline::{LockedKeyring, describe_seal_key};
 pub use pgp_key::{Encrypted, Given, PgpKey, PgpKeyError};
 pub use provider::{ProviderError, SealProvider, SealSource};
 pub use random::random_bytes;
@@ -49,4 +51,4 @@ pub use shares::{
     Dealing, Gathering, HeldByPeople, NewRekey, NewRootToken, Rekeyed, Rekeying, Replacing, Share,
     ShareError, Sharing, Verified,
 };
-pub use stored_keyring::SYSTEM_NAMESPACE;
+pub use stored_keyring::{SYSTEM_NAMESPACE, seal_key_id_of};

@@ -97,6 +97,12 @@ pub(super) struct Envelope {
     ciphertext: Bytes,
 }
 
+/// The ID of the seal key that opens a stored keyring value. `None` if the value is not a keyring.
+pub fn seal_key_id_of(value: &Sealed) -> Option<String> {
+    let envelope: Envelope = codec::decode(&value.ciphertext).ok()?;
+    Some(envelope.seal_key)
+}
+
 impl KeyringPlace {
     /// Reads it from the local state. An error is local damage.
     pub fn read(view: &StateView) -> io::Result<Self> {

@@ -29,7 +29,7 @@ mod sharing;
 mod source;
 
 pub use dealing::Dealing;
-pub(super) use dealt::DealtKey;
+pub(super) use dealt::{DealtKey, sharing_of};
 pub use entering::Gathering;
 pub use error::ShareError;
 pub(super) use in_hand::InHand;

@@ -1,6 +1,7 @@
 //! What one person holds of a seal key: a point of Shamir's scheme, written as Vault writes it.
 
 use super::{ShareError, dealt::Digest};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use sha2::{Digest as _, Sha256};
 use std::fmt::Write;
 use zeroize::Zeroizing;
@@ -24,6 +25,17 @@ impl Share {
         let mut share = Box::new(Zeroizing::new([0; Self::BYTES]));
         share.copy_from_slice(bytes);
         Ok(Self(share))
+    }
+
+    /// Reads a share in hexadecimal or base64. `None` if the text is neither.
+    pub fn from_text(text: &str) -> Option<Result<Self, ShareError>> {
+        let text = text.trim();
+        let readings = [hexadecimal(text), base64(text)];
+        // Hexadecimal digits are valid base64 too, so the reading with a share's length wins.
+        let is_whole = |bytes: &&Zeroizing<Vec<u8>>| bytes.len() == Self::BYTES;
+        let mut read = readings.iter().flatten();
+        let bytes = read.clone().find(is_whole).or_else(|| read.next())?;
+        Some(Self::read(bytes))
     }
 
     pub(super) fn new(number: u8, value: &[u8; KEY_BYTES]) -> Self {
@@ -67,3 +79,19 @@ impl Share {
 }
 
 const KEY_BYTES: usize = 32;
+
+fn hexadecimal(text: &str) -> Option<Zeroizing<Vec<u8>>> {
+    let is_plain = text.len().is_multiple_of(2) && text.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let mut bytes = Zeroizing::new(Vec::with_capacity(text.len() / 2));
+    for at in (0..text.len()).step_by(2).filter(|_| is_plain) {
+        bytes.push(u8::from_str_radix(&text[at..at + 2], 16).ok()?);
+    }
+    is_plain.then_some(bytes)
+}
+
+fn base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
+    let mut bytes = Zeroizing::new(vec![0; text.len() / 4 * 3 + 3]);
+    let length = STANDARD.decode_slice(text, &mut bytes).ok()?;
+    bytes.truncate(length);
+    Some(bytes)
+}

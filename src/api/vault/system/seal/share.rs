@@ -37,30 +37,9 @@ pub(super) fn said(fields: &Fields) -> Result<Share, Refusal> {
 
 /// A share as its holder kept it.
 fn read(text: &str) -> Result<Share, Refusal> {
-    let text = text.trim();
-    let readings = [hexadecimal(text), base64(text)];
-    // Digits alone are base64 too: what has the length of a share is one.
-    let is_whole = |bytes: &&Zeroizing<Vec<u8>>| bytes.len() == Share::BYTES;
-    let mut read = readings.iter().flatten();
-    let bytes = read.clone().find(is_whole).or_else(|| read.next());
-    let bytes = bytes.ok_or_else(|| invalid("'key' must be a valid hex or base64 string"))?;
-    Share::read(bytes).map_err(|error| Refusal::field(KEY.name, error))
-}
-
-fn hexadecimal(text: &str) -> Option<Zeroizing<Vec<u8>>> {
-    let is_plain = text.len().is_multiple_of(2) && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let mut bytes = Zeroizing::new(Vec::with_capacity(text.len() / 2));
-    for at in (0..text.len()).step_by(2).filter(|_| is_plain) {
-        bytes.push(u8::from_str_radix(&text[at..at + 2], 16).ok()?);
-    }
-    is_plain.then_some(bytes)
-}
-
-fn base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
-    let mut bytes = Zeroizing::new(vec![0; text.len() / 4 * 3 + 3]);
-    let length = STANDARD.decode_slice(text, &mut bytes).ok()?;
-    bytes.truncate(length);
-    Some(bytes)
+    let share =
+        Share::from_text(text).ok_or_else(|| invalid("'key' must be a valid hex or base64 string"))?;
+    share.map_err(|error| Refusal::field(KEY.name, error))
 }
 
 /// How a request wants a key to be dealt.

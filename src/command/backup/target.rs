@@ -1,0 +1,67 @@
+//! Protects what is already at the path that a backup is written to.
+
+use super::super::{Failure, backup_file};
+use conclave_cluster::backup::{self, Header};
+use std::{
+    fs,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+/// Words that a user means as a subcommand, not as the name of a new file.
+const SUBCOMMAND_WORDS: [&str; 12] = [
+    "check", "create", "delete", "info", "inspect", "list", "ls", "restore", "save", "show", "status", "take",
+];
+
+/// More than a backup's header takes.
+const HEADER_BYTES_MAX: u64 = 4096;
+
+/// The file that a new backup replaces.
+pub enum ReplacedFile {
+    /// A backup of the same cluster, taken at this state time in milliseconds.
+    EarlierBackup { time_ms: u64 },
+    /// Anything else, which is preserved under this name. It may be a key, or the only backup of a lost cluster.
+    Preserved(PathBuf),
+}
+
+/// Rejects `conclave backup list` and the like, unless such a file exists.
+pub fn check_name(file: &Path) -> Result<(), Failure> {
+    match file.to_str() {
+        Some(word) if SUBCOMMAND_WORDS.contains(&word) && !file.exists() => Err(Failure::Usage(format!(
+            "`conclave backup` has no subcommand {word:?}. Use `conclave backup FILE`, `conclave backup verify FILE` or \
+             `conclave restore FILE`. To write a backup to a file of this name, write ./{word}"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Prepares for a verified backup with the header `new` to take the place of `file`. `None` if nothing is replaced.
+pub fn prepare_to_replace(file: &Path, new: &Header) -> io::Result<Option<ReplacedFile>> {
+    if !fs::metadata(file).is_ok_and(|existing| existing.is_file() && existing.len() > 0) {
+        return Ok(None);
+    }
+    if let Some(earlier) = header_of(file).filter(|earlier| earlier.cluster_id == new.cluster_id) {
+        let time_ms = earlier.time_ms;
+        return Ok(Some(ReplacedFile::EarlierBackup { time_ms }));
+    }
+    let existing = fs::canonicalize(file)?;
+    let mut preserved = existing.clone().into_os_string();
+    preserved.push(".replaced");
+    let preserved = PathBuf::from(preserved);
+    let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", preserved.display()));
+    match fs::remove_file(&preserved) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(named(error)),
+        _ => {}
+    }
+    // A link leaves the file in place until the backup replaces it. Not every file system has links.
+    let linked = fs::hard_link(&existing, &preserved).or_else(|_| fs::rename(&existing, &preserved));
+    linked.map_err(named)?;
+    Ok(Some(ReplacedFile::Preserved(preserved)))
+}
+
+fn header_of(file: &Path) -> Option<Header> {
+    let mut start = Vec::new();
+    let mut source = backup_file::open(file).ok()?.take(HEADER_BYTES_MAX);
+    source.read_to_end(&mut start).ok()?;
+    backup::begins_as(&start)
+}

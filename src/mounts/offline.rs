@@ -1,0 +1,18 @@
+//! Lists the namespaces of a state that no node is serving.
+
+use super::{Namespace, namespace::Kept};
+use crate::{registry::stored_records, seal::Keyring};
+use conclave_cluster::state::StateView;
+use std::io;
+
+/// All namespaces, including the root.
+pub(crate) fn stored_namespaces(view: &StateView, keyring: &Keyring) -> io::Result<Vec<Namespace>> {
+    let (mut found, mut unvisited) = (Vec::new(), vec![Namespace::root()]);
+    while let Some(parent) = unvisited.pop() {
+        for (name, kept) in stored_records::<Kept>(view, keyring, &parent.home)? {
+            unvisited.push(parent.child(&name, &kept).map_err(io::Error::other)?);
+        }
+        found.push(parent);
+    }
+    Ok(found)
+}
