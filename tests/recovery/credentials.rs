@@ -10,7 +10,11 @@ use crate::{
     },
 };
 use serde_json::{Value, json};
-use std::{fs, path::Path, sync::{Arc, OnceLock}};
+use std::{
+    fs,
+    path::Path,
+    sync::{Arc, OnceLock},
+};
 
 const APPROLE: &str = "team/auth/approle";
 
@@ -232,5 +236,8 @@ async fn the_leases_in_a_released_backup_are_identified() {
         assert_eq!(counts[kind], json!({"kept": 0, "revoked": 1}), "{counts}");
     }
     assert_eq!(counts["unidentified"], Value::Null);
-    assert!(restored["living_leases"].as_u64() > Some(0), "internal leases are spared");
+    assert!(
+        restored["living_leases"].as_u64() > Some(0),
+        "internal leases are spared"
+    );
 }
