@@ -1,8 +1,8 @@
 //! Restrictions of certificate roles, and CAs that cannot be used.
 
-use super::fixtures::{assert_error, ca, cert_login, client_identity, enable, params};
+use super::fixtures::{alias_metadata, assert_error, ca, cert_login, client_identity, enable, params};
 use crate::{support::TestCluster, vault::caller::Vault};
-use rcgen::{DnType, ExtendedKeyUsagePurpose};
+use rcgen::{CustomExtension, DnType, ExtendedKeyUsagePurpose};
 use serde_json::json;
 
 #[tokio::test]
@@ -43,4 +43,32 @@ async fn a_role_enforces_organizations_and_rejects_unusable_cas() {
     );
     let sha512 = json!({"certificate": include_str!("certificates/sha512-ca.pem")});
     assert_error(&root.post("auth/cert/certs/other", sha512).await, 200, "SHA-512");
+}
+
+#[tokio::test]
+async fn extensions_restrict_logins_and_become_metadata() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    enable(&root, "cert").await;
+    let ours = ca("workloads");
+    let role = json!({"certificate": ours.pem(), "required_extensions": "1.2.3.4:li*", "allowed_metadata_extensions": "1.2.3.4"});
+    root.post("auth/cert/certs/web", role).await.expect(204);
+    // The values are UTF8Strings in DER.
+    let [live, test] = [b"\x0c\x04live", b"\x0c\x04test"].map(|value| {
+        let mut params = params("web");
+        params.custom_extensions = vec![CustomExtension::from_oid_content(&[1, 2, 3, 4], value.to_vec())];
+        client_identity(&cluster, &ours, &params)
+    });
+    cert_login(&cluster, &test).await.expect(400);
+    for (is_enabled, in_alias) in [(false, json!(null)), (true, json!("live"))] {
+        root.post(
+            "auth/cert/config",
+            json!({"enable_identity_alias_metadata": is_enabled}),
+        )
+        .await
+        .expect(204);
+        let login = cert_login(&cluster, &live).await;
+        assert_eq!(login.json()["auth"]["metadata"]["1-2-3-4"], "live");
+        assert_eq!(alias_metadata(&root, login).await["1-2-3-4"], in_alias);
+    }
 }

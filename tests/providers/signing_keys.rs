@@ -157,3 +157,45 @@ async fn service_account_annotations_become_alias_metadata() {
         "failed to get the service account",
     );
 }
+
+#[tokio::test]
+async fn each_claim_setting_decides_a_login() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let signer = Signer::new("one");
+    enable(&root, "jwt").await;
+    root.post(
+        "auth/jwt/config",
+        json!({"jwt_validation_pubkeys": [signer.pem()]}),
+    )
+    .await
+    .expect(204);
+    let mut without_start = claims();
+    without_start["iat"] = json!(null);
+    for (claims, mut role, setting, value) in [
+        (without_start, json!({}), "not_before_leeway", json!("1h")),
+        (
+            claims(),
+            json!({"user_claim": "/kubernetes.io/namespace"}),
+            "user_claim_json_pointer",
+            json!(true),
+        ),
+    ] {
+        role["role_type"] = json!("jwt");
+        root.post("auth/jwt/role/web", role.clone()).await.expect(204);
+        login(&root, "jwt", &signer.sign(&claims)).await.expect(400);
+        role[setting] = value;
+        root.post("auth/jwt/role/web", role).await.expect(204);
+        login(&root, "jwt", &signer.sign(&claims)).await.expect(200);
+    }
+
+    enable(&root, "kubernetes").await;
+    for (is_disabled, status) in [(true, 200), (false, 403)] {
+        let config =
+            json!({"pem_keys": [signer.pem()], "issuer": "another", "disable_iss_validation": is_disabled});
+        root.post("auth/kubernetes/config", config).await.expect(204);
+        login(&root, "kubernetes", &signer.sign(&claims()))
+            .await
+            .expect(status);
+    }
+}
