@@ -23,6 +23,7 @@ pub const STALENESS_SECONDS: &str = "conclave_staleness_seconds";
 pub const CLOCK_SKEW_SECONDS: &str = "conclave_clock_skew_seconds";
 pub const DIGESTS_COMPARED: &str = "conclave_digests_compared_total";
 pub const DIGESTS_DIFFERING: &str = "conclave_digests_differing_total";
+pub const STATE_ROWS_READ: &str = "conclave_state_rows_read_total";
 pub const SCRUBS: &str = "conclave_scrubs_total";
 pub const AUDIT_SEQUENCE: &str = "conclave_audit_sequence";
 pub const AUDIT_CHECKPOINT_SECONDS: &str = "conclave_audit_checkpoint_timestamp_seconds";
@@ -51,6 +52,11 @@ pub(crate) static KEPT: LazyLock<Kept> = LazyLock::new(|| Kept {
 
 /// Registers help and unit of each with the installed recorder.
 pub fn describe() {
+    describe_counter!(
+        STATE_ROWS_READ,
+        Unit::Count,
+        "Rows of the state that were looked up or scanned, except by scrubs and backups"
+    );
     describe_counter!(PROPOSALS, Unit::Count, "Commands that this node's edge proposed");
     describe_counter!(
         PROPOSALS_FORWARDED,

@@ -7,6 +7,7 @@
 //! Every error names the directory and the column family; RocksDB's own message names the file.
 
 use super::{background_writes::write_in_background, rows::Row, table::Table};
+use crate::metric_definitions::STATE_ROWS_READ;
 use conclave_raft::{codec, storage::database_figures::DatabaseFigures};
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRawIterator,
@@ -18,8 +19,15 @@ use std::{
     collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
+
+/// The value of [`STATE_ROWS_READ`]. Rows are read before a metrics recorder is installed, so it is exported at each scrape.
+static ROWS_READ: AtomicU64 = AtomicU64::new(0);
+
+pub(super) fn count_row_read() {
+    ROWS_READ.fetch_add(1, Ordering::Relaxed);
+}
 
 /// Memory for blocks that were read. Rows that are asked for again are remembered by themselves: a block has many others.
 const BLOCK_CACHE_BYTES: usize = 32 * 1024 * 1024;
@@ -176,6 +184,7 @@ impl Database {
             iterator,
             direction,
             started: false,
+            is_counted: true,
         }
     }
 
@@ -206,6 +215,7 @@ impl Database {
 
     /// Shows metrics of its tables.
     pub fn show_metrics(&self) {
+        metrics::counter!(STATE_ROWS_READ).absolute(ROWS_READ.load(Ordering::Relaxed));
         self.figures.show(Table::ALL.map(|table| {
             let property = move |name: &str| {
                 let found = self.rocks.property_value_cf(self.family(table), name);
@@ -276,6 +286,8 @@ pub struct Cursor<'d> {
     iterator: DBRawIterator<'d>,
     direction: Direction,
     started: bool,
+    /// Whether its rows count in [`STATE_ROWS_READ`].
+    pub(super) is_counted: bool,
 }
 
 impl Cursor<'_> {
@@ -287,8 +299,7 @@ impl Cursor<'_> {
             (true, Direction::Ascending) => self.iterator.next(),
             (true, Direction::Descending) => self.iterator.prev(),
         }
-        self.started = true;
-        self.current()
+        self.arrive()
     }
 
     /// The first pair at or beyond `key` in the cursor's direction.
@@ -297,7 +308,14 @@ impl Cursor<'_> {
             Direction::Ascending => self.iterator.seek(key),
             Direction::Descending => self.iterator.seek_for_prev(key),
         }
+        self.arrive()
+    }
+
+    fn arrive(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
         self.started = true;
+        if self.is_counted {
+            count_row_read();
+        }
         self.current()
     }
 

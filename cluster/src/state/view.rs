@@ -1,7 +1,7 @@
 //! The state at one applied index, for readers.
 
 use super::{
-    database::{Cursor, Database, Direction, KeyRange},
+    database::{Cursor, Database, Direction, KeyRange, count_row_read},
     digest::Digest,
     generation,
     meta::{
@@ -408,8 +408,11 @@ impl StateView {
         let mut options = self.read_options();
         options.fill_cache(false);
         options.set_verify_checksums(true);
-        self.database()
-            .cursor(table, range, Direction::Ascending, options)
+        let mut cursor = self
+            .database()
+            .cursor(table, range, Direction::Ascending, options);
+        cursor.is_counted = false;
+        cursor
     }
 
     pub(crate) fn decode<T: DeserializeOwned>(&self, table: Table, row: &[u8]) -> io::Result<T> {
@@ -439,6 +442,7 @@ impl StateView {
 
 impl Rows for StateView {
     fn row(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>> {
+        count_row_read();
         let now = Moment::after(self.meta.applied);
         if let Some(row) = self.recent_rows.get(table, key, now) {
             return Ok(row);
