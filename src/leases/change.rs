@@ -4,6 +4,7 @@
 use super::{
     Kept, Lease, Leases,
     content::{self, Clear},
+    path_index::handle_key,
     random_text::random_text,
 };
 use crate::{
@@ -13,7 +14,7 @@ use crate::{
     seal::Keyring,
 };
 use conclave_cluster::{
-    command::{Done, Grant, Look, Operation, Refusal},
+    command::{Done, Grant, Look, Operation, Outcome, Refusal, Step},
     model::{Action, LeaseId, Token},
 };
 use std::sync::Arc;
@@ -80,6 +81,7 @@ impl<T> Granted<T> {
             depth: 0,
             made_ms,
             ends_ms,
+            last_ms: new.last_ms.map(|last_ms| made_ms.saturating_add(last_ms)),
             uses_left: new.uses,
             seen_ms: made_ms,
             content: Arc::new(new.content),
@@ -171,7 +173,7 @@ impl Leases {
         let grant = Grant {
             lease,
             store,
-            handle: keyring.lease_handle(store, &names.handle),
+            handle: handle_key::<T>(keyring, store, &names.handle),
             parent: clear.parent,
             lifetime_ms: new.lifetime_ms,
             last_ms: clear.last_ms,
@@ -208,6 +210,56 @@ impl Leases {
             }),
             _ => Err(unexpected_answer()),
         }
+    }
+
+    /// Renews a lease as [`Self::renew`] does, and replaces its content in the same command. If other writers keep
+    /// changing the content, the lease is only renewed.
+    pub async fn renew_with_content<T: Kept>(
+        &self,
+        caller: &Caller,
+        lease: Lease<T>,
+        lifetime_ms: u64,
+        new_content: T,
+        deadline: Instant,
+    ) -> Result<Lease<T>, OperationError> {
+        let about = about::<T>(&lease.handle);
+        let call = self.call(caller, Action::Renew, &about, deadline).await?;
+        for _ in 0..TRIES {
+            let stored = self.cluster.view().lease(lease.id, 0)?;
+            let stored = stored.ok_or(OperationError::NotFound)?;
+            let renewal = call.step(Operation::Renew {
+                lease: lease.id,
+                lifetime_ms,
+            });
+            // The renewal's audit entry covers both steps.
+            let replacement = Step {
+                preconditions: Vec::new(),
+                operation: content::refilling(&call.keyring, &stored, &lease.handle, &new_content),
+                audit: None,
+            };
+            let answer = call.propose_steps(vec![renewal, replacement]).await?;
+            match answer.outcome {
+                Outcome::Done(results) => {
+                    let Some(&Done::Until { ends_ms }) = results.first() else {
+                        return Err(unexpected_answer());
+                    };
+                    return Ok(Lease {
+                        ends_ms,
+                        seen_ms: answer.time_ms,
+                        content: Arc::new(new_content),
+                        ..lease
+                    });
+                }
+                Outcome::Refused {
+                    refusal: Refusal::Changed,
+                    ..
+                } => {
+                    self.cluster.read_barrier(deadline).await?;
+                }
+                Outcome::Refused { refusal, .. } => return Err(refusal.into()),
+            }
+        }
+        self.renew(caller, lease, lifetime_ms, deadline).await
     }
 
     /// Ends a lease with all that hangs on it; with `release` what hangs on it lives on. From the answer on no node lets any

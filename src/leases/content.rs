@@ -1,6 +1,7 @@
 //! What is sealed of a lease: what its dialect says in it, and once more what stands in clear beside it. Whoever has a
 //! node's certificate and no keys could write that; with other words in clear the content does not count.
 
+use super::path_index::handle_key;
 use crate::{plaintext, seal::Keyring};
 use conclave_cluster::{
     command::{LeaseView, Operation},
@@ -14,6 +15,8 @@ pub trait Kept: Serialize + DeserializeOwned + Send + Sync + 'static {
     const KIND: &'static str;
     /// Whether it may be kept opened in memory for the next request: not where it holds values.
     const IS_REMEMBERED: bool = false;
+    /// Whether handles of this kind can name a position in the [path index](super::Indexed).
+    const IS_INDEXED: bool = false;
 }
 
 /// What is repeated of what stands in clear.
@@ -104,7 +107,7 @@ pub(super) fn read<T: Kept>(
     if written.format > FORMAT {
         return Err(ContentError::Later);
     }
-    if !written.clear.is_of(view) || keyring.lease_handle(view.store, &written.handle) != view.handle {
+    if !written.clear.is_of(view) || handle_key::<T>(keyring, view.store, &written.handle) != view.handle {
         return Err(ContentError::OtherInClear);
     }
     Ok((written.handle, written.clear, written.content))

@@ -5,6 +5,7 @@ use super::{
     Kept, Lease, Leases,
     content::{self, ContentError},
     opened::Read,
+    path_index::handle_key,
 };
 use crate::{
     name::NamespacePath,
@@ -120,7 +121,7 @@ impl Leases {
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let keyring = self.sealer.keyring()?;
         let store = keyring.lease_store(T::KIND, namespace);
-        let mut after = after.map(|handle| keyring.lease_handle(store, handle));
+        let mut after = after.map(|handle| handle_key::<T>(&keyring, store, handle));
         loop {
             let views = self
                 .cluster
@@ -208,15 +209,18 @@ impl Leases {
             By::Bearer(bearer) => view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?,
             By::Id(id) => view.lease(id, now_ms)?,
             By::Handle(handle) => {
-                let handle = keyring.lease_handle(store, handle);
+                let handle = handle_key::<T>(&keyring, store, handle);
                 view.lease_by_handle(store, handle, now_ms)?
             }
         };
         // What was granted as something else, or elsewhere, is none.
-        match found.filter(|found| found.is_living && found.store == store) {
-            None => Ok(None),
-            Some(found) => self.open(&keyring, &found, now_ms, deadline).await.map(Some),
-        }
+        let Some(found) = found.filter(|found| found.is_living && found.store == store) else {
+            return Ok(None);
+        };
+        let lease = self.open::<T>(&keyring, &found, now_ms, deadline).await?;
+        // The key of an indexed lease depends on only 32 bits of its handle's digest.
+        let is_other = matches!(by, By::Handle(handle) if handle != &*lease.handle);
+        Ok((!is_other).then_some(lease))
     }
 
     pub(super) async fn open<T: Kept>(
@@ -237,6 +241,7 @@ impl Leases {
             depth: view.depth,
             made_ms: view.made_ms,
             ends_ms: view.ends_ms,
+            last_ms: view.last_ms,
             uses_left: view.uses_left,
             seen_ms,
             content,

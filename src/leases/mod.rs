@@ -7,6 +7,9 @@
 //! | `anchor`      | what others hang on, and nobody holds                             |
 //! | `content`     | what is sealed of a lease, and what has to agree with it          |
 //! | `find`        | which lease somebody holds, or names by its handle                |
+//! | `path_index`  | the index of leases by the path that issued them                  |
+//! | `path_scan`   | finding the leases below a path prefix                            |
+//! | `quota`       | a quota on one part of that index                                 |
 //! | `change`      | granting, renewing, redeeming and revoking                        |
 //! | `tailnet_rights` | what keys of Tailscale's API allow                             |
 //! | `tailnet_key` | making, changing and deleting these                               |
@@ -35,6 +38,9 @@ mod key_holder;
 mod key_trace;
 pub mod objects;
 mod opened;
+mod path_index;
+mod path_scan;
+mod quota;
 mod random_text;
 mod redeem;
 mod room;
@@ -54,6 +60,9 @@ pub use content::Kept;
 pub use find::{By, Page};
 pub use key_holder::{AuthKey, KeyHolder, WhyPast};
 pub use key_trace::KnownKey;
+pub use path_index::{Indexed, Subgroup};
+pub use path_scan::PathScan;
+pub use quota::Quota;
 pub use random_text::random_characters;
 pub use tailnet_key::AccessToken;
 pub use tailnet_rights::{Access, EnrolsMachines, NoScope, Scope, Scopes, TailnetRights};
@@ -66,6 +75,7 @@ use crate::{
 };
 use conclave_cluster::{model::LeaseId, node::Cluster};
 use opened::Opened;
+use quota::Allowances;
 use room::{Room, Shares};
 use std::sync::Arc;
 pub(crate) use waiting::Waiting;
@@ -82,6 +92,7 @@ pub struct Leases {
     room_for_traces: Room,
     room_for_tokens: Room,
     shares_of_tokens: Shares,
+    allowances: Allowances,
     opened: Opened,
 }
 
@@ -100,6 +111,8 @@ pub struct Lease<T> {
     pub made_ms: u64,
     /// State time in milliseconds from which it is dead.
     pub ends_ms: Option<u64>,
+    /// State time in milliseconds beyond which no renewal extends it. `None`: there is no such limit.
+    pub last_ms: Option<u64>,
     /// Uses left, where they are counted.
     pub uses_left: Option<u32>,
     /// State time in milliseconds when all of this was so.
@@ -121,6 +134,7 @@ impl Leases {
             room_for_traces: Room::default(),
             room_for_tokens: Room::default(),
             shares_of_tokens: Shares::default(),
+            allowances: Allowances::default(),
             opened: Opened::default(),
         }
     }

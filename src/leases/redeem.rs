@@ -3,6 +3,7 @@
 use super::{
     Granted, Kept, Lease, Leases, Names, NewLease,
     change::{TRIES, about, unexpected_answer},
+    path_index::subgroup_in,
 };
 use crate::{
     audit::Subject,
@@ -59,7 +60,7 @@ impl Leases {
     }
 
     /// Spends a use of a lease, and makes another one in the same command; what its holder presents begins with `prefix`.
-    /// `None`: the first lives no more.
+    /// `None`: the first lives no more. If the first is indexed, the new one takes its position.
     pub async fn exchange<T: Kept>(
         &self,
         caller: &Caller,
@@ -69,7 +70,12 @@ impl Leases {
         new: NewLease<T>,
         deadline: Instant,
     ) -> Result<Option<Granted<T>>, OperationError> {
-        let names = Names::random(prefix);
+        let mut names = Names::random(prefix);
+        if let Some(subgroup) = subgroup_in::<T>(handle) {
+            let keyring = self.sealer.keyring_by(deadline).await?;
+            let store = keyring.lease_store(T::KIND, namespace);
+            names.handle = self.unused_handle::<T>(&keyring, store, subgroup)?;
+        }
         let (about_former, about_new) = (about::<T>(handle), about::<T>(&names.handle));
         let spending = self.call(caller, Action::Redeem, &about_former, deadline).await?;
         let making = self.call(caller, Action::Grant, &about_new, deadline).await?;

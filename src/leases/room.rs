@@ -147,11 +147,18 @@ impl Leases {
 
     /// How many live, up to `most`.
     pub async fn count<T: Kept>(&self, most: usize, deadline: Instant) -> Result<usize, OperationError> {
+        self.count_in::<T>(&NamespacePath::root(), most, deadline).await
+    }
+
+    /// Counts the valid leases in a namespace without decrypting them. Stops after the page that reaches `most`.
+    pub async fn count_in<T: Kept>(
+        &self,
+        namespace: &NamespacePath,
+        most: usize,
+        deadline: Instant,
+    ) -> Result<usize, OperationError> {
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-        let store = self
-            .sealer
-            .keyring()?
-            .lease_store(T::KIND, &NamespacePath::root());
+        let store = self.sealer.keyring()?.lease_store(T::KIND, namespace);
         let (mut living, mut after) = (0, None);
         while living < most {
             let some = self

@@ -1,6 +1,6 @@
 //! What is kept of the tokens of Vault's API.
 
-use super::{Kept, Lease};
+use super::{Indexed, Kept, Lease};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::IpAddr};
@@ -45,6 +45,10 @@ pub struct Token {
     /// with no others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
+    /// The TTL in milliseconds that its last renewal gave it. Unlike a timestamp, this is the same after most renewals,
+    /// which therefore need not encrypt the token again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renewal_ttl_ms: Option<u64>,
 }
 
 /// A record by which tokens are made: a user, or a role.
@@ -61,6 +65,23 @@ pub struct Role {
 impl Kept for Token {
     const KIND: &'static str = "token";
     const IS_REMEMBERED: bool = true;
+    const IS_INDEXED: bool = true;
+}
+
+impl Indexed for Token {
+    const IS_SPLIT_BY_SEGMENT: bool = true;
+
+    fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Ends before the name of a user or a token role: `auth/userpass/login`, `auth/token/create`. Stored keys depend on
+    /// this, so it must never change.
+    fn stem(&self) -> &str {
+        let segments = self.path.split('/').position(|segment| segment == "login");
+        let slash = self.path.match_indices('/').nth(segments.unwrap_or(2));
+        slash.map_or(self.path.as_str(), |(at, _)| &self.path[..at])
+    }
 }
 
 impl Token {
@@ -82,6 +103,18 @@ impl Token {
 }
 
 impl Lease<Token> {
+    /// State time in milliseconds of the last renewal. `None`: the token was never renewed.
+    pub fn last_renewal_ms(&self) -> Option<u64> {
+        let (ends_ms, first_ttl_ms) = (self.ends_ms?, self.content.ttl_ms);
+        // A node that does not store the TTL of renewals leaves only a moved expiry. Most clients renew for the first TTL.
+        let has_moved = ends_ms != self.made_ms.saturating_add(first_ttl_ms);
+        let ttl_ms = self
+            .content
+            .renewal_ttl_ms
+            .or(has_moved.then_some(first_ttl_ms))?;
+        Some(ends_ms.saturating_sub(ttl_ms).min(self.seen_ms).max(self.made_ms))
+    }
+
     /// How records name the token's holder.
     pub fn holder(&self) -> String {
         format!("{}/{}", self.content.display_name, self.handle)
@@ -96,6 +129,25 @@ impl Lease<Token> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_stem_ends_before_a_user_or_role() {
+        for (path, stem) in [
+            ("auth/token/create", "auth/token/create"),
+            ("auth/token/create/ci/v1", "auth/token/create"),
+            ("auth/approle/login", "auth/approle/login"),
+            ("auth/team/people/login/ada", "auth/team/people/login"),
+            ("auth/people/login/login", "auth/people/login"),
+            ("auth/oidc/oidc/callback", "auth/oidc/oidc"),
+            ("", ""),
+        ] {
+            let token = Token {
+                path: path.to_owned(),
+                ..Token::default()
+            };
+            assert_eq!(token.stem(), stem);
+        }
+    }
 
     #[test]
     fn it_can_be_used_where_it_is_bound_to() {

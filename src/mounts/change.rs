@@ -42,6 +42,7 @@ impl Mounts {
     ) -> Result<(), OperationError> {
         check_path(path)?;
         check_place(path, mount.engine, "mount")?;
+        mount.check_supported()?;
         check_size(mount)?;
         let change = |draft: &mut Draft<'_>| {
             lying(draft, namespace)?.check_free(path)?;
@@ -69,6 +70,7 @@ impl Mounts {
         let change = |draft: &mut Draft<'_>| {
             let table = lying(draft, namespace)?;
             let present = table.mount(path).ok_or(OperationError::NotFound)?;
+            present.mount.check_supported()?;
             let changed = change(present)?;
             if changed != *present.mount {
                 check_size(&changed)?;
@@ -139,6 +141,7 @@ impl Mounts {
             let table = lying(draft, namespace)?;
             let no_mount = || invalid(format!("no matching mount at {from:?}"));
             let found = table.mount(from).ok_or_else(no_mount)?;
+            found.mount.check_supported()?;
             let engine = found.mount.engine;
             if engine.is_login() && !to.starts_with(LOGINS) {
                 let reason = format!("cannot remount auth mount to non-auth mount {to:?}");
@@ -243,6 +246,7 @@ pub(super) fn lying(draft: &mut Draft<'_>, namespace: &Namespace) -> Result<Arc<
 
 /// Takes a mount from its path.
 fn lift(draft: &mut Draft<'_>, mounted: &Mounted) -> Result<(), OperationError> {
+    mounted.mount.check_supported()?;
     let home = &mounted.namespace.home;
     if mounted.mount.is_setec() && mounted.path == SECRET {
         draft.put(home, SECRET, &Away)?;
@@ -256,6 +260,7 @@ pub(super) fn put(
     path: &str,
     mount: &Mount,
 ) -> Result<(), OperationError> {
+    mount.check_supported()?;
     if mount.is_setec() && path == SECRET {
         draft.delete::<Away>(&namespace.home, SECRET)?;
     }

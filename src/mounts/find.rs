@@ -135,6 +135,18 @@ impl Mounts {
         Ok(table.mounts().cloned().collect())
     }
 
+    /// The first mount of a namespace that satisfies a predicate, in the state that this node has applied.
+    pub async fn first(
+        &self,
+        namespace: &Namespace,
+        is_wanted: impl Fn(&Mount) -> bool,
+        deadline: Instant,
+    ) -> Result<Option<Arc<Mounted>>, OperationError> {
+        let table = self.table(namespace, deadline).await?;
+        let found = table.mounts().find(|mounted| is_wanted(&mounted.mount));
+        Ok(found.cloned())
+    }
+
     /// The namespaces that lie directly in one, by their names; as this node has applied it by now.
     pub async fn namespaces_in(
         &self,

@@ -3,11 +3,12 @@
 use super::{Namespace, table, uuid};
 use crate::{
     name::{NamespacePath, StoreName, StorePath},
+    operations::OperationError,
     plaintext,
     registry::Record,
 };
 use conclave_cluster::model::LeaseId;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 use zeroize::Zeroizing;
@@ -25,6 +26,7 @@ pub struct Mounted {
 
 /// A store, or a way to log in, however it is reached. What a later build adds to it has a default.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Mount {
     /// Random, for good.
     pub uuid: String,
@@ -54,6 +56,45 @@ pub struct Mount {
     /// How it came to its path, if it lay at another before.
     #[serde(default)]
     pub moved: Option<Moved>,
+    /// The whole stored record, if its engine is [unsupported](Engine::Unsupported). It is serialized in place of the
+    /// other fields, so that nothing of it is lost.
+    #[serde(skip)]
+    pub unsupported_record: Option<Value>,
+}
+
+impl Serialize for Mount {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match &self.unsupported_record {
+            Some(record) => record.serialize(serializer),
+            None => Self::serialize(self, serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Mount {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        /// The fields whose meaning does not depend on the engine.
+        #[derive(Deserialize)]
+        struct Common {
+            uuid: String,
+            accessor: String,
+            engine: Value,
+            #[serde(default)]
+            description: String,
+        }
+        let record = Value::deserialize(deserializer)?;
+        let common = Common::deserialize(&record).map_err(D::Error::custom)?;
+        if Engine::deserialize(&common.engine).is_ok() {
+            return Self::deserialize(&record).map_err(D::Error::custom);
+        }
+        Ok(Self {
+            uuid: common.uuid,
+            accessor: common.accessor,
+            description: common.description,
+            unsupported_record: Some(record),
+            ..Self::new(Engine::Unsupported)
+        })
+    }
 }
 
 /// The last move of a mount.
@@ -66,6 +107,8 @@ pub struct Moved {
 }
 
 /// What answers at a mount.
+///
+/// A new engine may be mounted only once a state machine version is in effect that all nodes which know it support.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Engine {
@@ -93,6 +136,9 @@ pub enum Engine {
     Kubernetes,
     /// Logins by client certificates.
     Cert,
+    /// An engine or auth method that only a later version of Conclave knows. The mount keeps its path and serves nothing.
+    #[serde(skip)]
+    Unsupported,
 }
 
 /// What holds for all of a mount. Where nothing is said, what holds for the cluster does.
@@ -103,12 +149,27 @@ pub struct Config {
     pub default_lease_ttl: u64,
     /// And how long at most.
     pub max_lease_ttl: u64,
+    /// Whether `max_lease_ttl` may exceed the system's maximum. It is set together with such a value. A value stored without
+    /// it never had that effect, and must not gain it through an upgrade.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub overrides_system_max: bool,
+    /// Whether a write to a path with a trailing slash is a write to the path without it, instead of an error.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub trim_request_trailing_slashes: bool,
     /// Whether it is shown to whoever has no token: `unauth`, `hidden` or nothing.
     pub listing_visibility: String,
-    /// Which tokens are made there: `default-service`, `service`, or nothing.
+    /// Which tokens are made there: `default-service`, `service`, `default-batch`, `batch`, or nothing. All
+    /// get service tokens.
     pub token_type: String,
     /// What callers say and nothing here depends on. It is shown to them again.
     pub kept: BTreeMap<String, Value>,
+}
+
+impl Config {
+    /// Whether the mount asks for batch tokens, which are not supported.
+    pub fn wants_batch_tokens(&self) -> bool {
+        matches!(self.token_type.as_str(), "batch" | "default-batch")
+    }
 }
 
 impl Engine {
@@ -122,7 +183,9 @@ impl Engine {
             | Self::Oidc
             | Self::Kubernetes
             | Self::Cert => true,
-            Self::KvV1 | Self::KvV2 | Self::Cubbyhole | Self::Identity | Self::System => false,
+            Self::KvV1 | Self::KvV2 | Self::Cubbyhole | Self::Identity | Self::System | Self::Unsupported => {
+                false
+            }
         }
     }
 
@@ -140,6 +203,18 @@ impl Engine {
             Self::Oidc => "oidc",
             Self::Kubernetes => "kubernetes",
             Self::Cert => "cert",
+            Self::Unsupported => "unsupported",
+        }
+    }
+
+    /// The description of the built-in mount of this engine.
+    fn built_in_description(self) -> &'static str {
+        match self {
+            Self::Cubbyhole => "per-token private secret storage",
+            Self::Identity => "identity store",
+            Self::System => "system endpoints used for control, policy and debugging",
+            Self::Token => "token based credentials",
+            _ => "",
         }
     }
 }
@@ -167,11 +242,12 @@ impl Mount {
             engine,
             anchor: None,
             logins: None,
-            description: String::new(),
+            description: engine.built_in_description().to_owned(),
             config: Config::default(),
             options: None,
             kept: BTreeMap::new(),
             moved: None,
+            unsupported_record: None,
         }
     }
 
@@ -189,6 +265,7 @@ impl Mount {
             options: None,
             kept: BTreeMap::new(),
             moved: None,
+            unsupported_record: None,
         }
     }
 
@@ -201,6 +278,24 @@ impl Mount {
             namespace: home.clone(),
             store: StoreName::new(self.accessor.as_str()).expect("accessors are short and plain"),
         }
+    }
+
+    /// Its type in Vault's API. For an unsupported engine, the stored name.
+    pub fn type_name(&self) -> &str {
+        let record = self.unsupported_record.as_ref();
+        let stored = record.and_then(|record| record["engine"].as_str());
+        stored.unwrap_or(self.engine.name())
+    }
+
+    /// Fails if the engine is unsupported. This node must neither use nor change such a mount.
+    pub fn check_supported(&self) -> Result<(), OperationError> {
+        if self.engine != Engine::Unsupported {
+            return Ok(());
+        }
+        Err(OperationError::Invalid(format!(
+            "the mount has the type {:?}, which this node does not support; upgrade the node",
+            self.type_name()
+        )))
     }
 
     /// Whether it is setec's store.
@@ -237,5 +332,38 @@ impl Mounted {
     /// Where its secrets lie.
     pub fn store(&self) -> StorePath {
         self.mount.store_in(&self.namespace.home)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn read(record: &Value) -> Option<Mount> {
+        Mount::read(record.to_string().as_bytes())
+    }
+
+    #[test]
+    fn a_record_with_an_unknown_engine_is_preserved() {
+        for engine in [json!("transit"), json!("unsupported"), json!({"plugin": "x"})] {
+            let record =
+                json!({"uuid": "u", "accessor": "a", "engine": engine, "config": [1], "keys": {"k": 2}});
+            let mount = read(&record).unwrap();
+            assert_eq!(
+                (mount.engine, mount.accessor.as_str()),
+                (Engine::Unsupported, "a")
+            );
+            assert!(mount.check_supported().is_err());
+            assert_eq!(serde_json::from_slice::<Value>(&mount.write()).unwrap(), record);
+        }
+    }
+
+    #[test]
+    fn a_corrupt_record_is_not_taken_for_a_later_engine() {
+        assert!(read(&json!({"uuid": "u", "accessor": "a"})).is_none());
+        assert!(read(&json!({"uuid": "u", "accessor": "a", "engine": "kv_v2", "config": 1})).is_none());
+        let mount = Mount::new(Engine::Approle);
+        assert!(Mount::read(&mount.write()) == Some(mount));
     }
 }

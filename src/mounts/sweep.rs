@@ -148,6 +148,8 @@ impl Mounts {
         home: &NamespacePath,
         mount: &Mount,
     ) -> Result<(), OperationError> {
+        // Only a node that knows the engine knows everything that it stored.
+        mount.check_supported()?;
         self.empty(caller, &mount.store_in(home)).await?;
         if mount.engine == Engine::Cert {
             self.forget_certificates(caller, home, &mount.accessor, SWEPT)

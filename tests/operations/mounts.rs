@@ -8,7 +8,7 @@ use conclave::{
     name::{FullName, SecretName},
     operations::{Caller, Change, Configuration, New, OperationError, Rules, SecretFacts},
     plaintext::Plaintext,
-    registry::Draft,
+    registry::{Draft, Record},
 };
 use conclave_cluster::command::Which;
 use rustls_pki_types::CertificateDer;
@@ -191,4 +191,71 @@ async fn what_was_removed_is_destroyed_once_its_time_is_over() {
         }
     }
     assert_eq!(places.secret("secret/").await, shared);
+}
+
+/// A mount record as bytes, as a later version may write it.
+struct RawMount(Vec<u8>);
+
+impl Record for RawMount {
+    const KIND: &'static str = "mount";
+
+    fn write(&self) -> zeroize::Zeroizing<Vec<u8>> {
+        self.0.clone().into()
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        Some(Self(bytes.to_vec()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_engine_fails_only_its_own_mount() {
+    const RECORD: &[u8] = br#"{"uuid":"u","engine":"transit","accessor":"transit_1","keys":{"a":1}}"#;
+    let node = OneNode::start().await;
+    let places = Places::of(&node).await;
+    let (mounts, caller, here) = (&places.mounts, &places.caller, Namespace::root());
+    let store = |draft: &mut Draft<'_>| Ok(draft.put(&here.home, "transit/", &RawMount(RECORD.to_vec()))?);
+    let storing = places
+        .edge
+        .operations
+        .change_records(caller, "a mount", store, deadline());
+    storing.await.unwrap();
+
+    places.enable(&here, "kv/", Engine::KvV2).await;
+    assert!(places.is_there(&places.write("kv/").await).await);
+    let found = mounts
+        .find("", "transit/keys/a", deadline())
+        .await
+        .unwrap()
+        .unwrap();
+    let unknown = found.mounted.expect("it keeps its path");
+    assert_eq!(
+        (unknown.mount.engine, unknown.mount.type_name()),
+        (Engine::Unsupported, "transit")
+    );
+
+    let replacement = Mount::new(Engine::KvV2);
+    let enabled = mounts
+        .enable(caller, &here, "transit/", &replacement, deadline())
+        .await;
+    assert!(enabled.unwrap_err().to_string().contains("already in use"));
+    for changed in [
+        mounts
+            .tune(caller, &here, "transit/", |_| Ok(replacement.clone()), deadline())
+            .await,
+        mounts
+            .move_to(caller, &here, "transit/", "other/", deadline())
+            .await
+            .map(drop),
+        mounts.log_out(caller, &unknown, deadline()).await,
+        mounts.disable(caller, &here, "transit/", deadline()).await,
+    ] {
+        assert!(changed.unwrap_err().to_string().contains("does not support"));
+    }
+    let read = |draft: &mut Draft<'_>| Ok(draft.get::<RawMount>(&here.home, "transit/")?);
+    let stored = places
+        .edge
+        .operations
+        .change_records(caller, "a mount", read, deadline());
+    assert_eq!(stored.await.unwrap().expect("the record").0, RECORD);
 }

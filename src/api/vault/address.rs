@@ -199,9 +199,20 @@ impl Way {
 
     /// Why nothing answers there. The path is the caller's own.
     pub(super) fn leads_nowhere(&self) -> Refusal {
-        match self.mounted {
-            Some(_) => Refusal::UnsupportedPath,
+        match &self.mounted {
+            Some(mounted) => match mounted.mount.check_supported() {
+                Ok(()) => Refusal::UnsupportedPath,
+                Err(error) => error.into(),
+            },
             None => Refusal::NoRoute(self.path.to_string()),
+        }
+    }
+
+    /// Applies the mount's `trim_request_trailing_slashes`. This precedes routing and authorization, so both see one path.
+    fn trim_trailing_slash(&mut self) {
+        let mounted = self.mounted.as_ref();
+        if mounted.is_some_and(|mounted| mounted.mount.config.trim_request_trailing_slashes) {
+            self.path = self.path.trim_end_matches('/').into();
         }
     }
 
@@ -240,6 +251,8 @@ pub(super) fn prefix(engine: Engine) -> &'static str {
         Engine::Jwt | Engine::Oidc => "jwt",
         Engine::Kubernetes => "kubernetes",
         Engine::Cert => "cert",
+        // The table has no routes there.
+        Engine::Unsupported => "unsupported",
     }
 }
 
@@ -316,7 +329,10 @@ impl IntoResponse for Answered {
 
 async fn answer_once(edge: &Edge, mut table: Router, mut request: Request) -> Answered {
     let addressed = async {
-        let way = Way::find(edge, request.headers(), request.uri().path()).await?;
+        let mut way = Way::find(edge, request.headers(), request.uri().path()).await?;
+        if matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH) {
+            way.trim_trailing_slash();
+        }
         let way = Arc::new(way);
         *request.uri_mut() = with_path(request.uri(), &way.route())?;
         request.extensions_mut().insert(way.clone());

@@ -40,7 +40,8 @@ pub(super) async fn handles<T: Kept>(call: &Call, namespace: &NamespacePath) -> 
     answer_as_they_are(call, page.handles)
 }
 
-fn answer_as_they_are(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
+/// Returns these names in the given order, without those that the token may not see.
+pub(super) fn answer_as_they_are(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
     #[derive(Serialize)]
     struct Keys {
         keys: Vec<String>,

@@ -371,6 +371,9 @@ impl Route {
             Fields::read(&body)?.check(&at.fields)?;
         }
         let wrap = wrapping::Wrap::wanted(&parts, asked.action)?;
+        if let Some(wrap) = &wrap {
+            wrap.check_quota(&edge).await?;
+        }
         let response = (deed.handler)(Request::from_parts(parts, body), edge.clone()).await;
         Ok(match wrap {
             Some(wrap) => wrap.answer(&edge, response).await,

@@ -10,13 +10,12 @@ use crate::{
             envelope,
             errors::{Refusal, invalid},
             identity::{self, Met},
-            tokens::{Auth, Terms, cleaned_policies, identity_policies},
+            tokens::{Auth, MountTtls, Terms, cleaned_policies, identity_policies},
         },
     },
     audit::Subject,
     grants::{Principal, PrincipalKind},
-    leases::{NewLease, Role, Token},
-    mounts,
+    leases::{NewLease, Role, Subgroup, Token},
     operations::{Basis, Caller, OperationError},
 };
 use conclave_cluster::model::Action;
@@ -43,8 +42,12 @@ pub(in crate::api::vault) async fn issue(
         return Err(invalid(reason));
     }
     let deadline = edge.deadline();
-    let allowed = terms(&who.parameters, &mount.config);
-    let lifetime = allowed.of_new(false);
+    let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, Some(&mount.accessor)).await?;
+    let allowed = terms(&who.parameters, mount_ttls);
+    let mut lifetime = allowed.of_new(false);
+    if who.parameters.wants_batch || mount.config.wants_batch_tokens() {
+        lifetime.warnings.push(TokenParameters::BATCH_WARNING.to_owned());
+    }
     let ttl_ms = ms(lifetime.ttl.unwrap_or_default());
     let display_name = display_name(address.mount_path(), &who.display_name);
     let account = format!("{}/{}", mount.accessor, plain(&who.alias));
@@ -89,7 +92,8 @@ pub(in crate::api::vault) async fn issue(
             ttl_ms,
             period_ms: who.parameters.period_ms,
             explicit_max_ms: who.parameters.explicit_max_ttl_ms,
-            max_ms: ms(allowed.max),
+            max_ms: ms(allowed.max()),
+            renewal_ttl_ms: None,
             bound_to: bound_to(&who.parameters, &caller),
             role: Some(Role {
                 method: mount.engine.name().to_owned(),
@@ -101,9 +105,10 @@ pub(in crate::api::vault) async fn issue(
         },
     };
     let (names, home) = (token_names(&address.namespace), address.home());
+    let subgroup = Subgroup::by_segment(&new.content);
     let granting = edge
         .leases
-        .grant_as(&caller, Action::Login, home, names, new, deadline);
+        .grant_indexed(&caller, Action::Login, (home, &subgroup), names, new, deadline);
     let granted = match granting.await {
         // All who logged in there were just logged out: whoever asks again comes after that.
         Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
@@ -163,16 +168,14 @@ pub(super) fn policies(parameters: &TokenParameters) -> Result<Vec<String>, Refu
 }
 
 /// How long tokens live that are made by these, where such a mount allows it.
-pub(super) fn terms(parameters: &TokenParameters, mount: &mounts::Config) -> Terms {
-    let (ms, seconds) = (Duration::from_millis, Duration::from_secs);
-    let first = |own: Duration, other: Duration| if own.is_zero() { other } else { own };
-    let mount_max = seconds(mount.max_lease_ttl);
-    let max = first(ms(parameters.max_ttl_ms), mount_max);
+fn terms(parameters: &TokenParameters, mount: MountTtls) -> Terms {
+    let ms = Duration::from_millis;
     Terms {
-        ttl: first(ms(parameters.ttl_ms), seconds(mount.default_lease_ttl)),
+        ttl: ms(parameters.ttl_ms),
         period: ms(parameters.period_ms),
         explicit_max: ms(parameters.explicit_max_ttl_ms),
-        max: max.min(first(mount_max, max)),
+        max: ms(parameters.max_ttl_ms),
+        mount,
     }
 }
 
@@ -248,29 +251,5 @@ mod tests {
         for refused in ["root", "Root", "response-wrapping"] {
             assert_eq!(given(&["a", refused], false), None, "{refused}");
         }
-    }
-
-    #[test]
-    fn a_mount_limits_what_a_role_says() {
-        let hours = |hours: u64| Duration::from_secs(3_600 * hours);
-        let terms = |ttl: u64, max: u64, mount_ttl: u64, mount_max: u64| {
-            let parameters = TokenParameters {
-                ttl_ms: ttl * 3_600_000,
-                max_ttl_ms: max * 3_600_000,
-                ..TokenParameters::default()
-            };
-            let mount = mounts::Config {
-                default_lease_ttl: mount_ttl * 3_600,
-                max_lease_ttl: mount_max * 3_600,
-                ..mounts::Config::default()
-            };
-            let terms = super::terms(&parameters, &mount);
-            (terms.ttl, terms.max)
-        };
-        assert_eq!(terms(0, 0, 0, 0), (hours(0), hours(0)));
-        assert_eq!(terms(0, 0, 1, 2), (hours(1), hours(2)));
-        assert_eq!(terms(3, 4, 1, 0), (hours(3), hours(4)));
-        assert_eq!(terms(3, 4, 1, 2), (hours(3), hours(2)));
-        assert_eq!(terms(3, 1, 1, 2), (hours(3), hours(1)));
     }
 }

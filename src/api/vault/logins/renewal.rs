@@ -15,7 +15,7 @@ use crate::{
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What holds now for the lifetime of a token that was made by this. `None`: that is gone, or a user who has other policies
+/// The limits that a user or role now sets for one of its tokens, without those of the mount. `None`: that is gone, or a user who has other policies
 /// now, and the token is not renewed. `shown`: the connection of whoever asks.
 pub(in crate::api::vault) async fn renewed_by(
     edge: &Edge,
@@ -49,21 +49,17 @@ pub(in crate::api::vault) async fn renewed_by(
     let parameters = parameters.filter(gives_the_same);
     let ms = Duration::from_millis;
     Ok(parameters.map(|parameters| Terms {
-        // Where it says nothing, its mount did.
-        ttl: ms(match parameters.ttl_ms {
-            0 => token.ttl_ms,
-            said => said,
+        // A token role has no TTL of its own. For a login, 0 selects the mount's default.
+        ttl: ms(match (role.method.as_str(), parameters.ttl_ms) {
+            ("token", 0) => token.ttl_ms,
+            (_, ttl_ms) => ttl_ms,
         }),
         period: ms(parameters.period_ms),
         explicit_max: ms(match role.method.as_str() {
             "token" => parameters.explicit_max_ttl_ms,
             _ => token.explicit_max_ms,
         }),
-        // What its mount allowed when it was made holds too.
-        max: ms([parameters.max_ttl_ms, token.max_ms]
-            .into_iter()
-            .filter(|max_ms| *max_ms > 0)
-            .min()
-            .unwrap_or(0)),
+        max: ms(parameters.max_ttl_ms),
+        ..Terms::default()
     }))
 }

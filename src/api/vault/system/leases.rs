@@ -1,5 +1,5 @@
-//! `sys/leases/`: what was lent, found by an id that says by which path it was asked for. Only tokens are lent here; they are
-//! renewed where tokens are.
+//! `sys/leases/`: what was lent, found by an id that says by which path it was asked for. Only service tokens and wrapping tokens have
+//! leases. Tokens are renewed at `auth/token/`.
 
 use super::{
     super::{
@@ -15,19 +15,19 @@ use super::{
         query,
         routes::{At, Field, Kind, Terms, field},
         times,
+        tokens::AnyToken,
+        wrapping,
     },
     revoke_prefix::revoke_prefix,
 };
 use crate::{
     api::Answer,
-    leases::{By, Lease, Token},
-    operations::OperationError,
+    leases::{By, Indexed, PathScan, Token},
 };
 use conclave_cluster::model::{Action, LeaseId};
 use hyper::StatusCode;
 use serde_json::json;
-use std::{collections::BTreeSet, ops::ControlFlow};
-use tokio::time::Instant;
+use std::collections::BTreeSet;
 
 /// The field that names one.
 pub(in crate::api::vault) const ID: &str = "lease_id";
@@ -35,12 +35,14 @@ pub(in crate::api::vault) const ID: &str = "lease_id";
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Info, List, Renew, Revoke};
     const LEASE: Field = field(ID, Kind::Text, "The lease's id: `auth/approle/login/h…`.");
-    const INCREMENT: Field = field("increment", Kind::Duration, "How long it is to live from now on.");
+    const INCREMENT: Field =
+        field("increment", Kind::Duration, "No lease can be renewed here.").rejected_by_handler();
     const SYNC: Field = field(
         "sync",
         Kind::Flag,
         "Whether to wait until it is done. It always is when it is answered.",
-    );
+    )
+    .informational();
     let listed = || {
         At::new("What was lent by paths that begin so.")
             .list(List, list)
@@ -108,14 +110,9 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// A lease's id: the path by which it was asked for, and what it is kept under.
-fn id(token: &Lease<Token>, address: &Address) -> String {
-    format!("{}/{}", token.content.path, name(token, address))
-}
-
-/// The last part of that.
-fn name(token: &Lease<Token>, address: &Address) -> String {
-    format!("h{}{}", token.id, belonging::ending(&address.namespace))
+/// The last segment of a lease's ID. The path that issued the lease precedes it.
+fn name(lease: LeaseId, address: &Address) -> String {
+    format!("h{lease}{}", belonging::ending(&address.namespace))
 }
 
 /// The path and the lease that an id names.
@@ -134,21 +131,26 @@ pub(in crate::api::vault) fn namespace_in_id(id: &str) -> Option<&str> {
 }
 
 /// The lease of the request's namespace that has this id, as it is now.
-pub(super) async fn find(call: &Call, id: &str) -> Result<Option<Lease<Token>>, Refusal> {
+pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, Refusal> {
     let Some((path, lease)) = parsed(id) else {
         return Ok(None);
     };
-    let (leases, by) = (&call.edge.leases, By::Id(lease));
-    let found = leases.find_now::<Token>(call.home(), by, call.deadline()).await?;
-    Ok(found.filter(|found| found.content.path == path))
+    let found = AnyToken::find(&call.edge, &call.address, By::Id(lease)).await?;
+    Ok(found.filter(|found| found.description().content.path == path))
 }
 
-/// The id that the body says, or else the path.
+/// The lease ID in the body or in the path.
 fn named(fields: &Fields, address: &Address) -> Result<String, Refusal> {
-    let in_body = fields.string(ID)?.filter(|said| !said.is_empty());
-    let in_path = asked(address.rest()).1.map(str::to_owned);
-    let said = in_body.map(|said| said.to_string()).or(in_path);
-    said.ok_or_else(|| invalid("lease_id must be specified"))
+    let in_body = fields.string(ID)?.filter(|id| !id.is_empty());
+    let in_body = in_body.as_ref().map(|id| id.as_str());
+    match (in_body, asked(address.rest()).1) {
+        // Policies authorized the path, so the body must not redirect the request to another lease.
+        (Some(in_body), Some(in_path)) if in_body != in_path => {
+            Err(Refusal::field(ID, "it differs from the lease ID in the path"))
+        }
+        (Some(id), _) | (None, Some(id)) => Ok(id.to_owned()),
+        (None, None) => Err(invalid("lease_id must be specified")),
+    }
 }
 
 /// What is to be done by a path below `sys/`, and to what, if it says so.
@@ -164,16 +166,16 @@ async fn lookup(call: Call, body: Body) -> Result<Answer, Refusal> {
     let address = &call.address;
     let found = find(&call, &named(&Fields::read(&body)?, address)?).await?;
     let found = found.ok_or_else(|| invalid("invalid lease"))?;
-    let (leases, deadline) = (&call.edge.leases, call.deadline());
-    leases.record_look(&call.caller, &found, deadline).await?;
+    found.record_lookup(&call.edge, &call.caller).await?;
+    let found = found.description();
     let left_s = found
         .ends_ms
         .map(|ends_ms| ends_ms.saturating_sub(found.seen_ms) / 1_000);
     let mut shown = json!({
-        "id": id(&found, address),
+        "id": format!("{}/{}", found.content.path, name(found.id, address)),
         "issue_time": times::time(found.made_ms),
         "expire_time": found.ends_ms.map(times::time),
-        "last_renewal": null,
+        "last_renewal": found.last_renewal_ms().map(times::time),
         "path": found.content.path,
         "renewable": found.content.is_renewable,
         "ttl": left_s.unwrap_or(0),
@@ -191,23 +193,34 @@ async fn list(call: Call) -> Result<Answer, Refusal> {
         .record_listing::<Token>(&call.caller, call.deadline())
         .await?;
     let (folder, mut keys) = (folder(asked(address.rest()).1), BTreeSet::new());
-    let take = |token: Lease<Token>| {
-        if let Some(below) = below(&token.content.path, &folder) {
-            keys.insert(match below.split_once('/') {
-                Some((first, _)) => format!("{first}/"),
-                None => name(&token, address),
-            });
-        }
-        match keys.len() > LISTED_MAX {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        }
-    };
-    leases.each(call.home(), None, take, call.deadline()).await?;
-    if keys.len() > LISTED_MAX {
-        return Err(listing::too_many());
-    }
+    let tokens = leases
+        .scan::<Token>(call.home(), &folder, call.deadline())
+        .await?;
+    add_keys(&call, tokens, &folder, &mut keys).await?;
+    let wrapped = wrapping::scan(&call.edge, &address.namespace, &folder).await?;
+    add_keys(&call, wrapped, &folder, &mut keys).await?;
     listing::answer(&call, keys.into_iter().collect())
+}
+
+async fn add_keys<T: Indexed>(
+    call: &Call,
+    mut scan: PathScan<'_, T>,
+    folder: &str,
+    keys: &mut BTreeSet<String>,
+) -> Result<(), Refusal> {
+    while let Some(lease) = scan.next_lease(call.deadline()).await? {
+        let below = below(lease.content.path(), folder).unwrap_or_default();
+        if let Some((first, _)) = below.split_once('/') {
+            keys.insert(format!("{first}/"));
+            scan.skip_subdirectory(&lease);
+        } else {
+            keys.insert(name(lease.id, &call.address));
+        }
+        if keys.len() > LISTED_MAX {
+            return Err(listing::too_many());
+        }
+    }
+    Ok(())
 }
 
 /// A prefix as a folder: nothing, or with one slash at its end.
@@ -219,7 +232,7 @@ pub(super) fn folder(prefix: Option<&str>) -> String {
 }
 
 /// The folders between this one and what was lent by a path: `login/` or nothing. `None`: it does not lie there.
-pub(super) fn below(path: &str, folder: &str) -> Option<String> {
+fn below(path: &str, folder: &str) -> Option<String> {
     format!("{path}/").strip_prefix(folder).map(str::to_owned)
 }
 
@@ -230,7 +243,7 @@ async fn renew(call: Call, body: Body) -> Result<Answer, Refusal> {
     let found = find(&call, &named(&fields, &call.address)?).await?;
     Err(invalid(match found {
         None => "lease not found",
-        Some(found) if !found.content.is_renewable => "lease is not renewable",
+        Some(found) if !found.description().content.is_renewable => "lease is not renewable",
         Some(_) => "tokens cannot be renewed through this endpoint",
     }))
 }
@@ -239,18 +252,9 @@ async fn revoke(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let sync = fields.flag("sync")?;
     if let Some(found) = find(&call, &named(&fields, &call.address)?).await? {
-        revoke_one(&call, &found, call.deadline()).await?;
+        found.revoke(&call.edge, &call.caller).await?;
     }
     Ok(done(sync))
-}
-
-pub(super) async fn revoke_one(call: &Call, token: &Lease<Token>, deadline: Instant) -> Result<(), Refusal> {
-    let leases = &call.edge.leases;
-    match leases.revoke(&call.caller, token, false, deadline).await {
-        // Somebody else did, or its time was over, or it hung on another one.
-        Ok(()) | Err(OperationError::NotFound) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
 }
 
 /// It is done in any case. Whoever did not want to wait is told that it was begun, as they expect.

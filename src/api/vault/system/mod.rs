@@ -25,6 +25,7 @@ mod availability;
 pub(super) mod browsers;
 mod host;
 pub(super) mod leases;
+mod mount_config;
 mod mounts;
 mod namespaces;
 mod password_policies;

@@ -7,19 +7,19 @@ use super::{
         call::Call,
         envelope,
         errors::{Refusal, invalid},
+        fields::Fields,
+        logins::within_change,
         paths::Rest,
         routes::{At, Terms},
         tokens::MAX_TTL,
     },
+    mount_config,
     wanted::{self, Wanted},
 };
 use crate::{api::Answer, mounts::Mounted, operations::OperationError};
 use conclave_cluster::model::Action;
 use serde_json::{Map, Value, json};
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Which of the two.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, store)
                 .write(Put, write_store)
                 .delete(Delete, disable_store)
-                .fields(&wanted::FIELDS),
+                .fields(&wanted::fields()),
         ),
         ("/sys/auth", all_logins()),
         ("/sys/auth/", all_logins()),
@@ -54,7 +54,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, login)
                 .write(Put, write_login)
                 .delete(Delete, disable_login)
-                .fields(&wanted::FIELDS)
+                .fields(&wanted::fields())
                 .on(Terms::WANTS_SUDO),
         ),
     ]
@@ -97,7 +97,7 @@ impl Table {
         let all = look(call, "what is mounted").await?;
         let mut shown = Map::new();
         for mounted in all {
-            let is_login = mounted.mount.engine.is_login();
+            let is_login = mounted.path.starts_with(Self::Logins.prefix());
             if is_login == (self == Self::Logins) {
                 let path = mounted.path.strip_prefix(self.prefix()).unwrap_or(&mounted.path);
                 shown.insert(path.to_owned(), self::shown(&mounted));
@@ -125,8 +125,8 @@ impl Table {
         }
     }
 
-    async fn write(self, call: &Call, said: &str, body: &[u8]) -> Result<Answer, Refusal> {
-        let wanted = Wanted::read(body)?;
+    async fn write(self, call: &Call, said: &str, body: &Body) -> Result<Answer, Refusal> {
+        let wanted = Wanted::read(Fields::read(body)?)?;
         if let Some(tuned) = said.trim_end_matches('/').strip_suffix(TUNE) {
             return tune(call, &self.path(tuned), &wanted).await;
         }
@@ -136,7 +136,7 @@ impl Table {
         mounts
             .enable(&call.caller, namespace, &path, &mount, deadline)
             .await?;
-        Ok(envelope::done(&call.caller, &[]))
+        Ok(envelope::done(&call.caller, &mount_config::warnings(&mount)))
     }
 
     async fn disable(self, call: &Call, said: &str) -> Result<Answer, Refusal> {
@@ -165,11 +165,14 @@ impl Table {
 }
 
 async fn tune(call: &Call, path: &str, wanted: &Wanted) -> Result<Answer, Refusal> {
-    let has_new_version = AtomicBool::new(false);
+    let warnings = Mutex::new(Vec::new());
     let change = |present: &Mounted| {
-        let mount = wanted.tuned(present)?;
-        let is_new = mount.engine != present.mount.engine;
-        has_new_version.store(is_new, Ordering::Release);
+        let mount = wanted.tuned(present).map_err(within_change)?;
+        let mut warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        *warnings = mount_config::warnings(&mount);
+        if mount.engine != present.mount.engine {
+            warnings.push("Upgraded mount from version 1 to version 2.".to_owned());
+        }
         Ok(mount)
     };
     let (caller, mounts) = (&call.caller, &call.edge.mounts);
@@ -180,11 +183,10 @@ async fn tune(call: &Call, path: &str, wanted: &Wanted) -> Result<Answer, Refusa
             Err(invalid(reason))
         }
         Err(error) => Err(error.into()),
-        Ok(()) if has_new_version.load(Ordering::Acquire) => {
-            let said = "Upgraded mount from version 1 to version 2.".to_owned();
-            Ok(envelope::done(caller, &[said]))
+        Ok(()) => {
+            let warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
+            Ok(envelope::done(caller, &warnings))
         }
-        Ok(()) => Ok(envelope::done(caller, &[])),
     }
 }
 
@@ -201,7 +203,7 @@ pub(super) fn shown(mounted: &Mounted) -> Value {
     let kept = |name| mount.kept.get(name).copied().unwrap_or_default();
     let mut shown = json!({
         "accessor": mount.accessor,
-        "config": config(mounted, mount.config.default_lease_ttl, mount.config.max_lease_ttl),
+        "config": mount_config::render(mount),
         "description": mount.description,
         "external_entropy_access": kept("external_entropy_access"),
         "local": kept("local"),
@@ -210,7 +212,7 @@ pub(super) fn shown(mounted: &Mounted) -> Value {
         "running_plugin_version": "",
         "running_sha256": "",
         "seal_wrap": kept("seal_wrap"),
-        "type": mount.engine.name(),
+        "type": mount.type_name(),
         "uuid": mount.uuid,
     });
     if !mounted.is_from_the_start() {
@@ -224,32 +226,12 @@ fn configuration(mounted: &Mounted) -> Value {
     let (mount, of_all) = (&mounted.mount, MAX_TTL.as_secs());
     let or_of_all = |ttl_s| if ttl_s == 0 { of_all } else { ttl_s };
     let max = or_of_all(mount.config.max_lease_ttl);
-    let mut shown = config(mounted, or_of_all(mount.config.default_lease_ttl).min(max), max);
+    let mut shown = mount_config::render(mount);
+    shown[mount_config::DEFAULT_LEASE_TTL] = or_of_all(mount.config.default_lease_ttl).min(max).into();
+    shown[mount_config::MAX_LEASE_TTL] = max.into();
     shown["description"] = mount.description.as_str().into();
     if let Some(options) = mount.options.as_ref().filter(|options| !options.is_empty()) {
         shown["options"] = json!(options);
-    }
-    shown
-}
-
-fn config(mounted: &Mounted, default_lease_ttl: u64, max_lease_ttl: u64) -> Value {
-    let (engine, config) = (mounted.mount.engine, &mounted.mount.config);
-    let mut shown = json!({
-        "default_lease_ttl": default_lease_ttl,
-        "force_no_cache": false,
-        "max_lease_ttl": max_lease_ttl,
-    });
-    for (name, value) in &config.kept {
-        if value.as_array().is_none_or(|list| !list.is_empty()) {
-            shown[name] = value.clone();
-        }
-    }
-    if !config.listing_visibility.is_empty() {
-        shown["listing_visibility"] = config.listing_visibility.as_str().into();
-    }
-    if engine.is_login() {
-        let said = Some(config.token_type.as_str()).filter(|said| !said.is_empty());
-        shown["token_type"] = said.unwrap_or("default-service").into();
     }
     shown
 }

@@ -1,36 +1,40 @@
-//! Ending all that was lent by paths that begin so, however many they are: those who logged in at a mount end with one lease,
-//! the others one by one. Where there are too many of these for one request, the next one goes on.
+//! Revokes all leases below a path prefix. All logins at a mount are revoked through one parent lease. Other leases are
+//! found through the path index and revoked individually, each batch with its own deadline.
 
 use super::{
-    super::{body::Body, call::Call, errors::Refusal, fields::Fields},
-    leases::{asked, below, done, find, folder, revoke_one},
+    super::{body::Body, call::Call, errors::Refusal, fields::Fields, tokens::revoke_lease, wrapping},
+    leases::{asked, done, find, folder},
 };
 use crate::{
     api::{Answer, Edge},
-    leases::{Lease, Token},
+    leases::{Indexed, Lease, PathScan, Token},
     mounts::{Engine, Mounted},
     operations::OperationError,
 };
 use conclave_cluster::model::LeaseId;
 use futures::future::try_join_all;
 use std::sync::Arc;
-use tokio::time::Instant;
 
-/// So many revocations are on their way at once.
-const REVOKED_AT_ONCE: usize = 256;
+/// The number of tokens that are revoked concurrently.
+const TOKEN_BATCH: usize = 256;
+/// The same for wrapped responses, which can take megabytes of memory each.
+const WRAPPED_BATCH: usize = 16;
 
-/// All that begin so, or the one that has exactly this id. Whoever is among them themselves comes last: else they could not go
-/// on.
+/// Revokes the leases below a prefix, or the lease with exactly this ID. The caller's own token goes last, because every
+/// revocation needs it.
 pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refusal> {
     let sync = Fields::read(&body)?.flag("sync")?;
-    let (prefix, deadline) = (asked(call.address.rest()).1, call.deadline());
+    let (edge, caller, namespace) = (&call.edge, &call.caller, &call.address.namespace);
+    let prefix = asked(call.address.rest()).1;
     if let Some(found) = find(&call, prefix.unwrap_or_default()).await? {
-        revoke_one(&call, &found, deadline).await?;
+        found.revoke(edge, caller).await?;
         return Ok(done(sync));
     }
-    let (folder, own_line) = (folder(prefix), line(&call.edge, call.bearer.token.as_ref())?);
-    let mounts = &call.edge.mounts;
-    let mut mounted = mounts.all(&call.address.namespace, deadline).await?;
+    let folder = folder(prefix);
+    // Starting a scan is a read barrier, so the list of mounts below is current too.
+    let wrapped = wrapping::scan(edge, namespace, &folder).await?;
+    let own_line = line(edge, call.bearer.token.as_ref())?;
+    let mut mounted = edge.mounts.all(namespace, call.deadline()).await?;
     mounted.retain(|mounted| is_within(mounted, &folder));
     let holds_own = |mounted: &Arc<Mounted>| {
         let logins = mounted.mount.logins;
@@ -38,18 +42,19 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refu
     };
     let own_mount = mounted.iter().position(holds_own).map(|at| mounted.remove(at));
     for mounted in &mounted {
-        mounts.log_out(&call.caller, mounted, deadline).await?;
+        edge.mounts.log_out(caller, mounted, call.deadline()).await?;
     }
-    let others = Others {
-        folder,
-        but_for: own_mount.as_ref().and_then(|mounted| mounted.mount.logins),
+    let deferred = Deferred {
+        logins: own_mount.as_ref().and_then(|mounted| mounted.mount.logins),
         own_line,
     };
-    let own = others.revoke(&call, deadline).await?;
-    match (own_mount, own) {
-        (Some(mounted), _) => mounts.log_out(&call.caller, &mounted, deadline).await?,
-        (None, Some(token)) => revoke_one(&call, &token, deadline).await?,
-        (None, None) => {}
+    let tokens = edge.leases.scan::<Token>(call.home(), &folder, call.deadline());
+    let own = revoke_all(&call, tokens.await?, TOKEN_BATCH, &deferred).await?;
+    revoke_all(&call, wrapped, WRAPPED_BATCH, &deferred).await?;
+    if let Some(mounted) = own_mount {
+        edge.mounts.log_out(caller, &mounted, call.deadline()).await?;
+    } else if let Some(token) = own {
+        revoke_lease(edge, caller, &token, false).await?;
     }
     Ok(done(sync))
 }
@@ -78,38 +83,42 @@ fn line(edge: &Edge, token: Option<&Lease<Token>>) -> Result<Vec<LeaseId>, Refus
     Ok(line)
 }
 
-/// Tokens that end one by one.
-struct Others {
-    folder: String,
-    /// What hangs on this ends with it.
-    but_for: Option<LeaseId>,
-    /// Whoever asks, and all that they hang on.
+/// The leases that are revoked last.
+struct Deferred {
+    /// The parent of all logins at the caller's own mount, if that mount is below the prefix.
+    logins: Option<LeaseId>,
+    /// The caller's token and its ancestors.
     own_line: Vec<LeaseId>,
 }
 
-impl Others {
-    /// Ends them, but for those of the own line: answers the highest of these, with which all others of them end.
-    async fn revoke(&self, call: &Call, deadline: Instant) -> Result<Option<Lease<Token>>, Refusal> {
-        let (leases, home) = (&call.edge.leases, call.home());
-        let (mut own, mut after) = (None, None::<Arc<str>>);
-        loop {
-            let reading = leases.some::<Token>(home, after.as_deref(), REVOKED_AT_ONCE, deadline);
-            let (some, has_more) = reading.await?;
-            after = some.last().map(|token| token.handle.clone());
-            let (own_ones, others): (Vec<_>, Vec<_>) = some
-                .into_iter()
-                .filter(|token| below(&token.content.path, &self.folder).is_some())
-                .partition(|token| self.own_line.contains(&token.id));
-            own = own_ones.into_iter().chain(own).min_by_key(|token| token.depth);
-            let others = others
-                .iter()
-                .filter(|token| self.but_for.is_none() || token.parent != self.but_for);
-            try_join_all(others.map(|token| revoke_one(call, token, deadline))).await?;
-            if !has_more {
-                return Ok(own);
-            }
+/// Revokes what a scan finds, except deferred leases. Returns the highest one that it found of the caller's line.
+async fn revoke_all<T: Indexed>(
+    call: &Call,
+    mut scan: PathScan<'_, T>,
+    batch_size: usize,
+    deferred: &Deferred,
+) -> Result<Option<Lease<T>>, Refusal> {
+    let (mut own, mut batch) = (None::<Lease<T>>, Vec::new());
+    while let Some(lease) = scan.next_lease(call.deadline()).await? {
+        if deferred.own_line.contains(&lease.id) {
+            own = own.into_iter().chain([lease]).min_by_key(|lease| lease.depth);
+        } else if deferred.logins.is_none() || lease.parent != deferred.logins {
+            batch.push(lease);
+        }
+        if batch.len() == batch_size {
+            revoke_batch(call, std::mem::take(&mut batch)).await?;
         }
     }
+    revoke_batch(call, batch).await?;
+    Ok(own)
+}
+
+async fn revoke_batch<T: Indexed>(call: &Call, batch: Vec<Lease<T>>) -> Result<(), Refusal> {
+    let revocations: Vec<_> = batch
+        .iter()
+        .map(|lease| revoke_lease(&call.edge, &call.caller, lease, false))
+        .collect();
+    try_join_all(revocations).await.map(drop)
 }
 
 #[cfg(test)]

@@ -1,161 +1,100 @@
 //! What a request wants of a mount: of a new one, or changed of one that is there.
 
-use super::super::{
-    errors::{Refusal, invalid},
-    fields::Fields,
-    routes::{Field, Kind, field},
-    times,
-    tokens::MAX_TTL,
+use super::{
+    super::{
+        errors::{Refusal, invalid},
+        fields::{Field, Fields, Kind, field},
+    },
+    mount_config::{
+        self, DEFAULT_LEASE_TTL, MAX_LEASE_TTL, REQUEST_HEADERS, RESPONSE_HEADERS, TOKEN_TYPE, TRIM_SLASHES,
+        VISIBILITY,
+    },
 };
-use crate::{
-    mounts::{Config, Engine, Mount, Mounted},
-    operations::OperationError,
-};
-use serde_json::{Value, json};
+use crate::mounts::{Engine, Mount, Mounted};
 use std::collections::BTreeMap;
 
-/// What bodies say at a mount's path.
-pub(super) const FIELDS: [Field; 19] = [
+const OWN_FIELDS: [Field; 8] = [
     field(
         "type",
         Kind::Text,
-        "What is to answer there: kv, or a way to log in.",
+        "The secrets engine, which must be `kv`, or the auth method.",
     ),
-    field("description", Kind::Text, "For people."),
+    field("description", Kind::Text, "A note for operators.").informational(),
     field(
         "config",
         Kind::Object,
-        "What holds for all of it: the fields from default_lease_ttl on.",
+        "The settings of a new mount: the fields from `default_lease_ttl` on. A tune has them in its body.",
     ),
     field(
         "options",
         Kind::Pairs,
-        "What only its kind knows: the version of a kv store, 1 or 2.",
+        "The engine's options: `version` of a KV mount is 1 or 2.",
     ),
-    field("plugin_name", Kind::Text, "The kind, where type is plugin."),
+    field(PLUGIN_NAME, Kind::Text, "The type, if `type` is `plugin`."),
+    field(LOCAL, Kind::Flag, "There is no replication between clusters.").informational(),
     field(
-        "plugin_version",
-        Kind::Text,
-        "Only what is built in can be had: nothing.",
-    ),
-    field(LOCAL, Kind::Flag, "Kept and shown; nothing here depends on it."),
-    field(SEAL_WRAP, Kind::Flag, "Kept and shown; everything is sealed."),
-    field(ENTROPY, Kind::Flag, "Kept and shown; nothing here depends on it."),
-    field(
-        DEFAULT_TTL,
-        Kind::Text,
-        "How long tokens live that are made there, as 12h; system: what holds for all.",
-    ),
-    field(MAX_TTL_FIELD, Kind::Text, "How long they live at most."),
-    field(
-        VISIBILITY,
-        Kind::Text,
-        "unauth: it is shown to whoever has no token.",
-    ),
-    field(
-        TOKEN_TYPE,
-        Kind::Text,
-        "Of a way to log in: default-service or service.",
-    ),
-    field(
-        "force_no_cache",
+        SEAL_WRAP,
         Kind::Flag,
-        "Kept and shown; nothing here depends on it.",
-    ),
+        "All data is encrypted with the same keyring.",
+    )
+    .informational(),
     field(
-        KEPT_LISTS[0],
-        Kind::Texts,
-        "Kept and shown; no value is recorded anyway.",
-    ),
-    field(
-        KEPT_LISTS[1],
-        Kind::Texts,
-        "Kept and shown; no value is recorded anyway.",
-    ),
-    field(
-        KEPT_LISTS[2],
-        Kind::Texts,
-        "Kept and shown; nothing here depends on it.",
-    ),
-    field(
-        KEPT_LISTS[3],
-        Kind::Texts,
-        "Kept and shown; nothing here depends on it.",
-    ),
-    field(LOCKOUT, Kind::Object, "It cannot be changed: only nothing."),
+        ENTROPY,
+        Kind::Flag,
+        "Randomness always comes from the operating system.",
+    )
+    .informational(),
 ];
 
+const PLUGIN_NAME: &str = "plugin_name";
 const LOCAL: &str = "local";
 const SEAL_WRAP: &str = "seal_wrap";
 const ENTROPY: &str = "external_entropy_access";
-const DEFAULT_TTL: &str = "default_lease_ttl";
-const MAX_TTL_FIELD: &str = "max_lease_ttl";
-const VISIBILITY: &str = "listing_visibility";
-const TOKEN_TYPE: &str = "token_type";
-const LOCKOUT: &str = "user_lockout_config";
-const FORCE_NO_CACHE: &str = "force_no_cache";
-const KEPT_LISTS: [&str; 4] = [
-    "audit_non_hmac_request_keys",
-    "audit_non_hmac_response_keys",
-    "passthrough_request_headers",
-    "allowed_response_headers",
-];
 /// What names the version of a kv store's API.
 const VERSION: &str = "version";
 
-/// What is said. `None`: nothing.
+/// The fields of a request that enables or tunes a mount.
+pub(super) fn fields() -> Vec<Field> {
+    let settings = mount_config::SETTINGS.fields();
+    OWN_FIELDS.into_iter().chain(settings).collect()
+}
+
+/// A request that enables or tunes a mount.
 pub(super) struct Wanted {
     kind: String,
     description: Option<String>,
     options: Option<BTreeMap<String, Option<String>>>,
-    kept: BTreeMap<&'static str, bool>,
-    /// Of a new mount, in an object of its own; of one that is tuned, beside the rest.
-    config: WantedConfig,
-    tuned: WantedConfig,
-}
-
-/// What is said of all of a mount.
-#[derive(Default)]
-struct WantedConfig {
-    default_ttl_s: Option<u64>,
-    max_ttl_s: Option<u64>,
-    visibility: Option<String>,
-    token_type: Option<String>,
-    kept: BTreeMap<&'static str, Value>,
+    /// Vault shows `"options": null`, which its CLI sends, differently from a missing field.
+    has_null_options: bool,
+    /// The whole body, in which a tune has its settings.
+    body: Fields,
+    /// The `config` object, in which a new mount has its settings.
+    config: Option<Fields>,
 }
 
 impl Wanted {
-    pub(super) fn read(body: &[u8]) -> Result<Self, Refusal> {
-        let fields = Fields::read(body)?;
-        let text = |name| Ok::<_, Refusal>(fields.string(name)?.map(|text| text.to_string()));
-        let mut kind = text("type")?.unwrap_or_default();
-        let plugin = text("plugin_name")?.unwrap_or_default();
+    pub(super) fn read(body: Fields) -> Result<Self, Refusal> {
+        let text =
+            |fields: &Fields, name| Ok::<_, Refusal>(fields.string(name)?.map(|text| text.to_string()));
+        let config = body.object("config")?.map(Fields::from);
+        let mut kind = text(&body, "type")?.unwrap_or_default();
         if kind == "plugin" {
-            if plugin.is_empty() {
+            kind = text(&body, PLUGIN_NAME)?.unwrap_or_default();
+            if let Some(config) = config.as_ref().filter(|_| kind.is_empty()) {
+                kind = text(config, PLUGIN_NAME)?.unwrap_or_default();
+            }
+            if kind.is_empty() {
                 return Err(invalid("plugin_name must be provided for plugin backend"));
             }
-            kind = plugin;
         }
-        if let Some(version) = text("plugin_version")?.filter(|version| !version.is_empty()) {
-            let reason = format!("version {version:?} of it is not here: only what is built in");
-            return Err(Refusal::field("plugin_version", reason));
-        }
-        let mut kept = BTreeMap::new();
-        for name in [LOCAL, SEAL_WRAP, ENTROPY] {
-            kept.insert(name, fields.flag(name)?.unwrap_or_default());
-        }
-        let config = fields.object("config")?.map(Fields::from);
+        let options = body.pairs("options")?;
         Ok(Self {
             kind,
-            description: text("description")?,
-            options: fields.pairs("options")?.flatten(),
-            kept,
-            config: config
-                .as_ref()
-                .map(WantedConfig::read)
-                .transpose()?
-                .unwrap_or_default(),
-            tuned: WantedConfig::read(&fields)?,
+            description: text(&body, "description")?,
+            has_null_options: matches!(options, Some(None)),
+            options: options.flatten(),
+            config,
+            body,
         })
     }
 
@@ -191,18 +130,25 @@ impl Wanted {
         }
         let mut mount = Mount::new(engine);
         mount.description = self.description.clone().unwrap_or_default();
-        mount.options = Some(options);
-        mount.kept = self
-            .kept
-            .iter()
-            .map(|(name, is_so)| ((*name).to_owned(), *is_so))
-            .collect();
-        self.config.change(&mut mount)?;
+        mount.options = Some(options).filter(|options| !(options.is_empty() && self.has_null_options));
+        for name in [LOCAL, SEAL_WRAP, ENTROPY] {
+            mount
+                .kept
+                .insert(name.to_owned(), self.body.flag(name)?.unwrap_or_default());
+        }
+        if let Some(config) = &self.config {
+            mount_config::update(&mut mount.config, config)?;
+        }
+        mount_config::reject_misplaced_ttls(
+            &mount.config,
+            &self.body,
+            "in `config` when a mount is enabled",
+        )?;
         Ok(mount)
     }
 
     /// The same mount, but for what is said.
-    pub(super) fn tuned(&self, present: &Mounted) -> Result<Mount, OperationError> {
+    pub(super) fn tuned(&self, present: &Mounted) -> Result<Mount, Refusal> {
         let mut mount = Mount::clone(&present.mount);
         let path = &present.path;
         if matches!(
@@ -210,14 +156,14 @@ impl Wanted {
             Engine::Cubbyhole | Engine::Identity | Engine::System
         ) && let Some(name) = self.said_beyond_lists()
         {
-            return Err(refused(format!("cannot tune parameter {name} of {path}")));
+            return Err(invalid(format!("cannot tune parameter {name} of {path}")));
         }
-        if self.tuned.token_type.is_some() {
+        if self.body.has(TOKEN_TYPE) {
             if !mount.engine.is_login() {
-                return Err(refused("'token_type' can only be modified on auth mounts"));
+                return Err(invalid("'token_type' can only be modified on auth mounts"));
             }
             if mount.engine == Engine::Token {
-                return Err(refused(
+                return Err(invalid(
                     "'token_type' cannot be set for 'token' or 'ns_token' auth mounts",
                 ));
             }
@@ -225,12 +171,19 @@ impl Wanted {
         if let Some(description) = &self.description {
             mount.description.clone_from(description);
         }
-        self.tuned.change(&mut mount)?;
+        mount_config::update(&mut mount.config, &self.body)?;
+        if let Some(config) = &self.config {
+            mount_config::reject_misplaced_ttls(
+                &mount.config,
+                config,
+                "outside `config` when a mount is tuned",
+            )?;
+        }
         self.tune_options(&mut mount)?;
         Ok(mount)
     }
 
-    fn tune_options(&self, mount: &mut Mount) -> Result<(), OperationError> {
+    fn tune_options(&self, mount: &mut Mount) -> Result<(), Refusal> {
         let Some(said) = self.options.as_ref().filter(|said| !said.is_empty()) else {
             return Ok(());
         };
@@ -238,8 +191,8 @@ impl Wanted {
             mount.engine = match (mount.engine, version.as_deref().unwrap_or_default()) {
                 (Engine::KvV1 | Engine::KvV2, "2") => Engine::KvV2,
                 (Engine::KvV1, "1") => Engine::KvV1,
-                (Engine::KvV2, "1") => return Err(refused("cannot downgrade mount from version 2")),
-                (_, version) => return Err(refused(format!("invalid version provided: {version:?}"))),
+                (Engine::KvV2, "1") => return Err(invalid("cannot downgrade mount from version 2")),
+                (_, version) => return Err(invalid(format!("invalid version provided: {version:?}"))),
             };
         }
         let options = mount.options.get_or_insert_default();
@@ -260,113 +213,24 @@ impl Wanted {
 
     /// The first field that says something, but for those that name what is recorded in clear.
     fn said_beyond_lists(&self) -> Option<&'static str> {
-        let tuned = &self.tuned;
-        let says = [
-            (DEFAULT_TTL, tuned.default_ttl_s.is_some()),
-            (MAX_TTL_FIELD, tuned.max_ttl_s.is_some()),
-            ("description", self.description.is_some()),
-            (VISIBILITY, tuned.visibility.is_some()),
-            (TOKEN_TYPE, tuned.token_type.is_some()),
-            ("options", self.options.is_some()),
-            (KEPT_LISTS[2], tuned.kept.contains_key(KEPT_LISTS[2])),
-            (KEPT_LISTS[3], tuned.kept.contains_key(KEPT_LISTS[3])),
-        ];
-        says.into_iter()
-            .find_map(|(name, is_said)| is_said.then_some(name))
-    }
-}
-
-impl WantedConfig {
-    fn read(fields: &Fields) -> Result<Self, Refusal> {
-        let mut kept = BTreeMap::new();
-        for name in KEPT_LISTS {
-            if let Some(list) = fields.strings(name)? {
-                kept.insert(name, json!(list));
-            }
-        }
-        if let Some(is_so) = fields.flag(FORCE_NO_CACHE)? {
-            kept.insert(FORCE_NO_CACHE, is_so.into());
-        }
-        if fields
-            .object(LOCKOUT)?
-            .is_some_and(|said| said.fields().next().is_some())
-        {
-            let reason = "five failures keep somebody out for 15 minutes, at every mount";
-            return Err(Refusal::field(LOCKOUT, reason));
-        }
-        let visibility = fields.string(VISIBILITY)?.map(|text| text.to_string());
-        if let Some(other) = &visibility
-            && !matches!(other.as_str(), "" | "hidden" | "unauth")
-        {
-            return Err(invalid(format!("invalid listing_visibility {other}")));
-        }
-        let token_type = match fields.string(TOKEN_TYPE)? {
-            None => None,
-            Some(said) => match said.as_str() {
-                "" | "default-service" | "service" => Some(said.to_string()),
-                "batch" | "default-batch" => {
-                    return Err(Refusal::field(TOKEN_TYPE, "there are no batch tokens here"));
-                }
-                _ => return Err(invalid("invalid value for 'token_type'")),
-            },
+        // Vault's CLI sends empty TTLs with every tune.
+        let has_text = |name: &&'static str| {
+            self.body
+                .string(name)
+                .is_ok_and(|text| text.is_some_and(|text| !text.is_empty()))
         };
-        Ok(Self {
-            default_ttl_s: ttl(fields, DEFAULT_TTL)?,
-            max_ttl_s: ttl(fields, MAX_TTL_FIELD)?,
-            visibility,
-            token_type,
-            kept,
-        })
-    }
-
-    fn change(&self, mount: &mut Mount) -> Result<(), OperationError> {
-        let config = &mut mount.config;
-        config.default_lease_ttl = self.default_ttl_s.unwrap_or(config.default_lease_ttl);
-        config.max_lease_ttl = self.max_ttl_s.unwrap_or(config.max_lease_ttl);
-        check_ttls(config)?;
-        if let Some(visibility) = &self.visibility {
-            config.listing_visibility.clone_from(visibility);
-        }
-        if let Some(token_type) = &self.token_type {
-            config.token_type.clone_from(token_type);
-        }
-        for (name, value) in &self.kept {
-            config.kept.insert((*name).to_owned(), value.clone());
-        }
-        Ok(())
-    }
-}
-
-fn check_ttls(config: &Config) -> Result<(), OperationError> {
-    let (default, max) = (config.default_lease_ttl, config.max_lease_ttl);
-    if max != 0 && default > max {
-        return Err(refused(format!(
-            "given default lease TTL of {default} seconds is greater than given max lease TTL of {max}"
-        )));
-    }
-    if max == 0 && default > MAX_TTL.as_secs() {
-        return Err(refused(format!(
-            "given default lease TTL greater than system max lease TTL of {}",
-            MAX_TTL.as_secs()
-        )));
-    }
-    Ok(())
-}
-
-/// In seconds. `system` stands for nothing of its own.
-fn ttl(fields: &Fields, name: &'static str) -> Result<Option<u64>, Refusal> {
-    let Some(said) = fields.string(name)?.filter(|said| !said.is_empty()) else {
-        return Ok(None);
-    };
-    if said.as_str() == "system" {
-        return Ok(Some(0));
-    }
-    match times::duration(&said) {
-        Some((false, ttl)) => Ok(Some(ttl.as_secs())),
-        _ => Err(Refusal::field(
-            name,
-            "it must be a duration like 90s, 12h or 30d, or a number of seconds",
-        )),
+        let others = [
+            "description",
+            VISIBILITY,
+            TOKEN_TYPE,
+            "options",
+            REQUEST_HEADERS,
+            RESPONSE_HEADERS,
+        ];
+        let trims = self.body.says_something(TRIM_SLASHES).then_some(TRIM_SLASHES);
+        let ttl = [DEFAULT_LEASE_TTL, MAX_LEASE_TTL].into_iter().find(has_text);
+        ttl.or_else(|| others.into_iter().find(|name| self.body.has(name)))
+            .or(trims)
     }
 }
 
@@ -381,17 +245,13 @@ fn kv_version(said: &str) -> Result<Engine, Refusal> {
     }
 }
 
-fn refused(reason: impl Into<String>) -> OperationError {
-    OperationError::Invalid(reason.into())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::mounts::Namespace;
 
     fn made(is_login: bool, body: &str) -> Result<Mount, String> {
-        let wanted = Wanted::read(body.as_bytes()).and_then(|wanted| wanted.made(is_login));
+        let wanted = Fields::read(body.as_bytes()).and_then(|body| Wanted::read(body)?.made(is_login));
         wanted.map_err(|refusal| format!("{refusal:?}"))
     }
 
@@ -401,8 +261,8 @@ mod tests {
             path: "kv/".to_owned(),
             mount: mount.clone().into(),
         };
-        let wanted = Wanted::read(body.as_bytes()).map_err(|refusal| format!("{refusal:?}"))?;
-        wanted.tuned(&present).map_err(|error| error.to_string())
+        let mount = Fields::read(body.as_bytes()).and_then(|body| Wanted::read(body)?.tuned(&present));
+        mount.map_err(|refusal| format!("{refusal:?}"))
     }
 
     #[test]
@@ -444,8 +304,8 @@ mod tests {
             ),
             (
                 true,
-                r#"{"type":"jwt","config":{"token_type":"batch"}}"#,
-                "no batch tokens",
+                r#"{"type":"jwt","config":{"token_type":"other"}}"#,
+                "invalid value for 'token_type'",
             ),
             (
                 false,
@@ -471,6 +331,17 @@ mod tests {
             let refused = made(is_login, body).err().unwrap_or_default();
             assert!(refused.contains(said), "{body}: {refused}");
         }
+    }
+
+    #[test]
+    fn only_tuning_the_maximum_lifts_the_system_cap() {
+        let mut stored = Mount::new(Engine::Approle);
+        stored.config.max_lease_ttl = 8_760 * 3_600;
+        let described = tuned(&stored, r#"{"description":"d","max_lease_ttl":""}"#).unwrap();
+        assert!(!described.config.overrides_system_max);
+        assert!(mount_config::warnings(&described)[0].contains("capped at 768h"));
+        let raised = tuned(&stored, r#"{"max_lease_ttl":"8760h"}"#).unwrap();
+        assert!(raised.config.overrides_system_max && mount_config::warnings(&raised).is_empty());
     }
 
     #[test]

@@ -16,6 +16,7 @@ use super::{
         paths::Rest,
         policies as registered,
     },
+    MountTtls,
     new_token::{self, FIELDS, Way, new_token},
     role::TokenRole,
     roles,
@@ -23,7 +24,7 @@ use super::{
 };
 use crate::{
     api::{Answer, Edge},
-    leases::Role,
+    leases::{Role, Subgroup},
     operations::Caller,
 };
 use axum::extract::State;
@@ -87,10 +88,12 @@ async fn create(
     caller: &Caller,
     bearer: &Bearer,
     address: &Address,
-    body: &[u8],
+    body: &Body,
     way: Way,
 ) -> Result<Answer, Refusal> {
+    let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, None).await?;
     let way = Way {
+        mount_ttls,
         comes_from_above: bearer.namespace.home != *address.home(),
         ..way
     };
@@ -109,9 +112,10 @@ async fn create(
         new.content.entity = Some(identity::entity(edge, caller, home, met, deadline).await?);
     }
     let names = token_names(&address.namespace);
+    let subgroup = Subgroup::by_segment(&new.content);
     let granted = edge
         .leases
-        .grant_as(caller, Action::Grant, home, names, new, deadline)
+        .grant_indexed(caller, Action::Grant, (home, &subgroup), names, new, deadline)
         .await?;
     let token = &granted.lease;
     // It is made, whatever becomes of this question.
@@ -122,7 +126,7 @@ async fn create(
             .iter()
             .map(|policy| format!("Policy {policy:?} does not exist")),
     );
-    warnings.extend(fields.unknown(&FIELDS.map(|field| field.name)));
+    warnings.extend(fields.warnings(&FIELDS));
     let of_identity = identity_policies(edge, home, &token.content)
         .await
         .unwrap_or_default();

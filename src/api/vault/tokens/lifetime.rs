@@ -1,9 +1,9 @@
 //! How long tokens live: what was asked for, within what the system and the token itself allow.
 
-use super::super::times;
+use super::{super::times, MountTtls};
 use std::time::Duration;
 
-/// The longest that a token lives from when it was made, unless it is periodic; and how long it does where nobody says.
+/// The system's default and maximum TTL. They apply to a mount that sets none.
 pub(in crate::api::vault) const MAX: Duration = Duration::from_secs(32 * 24 * 3_600);
 
 /// What was said of a token's lifetime. Zero is nothing.
@@ -15,8 +15,10 @@ pub(in crate::api::vault) struct Terms {
     pub(in crate::api::vault) period: Duration,
     /// But never longer than this in all.
     pub(in crate::api::vault) explicit_max: Duration,
-    /// The same of one without a period: what its mount or its role allows.
+    /// The same of one without a period: what its role allows.
     pub(in crate::api::vault) max: Duration,
+    /// The limits of the mount that issues it.
+    pub(in crate::api::vault) mount: MountTtls,
 }
 
 /// A lifetime, and what whoever asked for another should know.
@@ -75,18 +77,18 @@ impl Terms {
     }
 
     /// The shortest of all that is said to be the longest.
-    fn max(&self) -> Duration {
+    pub(in crate::api::vault) fn max(&self) -> Duration {
         let said = [self.explicit_max, self.max]
             .into_iter()
             .filter(|max| !max.is_zero());
-        said.chain([MAX]).min().unwrap_or(MAX)
+        said.fold(self.mount.max, Duration::min)
     }
 
     /// `None`: there is no time left.
     fn within(&self, wanted: Duration, age: Duration, warnings: &mut Vec<String>) -> Option<Duration> {
         let max = self.max();
         let mut ttl = match wanted {
-            Duration::ZERO => MAX,
+            Duration::ZERO => self.mount.default,
             wanted => wanted,
         };
         if !self.period.is_zero() {
@@ -137,7 +139,7 @@ mod tests {
             ttl: hours(ttl),
             period: hours(period),
             explicit_max: hours(explicit_max),
-            max: Duration::ZERO,
+            ..Terms::default()
         }
     }
 
@@ -188,6 +190,32 @@ mod tests {
             assert_eq!(got, (Some(hours(ttl)), last.map(hours), warnings), "{terms:?}");
         }
         assert_eq!(terms(2, 0, 4).renewed(Duration::ZERO, hours(4)), Err(PastMax));
+    }
+
+    #[test]
+    fn the_mount_replaces_the_system_limits() {
+        for ((default, max), (ttl, period), role_max, expected) in [
+            ((2, 5), (0, 0), 0, (2, Some(5))),
+            ((2, 5), (700, 0), 0, (5, Some(5))),
+            ((2, 5), (700, 0), 9, (5, Some(5))),
+            ((2, 5), (700, 0), 3, (3, Some(3))),
+            ((2, 5), (0, 24), 0, (5, None)),
+            ((768, 8_760), (0, 0), 0, (768, Some(8_760))),
+            ((768, 8_760), (9_999, 0), 0, (8_760, Some(8_760))),
+            ((768, 8_760), (0, 8_760), 0, (8_760, None)),
+        ] {
+            let terms = Terms {
+                max: hours(role_max),
+                mount: MountTtls {
+                    default: hours(default),
+                    max: hours(max),
+                },
+                ..terms(ttl, period, 0)
+            };
+            let lifetime = terms.of_new(false);
+            let expected = (Some(hours(expected.0)), expected.1.map(hours));
+            assert_eq!((lifetime.ttl, lifetime.last), expected, "{terms:?}");
+        }
     }
 
     #[test]

@@ -10,14 +10,16 @@ use super::{
         fields::Fields,
         holder::{self, Holder},
         judge::Bearer,
-        listing,
+        listing::{self, LISTED_MAX},
+        query, wrapping,
     },
-    named::{find, named, required},
+    AnyToken,
+    named::{named, required},
     token::{Shown, identity_policies},
 };
 use crate::{
     api::{Answer, Edge},
-    leases::{By, Lease, Token},
+    leases::{By, Lease, Page, Token},
     mounts::Namespace,
     operations::Caller,
     server::Arrival,
@@ -25,6 +27,7 @@ use crate::{
 use axum::{Extension, extract::State};
 use hyper::HeaderMap;
 use std::sync::Arc;
+use zeroize::Zeroizing;
 
 /// What is said of the token that is presented.
 pub(in crate::api::vault) async fn own(
@@ -47,24 +50,49 @@ pub(in crate::api::vault) async fn own(
 
 /// What is said of a token that the body names; of the own one where it names none.
 pub(in crate::api::vault) async fn by_token(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    bearer: Bearer,
+    call: Call,
     headers: HeaderMap,
     Extension(arrival): Extension<Arc<Arrival>>,
     body: Body,
 ) -> Result<Answer, Refusal> {
-    let Some(token) = named(&Fields::read(&body)?, "token")? else {
-        return own(State(edge), Holder(caller), bearer, headers).await;
+    let token = named(&Fields::read(&body)?, "token")?;
+    look_up(call, headers, &arrival, token).await
+}
+
+/// Like [`by_token`], for a `GET`, which names the token in its query.
+pub(in crate::api::vault) async fn by_query(
+    call: Call,
+    headers: HeaderMap,
+    Extension(arrival): Extension<Arc<Arrival>>,
+) -> Result<Answer, Refusal> {
+    let token = query::parameter(call.query(), "token").filter(|token| !token.is_empty());
+    look_up(call, headers, &arrival, token.map(Zeroizing::new)).await
+}
+
+async fn look_up(
+    call: Call,
+    headers: HeaderMap,
+    arrival: &Arrival,
+    token: Option<Zeroizing<String>>,
+) -> Result<Answer, Refusal> {
+    let Some(token) = token else {
+        return own(State(call.edge), Holder(call.caller), call.bearer, headers).await;
     };
-    if holder::is_of_development(&edge, &arrival, &token) {
-        return show(&edge, &caller, None, &Namespace::root(), &token).await;
+    let (edge, caller, address) = (&call.edge, &call.caller, &call.address);
+    if holder::is_of_development(edge, arrival, &token) {
+        return show(edge, caller, None, &Namespace::root(), &token).await;
     }
-    let found = find(&edge, &address, By::Bearer(token.as_bytes())).await?;
+    let found = AnyToken::find(edge, address, By::Bearer(token.as_bytes())).await?;
     let found = found.ok_or(Refusal::BadToken)?;
-    record(&edge, &caller, &found).await?;
-    show(&edge, &caller, Some(&found), &address.namespace, &token).await
+    found.record_lookup(edge, caller).await?;
+    show(
+        edge,
+        caller,
+        Some(&found.description()),
+        &address.namespace,
+        &token,
+    )
+    .await
 }
 
 /// The same by an accessor, which does not tell what its holder presents.
@@ -75,15 +103,53 @@ pub(in crate::api::vault) async fn by_accessor(
     body: Body,
 ) -> Result<Answer, Refusal> {
     let accessor = required(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let found = find(&edge, &address, By::Handle(&accessor)).await?;
+    let found = AnyToken::find(&edge, &address, By::Handle(&accessor)).await?;
     let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    record(&edge, &caller, &found).await?;
-    show(&edge, &caller, Some(&found), &address.namespace, "").await
+    found.record_lookup(&edge, &caller).await?;
+    show(&edge, &caller, Some(&found.description()), &address.namespace, "").await
 }
 
-/// The accessors of all tokens.
+/// Lists the accessors of service tokens, then those of wrapping tokens.
 pub(in crate::api::vault) async fn accessors(call: Call) -> Result<Answer, Refusal> {
-    listing::handles::<Token>(&call, call.home()).await
+    let (edge, namespace) = (&call.edge, &call.address.namespace);
+    let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
+    let requested = listing::limit(&call)?;
+    let limit = requested.unwrap_or(LISTED_MAX).min(LISTED_MAX);
+    edge.leases
+        .record_listing::<Token>(&call.caller, call.deadline())
+        .await?;
+    let mut wrapping_tokens = wrapping::scan(edge, namespace, "").await?;
+    let last_wrapping_token = match &after {
+        Some(after) => wrapping::find_in(edge, namespace, By::Handle(after)).await?,
+        None => None,
+    };
+    let mut page = match last_wrapping_token {
+        Some(last) => {
+            wrapping_tokens.seek_past(&last.handle)?;
+            Page {
+                handles: Vec::new(),
+                has_more: false,
+            }
+        }
+        None => {
+            let page = edge
+                .leases
+                .page::<Token>(call.home(), after.as_deref(), limit, call.deadline());
+            page.await?
+        }
+    };
+    while !page.has_more
+        && let Some(wrapped) = wrapping_tokens.next_lease(call.deadline()).await?
+    {
+        page.has_more = page.handles.len() == limit;
+        if !page.has_more {
+            page.handles.push(wrapped.handle.to_string());
+        }
+    }
+    if page.has_more && requested.is_none() {
+        return Err(listing::too_many());
+    }
+    listing::answer_as_they_are(&call, page.handles)
 }
 
 /// There is nothing to tidy.
@@ -92,10 +158,6 @@ pub(super) async fn tidy(Holder(caller): Holder) -> Answer {
         &caller,
         "There is nothing to tidy: tokens that ended go by themselves.",
     )
-}
-
-async fn record(edge: &Edge, caller: &Caller, token: &Lease<Token>) -> Result<(), Refusal> {
-    Ok(edge.leases.record_look(caller, token, edge.deadline()).await?)
 }
 
 async fn show(

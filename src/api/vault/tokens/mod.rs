@@ -5,18 +5,22 @@
 //! | `token`    | how one is shown                                              |
 //! | `policies` | which policies a new one has                                  |
 //! | `lifetime` | how long one lives                                            |
+//! | `mount_ttls` | the TTL limits of an auth mount                             |
 //! | `create`   | making one                                                    |
 //! | `new_token`| what one is to be, of what is said of it                      |
 //! | `role`     | by what one may be made                                       |
 //! | `roles`    | making such roles, showing and deleting them                  |
 //! | `named`    | which one a request means                                     |
+//! | `any_token` | a service token or a wrapping token                          |
 //! | `look`     | what is said of one, and which there are                      |
 //! | `renew`    | a later end                                                   |
 //! | `revoke`   | an end at once, with all that hang on it                      |
 
+mod any_token;
 pub(super) mod create;
 mod lifetime;
 pub(super) mod look;
+mod mount_ttls;
 mod named;
 mod new_token;
 mod policies;
@@ -26,7 +30,9 @@ mod role;
 mod roles;
 mod token;
 
+pub(super) use any_token::{AnyToken, revoke_lease};
 pub(super) use lifetime::{MAX as MAX_TTL, Terms};
+pub(super) use mount_ttls::MountTtls;
 pub(super) use policies::cleaned as cleaned_policies;
 pub(super) use roles::parameters as role_parameters;
 pub(super) use token::{Auth, identity_policies};
@@ -44,6 +50,12 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     let all_roles =
         || At::new("The names of all roles by which tokens are made.").list(List, records::list::<TokenRole>);
     const TOKEN: Field = field("token", Kind::Text, "What the token's holder presents.");
+    const OWN_TOKEN: Field = field(
+        "token",
+        Kind::Text,
+        "Unused: the request is about the caller's own token.",
+    )
+    .informational();
     const ACCESSOR: Field = field("accessor", Kind::Text, "The token's accessor.");
     const INCREMENT: Field = field("increment", Kind::Duration, "How long it is to live from now on.");
     let accessors = || {
@@ -90,12 +102,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             At::new("What is said of the own token.")
                 .read(Info, look::own)
                 .write(Info, look::own)
+                .fields(&[OWN_TOKEN])
                 .on(routes::Terms::UNRECORDED),
         ),
         (
             "/token/lookup",
             At::new("What is said of a token.")
-                .read(Info, look::own)
+                .read(Info, look::by_query)
                 .write(Info, look::by_token)
                 .fields(&[TOKEN])
                 .on(routes::Terms::UNRECORDED),
@@ -112,7 +125,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/token/renew-self",
             At::new("Gives the own token a later end.")
                 .write(Renew, renew::own)
-                .fields(&[INCREMENT]),
+                .fields(&[OWN_TOKEN, INCREMENT]),
         ),
         (
             "/token/renew",

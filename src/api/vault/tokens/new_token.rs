@@ -8,6 +8,7 @@ use super::{
         judge::Bearer,
         routes::{Field, Kind, field},
     },
+    MountTtls,
     lifetime::Terms,
     policies::{self, Wanted},
     role::{TokenRole, fits_any},
@@ -29,6 +30,8 @@ pub(super) struct Way {
     pub(super) anchor: Option<LeaseId>,
     /// Whether its maker's token is of a namespace above: then that one's policies are others.
     pub(super) comes_from_above: bool,
+    /// The limits of the namespace's token mount.
+    pub(super) mount_ttls: MountTtls,
 }
 
 impl Way {
@@ -54,11 +57,7 @@ pub(super) const FIELDS: [Field; 15] = [
         Kind::Duration,
         "How long it lives at most, however often it is renewed.",
     ),
-    field(
-        "id",
-        Kind::Text,
-        "What its holder presents. That is always random here.",
-    ),
+    field("id", Kind::Text, "Tokens are always random.").rejected_by_handler(),
     field("lease", Kind::Duration, "The former name of `ttl`."),
     field("meta", Kind::Pairs, "Pairs of text of the maker's own."),
     field(
@@ -83,9 +82,14 @@ pub(super) const FIELDS: [Field; 15] = [
         "Which policies it has: else those of the own token.",
     ),
     field("renewable", Kind::Flag, "Whether it can be renewed."),
-    field("role_name", Kind::Text, "The role that it is made by."),
+    field("role_name", Kind::Text, "Unused: the path names the role.").informational(),
     field("ttl", Kind::Duration, "How long it lives."),
-    field("type", Kind::Text, "`service`: there is no other here."),
+    field(
+        "type",
+        Kind::Text,
+        "Only `service`, unless the role asks for batch tokens.",
+    )
+    .rejected_by_handler(),
 ];
 
 /// The token that a request asks for, and what its maker should know.
@@ -99,7 +103,9 @@ pub(super) fn new_token(
         // It could have more done than it may do itself.
         return Err(invalid("restricted use token cannot generate child tokens"));
     }
-    refuse_unsupported(fields)?;
+    let role = way.role.as_ref().map(|(_, role)| &**role);
+    let batch_warning = role.and_then(|role| role.parameters.token_type_warning());
+    refuse_unsupported(fields, batch_warning.is_some())?;
     let needs_sudo = |what: &str| match bearer.has_sudo {
         true => Ok(()),
         false => Err(invalid(format!("root or sudo privileges required to {what}"))),
@@ -107,12 +113,12 @@ pub(super) fn new_token(
     if way.comes_from_above {
         needs_sudo("directly generate a token in a child namespace")?;
     }
-    let role = way.role.as_ref().map(|(_, role)| &**role);
     let no_parent = fields.flag("no_parent")?.unwrap_or(false);
     if no_parent && role.is_none() {
         needs_sudo("create orphan token")?;
     }
-    let (mut terms, mut warnings) = (terms(fields)?, Vec::new());
+    let (mut terms, mut warnings) = (terms(fields)?, Vec::from_iter(batch_warning));
+    terms.mount = way.mount_ttls;
     if !terms.period.is_zero() {
         needs_sudo("create periodic token")?;
     }
@@ -158,7 +164,8 @@ pub(super) fn new_token(
         entity: parent
             .filter(|_| !way.comes_from_above)
             .and_then(|parent| parent.content.entity.clone()),
-        max_ms: 0,
+        max_ms: ms(terms.max()),
+        renewal_ttl_ms: None,
         bound_to,
         role: way.role.map(|(kept, _)| kept),
         // Whoever has sudo may hand out limits as well.
@@ -233,7 +240,7 @@ fn fewer(uses: Option<u32>, others: u32) -> Option<u32> {
 
 /// Whether a request says nothing wrong, whatever it is judged by.
 pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
-    refuse_unsupported(fields)?;
+    refuse_unsupported(fields, true)?;
     for flag in ["no_default_policy", "no_parent", "renewable"] {
         fields.flag(flag)?;
     }
@@ -243,10 +250,11 @@ pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
 }
 
 /// Refuses what would else be made as if it had not been said.
-fn refuse_unsupported(fields: &Fields) -> Result<(), Refusal> {
+fn refuse_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), Refusal> {
     let said = |name| fields.string(name).map(Option::unwrap_or_default);
     match said("type")?.as_str() {
         "" | "service" => {}
+        "batch" if role_wants_batch => {}
         "batch" => return Err(Refusal::field("type", "there are no batch tokens here")),
         _ => return Err(Refusal::field("type", "invalid 'token_type' value")),
     }
@@ -281,7 +289,7 @@ fn terms(fields: &Fields) -> Result<Terms, Refusal> {
         ttl,
         period: fields.lifetime("period")?,
         explicit_max: fields.lifetime("explicit_max_ttl")?,
-        max: Duration::ZERO,
+        ..Terms::default()
     })
 }
 

@@ -122,11 +122,17 @@ pub(super) fn is_root(policies: &[String]) -> bool {
 
 /// In lower case, in order, each once; beside `root` no other counts.
 pub(in crate::api::vault) fn cleaned(policies: Vec<String>) -> Vec<String> {
-    let names = policies.iter().map(|name| name.trim().to_lowercase());
-    let mut names: Vec<String> = names.filter(|name| !name.is_empty()).collect();
+    let names = normalized(&policies);
     if names.iter().any(|name| name == ROOT) {
         return vec![ROOT.to_owned()];
     }
+    names
+}
+
+/// Trims, lowercases, sorts and deduplicates names.
+pub(super) fn normalized(names: &[String]) -> Vec<String> {
+    let names = names.iter().map(|name| name.trim().to_lowercase());
+    let mut names: Vec<String> = names.filter(|name| !name.is_empty()).collect();
     names.sort_unstable();
     names.dedup();
     names

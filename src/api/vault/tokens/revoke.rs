@@ -9,14 +9,15 @@ use super::{
         fields::Fields,
         holder::{self, Holder},
         judge::Bearer,
-        wrapping,
     },
+    AnyToken,
     named::{find, required},
+    revoke_lease,
 };
 use crate::{
     api::{Answer, Edge},
     leases::{By, Lease, Token},
-    operations::{Caller, OperationError},
+    operations::Caller,
     server::Arrival,
 };
 use axum::{Extension, extract::State};
@@ -42,12 +43,10 @@ pub(in crate::api::vault) async fn by_token(
     if holder::is_of_development(&edge, &arrival, &token) {
         return Err(of_development());
     }
-    let by = By::Bearer(token.as_bytes());
-    if let Some(found) = find(&edge, &address, by).await? {
-        return revoke(&edge, &caller, &found, false).await;
+    // Revoking an unknown token succeeds: it is not valid either way.
+    if let Some(found) = AnyToken::find(&edge, &address, By::Bearer(token.as_bytes())).await? {
+        found.revoke(&edge, &caller).await?;
     }
-    // It need not be there: then nobody has it.
-    wrapping::revoke(&edge, &caller, &address, by).await?;
     Ok(envelope::done(&caller, &[]))
 }
 
@@ -58,13 +57,14 @@ pub(in crate::api::vault) async fn by_accessor(
     body: Body,
 ) -> Result<Answer, Refusal> {
     let accessor = required(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let by = By::Handle(&accessor);
-    if let Some(found) = find(&edge, &address, by).await? {
-        return revoke(&edge, &caller, &found, false).await;
-    }
-    let is_wrapping_token = wrapping::revoke(&edge, &caller, &address, by).await?;
-    let missing = (!is_wrapping_token).then(|| "No token found with this accessor".to_owned());
-    Ok(envelope::done(&caller, missing.as_slice()))
+    let Some(found) = AnyToken::find(&edge, &address, By::Handle(&accessor)).await? else {
+        return Ok(envelope::done(
+            &caller,
+            &["No token found with this accessor".to_owned()],
+        ));
+    };
+    found.revoke(&edge, &caller).await?;
+    Ok(envelope::done(&caller, &[]))
 }
 
 /// Revokes a token alone: what was made with it lives on.
@@ -94,11 +94,8 @@ async fn revoke(
     token: &Lease<Token>,
     release: bool,
 ) -> Result<Answer, Refusal> {
-    match edge.leases.revoke(caller, token, release, edge.deadline()).await {
-        // Somebody else did, or its time was over.
-        Ok(()) | Err(OperationError::NotFound) => Ok(envelope::done(caller, &[])),
-        Err(error) => Err(error.into()),
-    }
+    revoke_lease(edge, caller, token, release).await?;
+    Ok(envelope::done(caller, &[]))
 }
 
 /// It is no token of the cluster's.

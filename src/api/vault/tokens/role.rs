@@ -3,13 +3,16 @@
 use super::{
     super::{
         errors::Refusal,
-        fields::Fields,
+        fields::{
+            Field, Fields, Kind, Setting, Table,
+            codec::{Codec, Flag},
+            field, setting,
+        },
         logins::{Former, TokenParameters},
-        routes::{Field, Kind, field},
     },
-    policies::cleaned,
+    policies::{cleaned, normalized},
 };
-use crate::{plaintext, registry::Record};
+use crate::{identity::jwt::matches_glob, plaintext, registry::Record};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -27,7 +30,7 @@ pub(super) struct TokenRole {
     pub(super) are_renewable: bool,
     /// What stands at the end of the path by which they were made.
     pub(super) path_suffix: String,
-    /// Whether their maker may say of which type they are. There is only one.
+    /// Whether `token_type` begins with `default-`. All tokens are service tokens.
     pub(super) is_type_open: bool,
     pub(super) parameters: TokenParameters,
 }
@@ -50,16 +53,9 @@ impl Named {
     }
 }
 
-/// Whether a text is one of these, where `*` at either end stands for anything.
+/// Whether a text matches one of the globs. `*` matches any characters, anywhere in a glob.
 pub(super) fn fits_any(globs: &[String], text: &str) -> bool {
-    let fits = |glob: &String| match (glob.strip_prefix('*'), glob.strip_suffix('*')) {
-        (Some(_), Some(_)) if glob.len() == 1 => true,
-        (Some(end), Some(_)) => text.contains(&end[..end.len() - 1]),
-        (Some(end), None) => text.ends_with(end),
-        (None, Some(beginning)) => text.starts_with(beginning),
-        (None, None) => glob == text,
-    };
-    globs.iter().any(fits)
+    globs.iter().any(|glob| matches_glob(glob, text))
 }
 
 impl Default for TokenRole {
@@ -99,33 +95,64 @@ const ORPHAN: &str = "orphan";
 const RENEWABLE: &str = "renewable";
 const PATH_SUFFIX: &str = "path_suffix";
 
-const OWN_FIELDS: [Field; 8] = [
-    field(
+const SETTINGS: Table<TokenRole> = Table::new(&[
+    setting!(
         ALLOWED,
-        Kind::Texts,
-        "Which policies a token may have; those that it has if its maker names none.",
+        AllowedPolicies,
+        TokenRole.allowed.names,
+        "The policies that a token may have. It gets all of them if the request names none."
     ),
-    field(ALLOWED_GLOB, Kind::Texts, "The same, with `*` for anything."),
-    field(DISALLOWED, Kind::Texts, "Which policies no token may have."),
-    field(DISALLOWED_GLOB, Kind::Texts, "The same, with `*` for anything."),
-    field(
+    setting!(
+        ALLOWED_GLOB,
+        AllowedPolicies,
+        TokenRole.allowed.globs,
+        "Globs for further policies that a token may have. `*` matches any characters."
+    ),
+    setting!(
+        DISALLOWED,
+        Names,
+        TokenRole.disallowed.names,
+        "The policies that no token may have."
+    ),
+    setting!(
+        DISALLOWED_GLOB,
+        Names,
+        TokenRole.disallowed.globs,
+        "Globs for further policies that no token may have."
+    ),
+    setting!(
         ALIASES,
-        Kind::Texts,
-        "Whose tokens can be made, with `*` for anything.",
+        Names,
+        TokenRole.entity_aliases,
+        "Globs for the entity aliases that a request may name."
     ),
-    field(ORPHAN, Kind::Flag, "Whether tokens hang on no other."),
-    field(RENEWABLE, Kind::Flag, "Whether they can be renewed."),
-    field(
+    setting!(
+        ORPHAN,
+        Flag,
+        TokenRole.are_orphans,
+        "Whether tokens have no parent."
+    ),
+    setting!(
+        RENEWABLE,
+        Flag,
+        TokenRole.are_renewable,
+        "Whether tokens can be renewed."
+    ),
+    setting!(
         PATH_SUFFIX,
-        Kind::Text,
-        "What stands at the end of the path by which they were made.",
+        PathSuffix,
+        TokenRole.path_suffix,
+        "A segment appended to the path of new tokens, by which they can be revoked."
     ),
-];
+    Setting::unstored(field("name", Kind::Text, "Unused: the path names the role.").informational()),
+    Setting::unstored(field("role_name", Kind::Text, "Unused: the path names the role.").informational()),
+]);
 
 /// The names without `token_` that are known here too.
 const FORMER: [Former; 3] = [Former::BoundCidrs, Former::ExplicitMaxTtl, Former::Period];
 /// What roles of logins say too, and these do not.
-const NOT_HERE: [&str; 4] = [
+const NOT_HERE: [&str; 5] = [
+    "alias_metadata",
     "token_max_ttl",
     "token_policies",
     "token_strictly_bind_ip",
@@ -141,42 +168,26 @@ impl TokenRole {
     pub(super) fn fields() -> Vec<Field> {
         let of_tokens = TokenParameters::fields(&FORMER).into_iter();
         let of_tokens = of_tokens.filter(|field| !NOT_HERE.contains(&field.name));
-        OWN_FIELDS.into_iter().chain(of_tokens).collect()
+        SETTINGS.fields().into_iter().chain(of_tokens).collect()
     }
 
     /// Takes over what a request says, and leaves the rest as it is.
     pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        for (name, place) in [
-            (ALLOWED, &mut self.allowed.names),
-            (ALLOWED_GLOB, &mut self.allowed.globs),
-            (DISALLOWED, &mut self.disallowed.names),
-            (DISALLOWED_GLOB, &mut self.disallowed.globs),
-            (ALIASES, &mut self.entity_aliases),
-        ] {
-            if let Some(names) = names(fields, name)? {
-                *place = names;
-            }
+        SETTINGS.update(self, fields)?;
+        if let Some(token_type) = fields.string("token_type")? {
+            self.is_type_open = !matches!(token_type.as_str(), "service" | "batch");
         }
-        for (name, place) in [
-            (ORPHAN, &mut self.are_orphans),
-            (RENEWABLE, &mut self.are_renewable),
-        ] {
-            if let Some(flag) = fields.flag(name)? {
-                *place = flag;
-            }
-        }
-        if let Some(suffix) = fields.string(PATH_SUFFIX)? {
-            if !is_suffix(&suffix) {
-                let reason = "given role path suffix contains invalid characters; it has letters, digits, \
-                              and between them '.', '_' and '-'";
-                return Err(Refusal::field(PATH_SUFFIX, reason));
-            }
-            self.path_suffix = suffix.to_string();
-        }
-        if let Some(named) = fields.string("token_type")? {
-            self.is_type_open = named.as_str() != "service";
-        }
-        self.parameters.update(fields, &FORMER)
+        let parameters = &mut self.parameters;
+        parameters.update(fields, &FORMER)?;
+        // Reads do not show these and the write warns that they are ignored, so they must not affect renewals.
+        (
+            parameters.ttl_ms,
+            parameters.max_ttl_ms,
+            parameters.strictly_bind_ip,
+        ) = (0, 0, false);
+        parameters.policies.clear();
+        parameters.alias_metadata.clear();
+        Ok(())
     }
 
     /// As a reading shows it.
@@ -190,39 +201,80 @@ impl TokenRole {
         for former in ["explicit_max_ttl", "period"] {
             shown.entry(former).or_insert_with(|| json!(0));
         }
-        shown.extend([
-            (ALLOWED, json!(self.allowed.names)),
-            (ALLOWED_GLOB, json!(self.allowed.globs)),
-            (DISALLOWED, json!(self.disallowed.names)),
-            (DISALLOWED_GLOB, json!(self.disallowed.globs)),
-            (ALIASES, json!(self.entity_aliases)),
-            (ORPHAN, json!(self.are_orphans)),
-            (RENEWABLE, json!(self.are_renewable)),
-            (PATH_SUFFIX, json!(self.path_suffix)),
-            ("name", json!(name)),
-            (
-                "token_type",
-                json!(if self.is_type_open {
-                    "default-service"
-                } else {
-                    "service"
-                }),
-            ),
-        ]);
+        shown.extend(SETTINGS.render(self));
+        let token_type = match (self.is_type_open, self.parameters.wants_batch) {
+            (true, false) => "default-service",
+            (true, true) => "default-batch",
+            (false, false) => "service",
+            (false, true) => "batch",
+        };
+        shown.extend([("name", json!(name)), ("token_type", json!(token_type))]);
         shown
     }
 }
 
-fn names(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
-    let Some(names) = fields.strings(name)? else {
-        return Ok(None);
-    };
-    let is_wrong = |name: &String| name.len() > NAME_BYTES_MAX || name.contains(char::is_control);
-    if names.len() > NAMES_MAX || names.iter().any(is_wrong) {
-        let reason = "it has more than 1024 names, or one with control characters or more than 512 bytes";
-        return Err(Refusal::field(name, reason));
+/// A list of names or globs.
+struct Names;
+
+impl Codec for Names {
+    type Stored = Vec<String>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+        let Some(names) = fields.strings(name)? else {
+            return Ok(None);
+        };
+        let is_wrong = |name: &String| name.len() > NAME_BYTES_MAX || name.contains(char::is_control);
+        if names.len() > NAMES_MAX || names.iter().any(is_wrong) {
+            let reason = "it has more than 1024 names, or one with control characters or more than 512 bytes";
+            return Err(Refusal::field(name, reason));
+        }
+        Ok(Some(normalized(&names)))
     }
-    Ok(Some(cleaned(names)))
+
+    fn render(stored: &Vec<String>) -> Value {
+        json!(stored)
+    }
+}
+
+/// Like [`Names`], but `root` replaces all other names. In a deny list that would allow them.
+struct AllowedPolicies;
+
+impl Codec for AllowedPolicies {
+    type Stored = Vec<String>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+        Ok(Names::parse(fields, name)?.map(cleaned))
+    }
+
+    fn render(stored: &Vec<String>) -> Value {
+        json!(stored)
+    }
+}
+
+struct PathSuffix;
+
+impl Codec for PathSuffix {
+    type Stored = String;
+
+    const KIND: Kind = Kind::Text;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+        let suffix = fields.string(name)?.map(|suffix| suffix.to_string());
+        if suffix.as_deref().is_some_and(|suffix| !is_suffix(suffix)) {
+            let reason = "given role path suffix contains invalid characters; it has letters, digits, \
+                          and between them '.', '_' and '-'";
+            return Err(Refusal::field(name, reason));
+        }
+        Ok(suffix)
+    }
+
+    fn render(stored: &String) -> Value {
+        json!(stored)
+    }
 }
 
 /// Whether a path may end so. Nothing is none.
@@ -287,7 +339,7 @@ mod tests {
             (ORPHAN, &["2"]),
             (RENEWABLE, &["[]"]),
             (PATH_SUFFIX, &["\"a/b\"", "\"..\"", "\"a..b\"", "{}"]),
-            ("token_type", &["\"batch\"", "\"x\""]),
+            ("token_type", &["\"x\""]),
             ("token_period", &["-1"]),
         ] {
             for value in values {
@@ -309,6 +361,8 @@ mod tests {
             ("*-ro", "a-ro", true),
             ("*ro*", "prod", true),
             ("**", "a", true),
+            ("team-*-admin", "team-a-admin", true),
+            ("team-*-admin", "team-a-ro", false),
             ("a", "ab", false),
         ] {
             assert_eq!(fits_any(&[glob.to_owned()], text), expected, "{glob} {text}");

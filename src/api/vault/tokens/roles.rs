@@ -33,8 +33,10 @@ pub(super) async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, 
         Ok(role)
     };
     records::change(&call, name, made).await?;
-    let known: Vec<&str> = TokenRole::fields().iter().map(|field| field.name).collect();
-    Ok(envelope::done(&call.caller, &fields.unknown(&known)))
+    Ok(envelope::done(
+        &call.caller,
+        &fields.warnings(&TokenRole::fields()),
+    ))
 }
 
 pub(super) async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {

@@ -1,9 +1,6 @@
 //! How a token is shown.
 
-use super::{
-    super::{identity::policies_of, logins::networks, policies::ROOT, times},
-    lifetime::Terms,
-};
+use super::super::{identity::policies_of, logins::networks, policies::ROOT, times};
 use crate::{
     api::Edge,
     leases::{Lease, Token},
@@ -12,20 +9,7 @@ use crate::{
     operations::OperationError,
 };
 use serde::Serialize;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-
-/// What it was made with.
-pub(super) fn terms(token: &Token) -> Terms {
-    Terms {
-        ttl: Duration::from_millis(token.ttl_ms),
-        period: Duration::from_millis(token.period_ms),
-        explicit_max: Duration::from_millis(token.explicit_max_ms),
-        max: Duration::from_millis(token.max_ms),
-    }
-}
+use std::collections::{BTreeMap, BTreeSet};
 
 /// When it ends, and how long that is from when it was looked at, both in milliseconds. What ends only because the token hangs
 /// on another one is no end.
@@ -64,6 +48,11 @@ pub(super) struct Shown<'a> {
     identity_policies: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     issue_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_renewal: Option<String>,
+    /// Some clients add `ttl` to this to compute the expiry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_renewal_time: Option<u64>,
     meta: Option<&'a BTreeMap<String, String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     namespace_path: Option<String>,
@@ -103,6 +92,8 @@ impl<'a> Shown<'a> {
             id,
             identity_policies,
             issue_time: Some(times::time(token.made_ms)),
+            last_renewal: token.last_renewal_ms().map(times::time),
+            last_renewal_time: token.last_renewal_ms().map(|time_ms| time_ms / 1_000),
             meta: content.meta.as_ref(),
             namespace_path: (!namespace.is_root()).then(|| format!("{}/", namespace.path.as_str())),
             num_uses: token.uses_left.unwrap_or(0),
@@ -131,6 +122,8 @@ impl<'a> Shown<'a> {
             id,
             identity_policies: &[],
             issue_time: None,
+            last_renewal: None,
+            last_renewal_time: None,
             meta: None,
             namespace_path: None,
             num_uses: 0,

@@ -2,7 +2,7 @@
 
 use super::super::{address::Address, kv};
 use crate::{
-    leases::{Kept, objects},
+    leases::{Indexed, Kept, objects},
     mounts::Engine,
     name::{FullName, NamespacePath, SecretName, StoreName},
     object::Object,
@@ -11,9 +11,12 @@ use serde::{Deserialize, Serialize};
 
 /// A wrapped answer.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Wrapped {
+pub(in crate::api::vault) struct Wrapped {
     /// By which path it was asked for.
     pub(super) path: String,
+    /// The path of the mount that produced it. Empty if an earlier version stored it.
+    #[serde(default)]
+    mount_path: String,
     /// For how long it was wrapped at first.
     pub(super) ttl_ms: u64,
     /// The secret whose value is in it: the audit is to know who takes that out.
@@ -28,6 +31,20 @@ pub(super) struct Wrapped {
 
 impl Kept for Wrapped {
     const KIND: &'static str = "wrapped answer";
+    const IS_INDEXED: bool = true;
+}
+
+/// Grouped by mount, and within a mount by the account that the quota applies to.
+impl Indexed for Wrapped {
+    const IS_SPLIT_BY_SEGMENT: bool = false;
+
+    fn path(&self) -> &str {
+        self.path.trim_end_matches('/')
+    }
+
+    fn stem(&self) -> &str {
+        self.mount_path.trim_end_matches('/')
+    }
 }
 
 impl Wrapped {
@@ -42,6 +59,7 @@ impl Wrapped {
         });
         Self {
             path: address.path.to_string(),
+            mount_path: address.mount_path().to_owned(),
             ttl_ms,
             secret,
             accessor: accessor_in(address.mounted.mount.engine, &answer),

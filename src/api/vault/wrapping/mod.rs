@@ -4,14 +4,17 @@
 //! | file      | idea                                                          |
 //! |-----------|----------------------------------------------------------------|
 //! | `kept`    | what waits to be taken out                                     |
+//! | `stored`  | finding wrapped responses for administrators                   |
 //! | `wrap`    | a token in the place of an answer                              |
 //! | `unwrap`  | what such a token stands for: told, taken out, wrapped again   |
 
 mod kept;
+mod stored;
 mod unwrap;
 mod wrap;
 
-pub(super) use unwrap::revoke;
+pub(super) use kept::Wrapped;
+pub(super) use stored::{describe, find_in, scan};
 pub(super) use wrap::{Wrap, wanted};
 
 use super::{
@@ -31,7 +34,7 @@ pub(in crate::api::vault) fn routes() -> Vec<(&'static str, At)> {
         (
             "/sys/wrapping/lookup",
             At::new("What is said of a wrapped answer: by which path it was asked for, and when.")
-                .read(Info, unwrap::lookup)
+                .read(Info, unwrap::lookup_by_query)
                 .write(Info, unwrap::lookup)
                 .fields(&TOKEN)
                 .on(Terms {

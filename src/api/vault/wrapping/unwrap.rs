@@ -2,13 +2,12 @@
 
 use super::{
     super::{
-        address::Address,
         body::Body,
         envelope,
         errors::{Refusal, invalid},
         fields::Fields,
         holder::{self, Holder},
-        times,
+        query, times,
     },
     PREFIX,
     kept::Wrapped,
@@ -26,7 +25,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use conclave_cluster::{apply::FETCH, model::Action};
-use hyper::{HeaderMap, StatusCode};
+use hyper::{HeaderMap, StatusCode, Uri};
 use serde::Serialize;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -46,13 +45,32 @@ pub(super) async fn lookup(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Answer, Refusal> {
-    let found = find(&edge, &caller, &presented(&headers, &body)?).await?;
+    describe(&edge, &caller, &presented(&headers, &body)?).await
+}
+
+/// Like [`lookup`], for a `GET`, which can name the token in its query.
+pub(super) async fn lookup_by_query(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let token = match query::parameter(uri.query(), "token") {
+        Some(token) => Zeroizing::new(token.into_bytes()),
+        None => presented(&headers, &body)?,
+    };
+    describe(&edge, &caller, &token).await
+}
+
+async fn describe(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Answer, Refusal> {
+    let found = find(edge, caller, token).await?;
     let told = Told {
         creation_path: &found.content.path,
         creation_time: times::time(found.made_ms),
         creation_ttl: found.content.ttl_ms / 1_000,
     };
-    Ok(envelope::answer(&caller, &told))
+    Ok(envelope::answer(caller, &told))
 }
 
 /// The answer as it was.
@@ -108,27 +126,8 @@ pub(super) async fn rewrap(
     Ok(response)
 }
 
-/// Ends a wrapping token of this namespace, and the answer with it. Says whether there was one.
-pub(in crate::api::vault) async fn revoke(
-    edge: &Edge,
-    caller: &Caller,
-    address: &Address,
-    by: By<'_>,
-) -> Result<bool, Refusal> {
-    let (namespace, deadline) = (NamespacePath::root(), edge.deadline());
-    let found: Option<Lease<Wrapped>> = edge.leases.find_now(&namespace, by, deadline).await?;
-    let Some(found) = found.filter(|found| found.parent == address.namespace.anchor) else {
-        return Ok(false);
-    };
-    match edge.leases.revoke(caller, &found, false, deadline).await {
-        // Somebody took the answer out, or its time was over.
-        Ok(()) | Err(OperationError::NotFound) => Ok(true),
-        Err(error) => Err(error.into()),
-    }
-}
-
 /// The token that the body names, or else the one that is presented.
-fn presented(headers: &HeaderMap, body: &[u8]) -> Result<Zeroizing<Vec<u8>>, Refusal> {
+fn presented(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>>, Refusal> {
     let named = Fields::read(body)?.string("token")?;
     let token = match &named {
         Some(token) if token.is_empty() => return Err(invalid("empty token in request body")),

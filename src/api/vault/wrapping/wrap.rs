@@ -17,7 +17,7 @@ use super::{
 use crate::{
     api::{Answer, Edge},
     grants::PrincipalKind,
-    leases::{Granted, NewLease},
+    leases::{Granted, Names, NewLease, Quota, Subgroup},
     name::NamespacePath,
     object::Object,
     operations::{Caller, OperationError},
@@ -32,6 +32,13 @@ use hyper::{HeaderMap, http::request::Parts};
 use std::time::Duration;
 
 const HEADER: &str = "X-Vault-Wrap-TTL";
+
+/// The most that one account can have waiting to be unwrapped, for each mount. Wrapped responses outlive their creator's
+/// token, and every node stores them.
+const QUOTA: Quota = Quota {
+    leases: 10_000,
+    bytes: 32 << 20,
+};
 
 /// For how long an answer is to be wrapped, if it is.
 pub(in crate::api::vault) fn wanted(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
@@ -55,6 +62,8 @@ pub(in crate::api::vault) struct Wrap {
     address: Address,
     /// Whoever logs in has shown something for a token, and for nothing else.
     only_tokens: bool,
+    /// Whether the request is a rewrap, which replaces a wrapped response with one in the same quota.
+    is_replacement: bool,
 }
 
 impl Wrap {
@@ -77,12 +86,39 @@ impl Wrap {
             let reason = format!("without a token it is at most {} seconds", MAX_TTL.as_secs());
             return Err(Refusal::field(HEADER, reason));
         }
+        let is_replacement = &*address.path == "sys/wrapping/rewrap";
         Ok(Some(Self {
             ttl,
             caller: caller.clone(),
             address,
             only_tokens: is_anybody && action == Action::Login,
+            is_replacement,
         }))
+    }
+
+    /// Rejects the request if its caller has used up the quota. This runs before the handler, which could otherwise create
+    /// a credential that is then lost.
+    pub(in crate::api::vault) async fn check_quota(&self, edge: &Edge) -> Result<(), Refusal> {
+        let (root, subgroup) = (NamespacePath::root(), self.subgroup());
+        let check = edge
+            .leases
+            .is_within_quota::<Wrapped>((&root, &subgroup), QUOTA, edge.deadline());
+        if self.is_replacement || check.await? {
+            return Ok(());
+        }
+        Err(invalid(format!(
+            "wrapping quota exceeded: a caller can have {} wrapped responses or {} MiB from one mount waiting; unwrap or \
+             revoke some",
+            QUOTA.leases,
+            QUOTA.bytes >> 20
+        )))
+    }
+
+    fn subgroup(&self) -> Subgroup {
+        Subgroup {
+            group: format!("{} {}", self.address.namespace.uuid, self.address.mount_path()),
+            name: self.caller.account().as_str().to_owned(),
+        }
     }
 
     /// Keeps an answer for whoever takes it out, and answers with the token for that. What says that nothing was done, or
@@ -115,11 +151,15 @@ impl Wrap {
 
     async fn keep(&self, edge: &Edge, answer: Object) -> Result<Answer, Refusal> {
         let ttl_ms = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
+        let bytes = answer.as_str().len();
         let wrapped = Wrapped::new(&self.address, ttl_ms, answer);
         let new = new(self.address.namespace.anchor, ttl_ms, wrapped);
-        let (namespace, deadline) = (NamespacePath::root(), edge.deadline());
-        let granted = edge.leases.grant(&self.caller, &namespace, PREFIX, new, deadline);
-        Ok(told(&self.caller, &granted.await?))
+        let (root, subgroup, names) = (NamespacePath::root(), self.subgroup(), Names::random(PREFIX));
+        let (leases, place) = (&edge.leases, (&root, &subgroup));
+        let granted = leases.grant_indexed(&self.caller, Action::Grant, place, names, new, edge.deadline());
+        let granted = granted.await?;
+        leases.charge_quota::<Wrapped>(&granted.lease.handle, bytes);
+        Ok(told(&self.caller, &granted))
     }
 }
 

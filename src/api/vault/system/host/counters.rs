@@ -9,18 +9,13 @@ use super::super::super::{
 use crate::{api::Answer, leases::Token, mounts::Namespace, operations::OperationError};
 use hyper::StatusCode;
 use serde_json::json;
-use std::ops::ControlFlow;
 
 pub(super) async fn tokens(call: Call) -> Result<Answer, Refusal> {
     call.look("how many tokens live").await?;
     let (mut total, leases) = (0_usize, &call.edge.leases);
     for namespace in namespaces(&call).await? {
-        let count = |_| {
-            total += 1;
-            ControlFlow::Continue(())
-        };
-        leases
-            .each::<Token>(&namespace.home, None, count, call.deadline())
+        total += leases
+            .count_in::<Token>(&namespace.home, usize::MAX, call.deadline())
             .await?;
     }
     let counters = json!({ "service_tokens": { "total": total } });

@@ -15,7 +15,7 @@ use super::{
         call::Call,
         envelope,
         errors::Refusal,
-        routes::{At, Terms},
+        routes::{At, Kind, Terms, field},
         tokens::MAX_TTL,
     },
     standing,
@@ -39,6 +39,12 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/sys/metrics",
             At::new("This node's metrics; with format=prometheus as Prometheus reads them.")
                 .read(Info, metrics::show)
+                .fields(&[field(
+                    "format",
+                    Kind::Text,
+                    "`prometheus` selects the text format. The default is JSON.",
+                )
+                .in_query()])
                 .only_in_root(),
         ),
         ("/sys/version-history", versions()),
