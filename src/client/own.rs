@@ -9,10 +9,10 @@ use crate::api::conclave::messages::{
     AddMember, ApiKeyList, ApproveDevice, AuditArchived, AuditCheckpoint, AuditCheckpointRequest,
     AuditExport, AuditExportRequest, AuditKey, AuditLimit, AuditList, AuditListRequest, AuthorityRotated,
     CertificateList, CertificateRevoked, ClusterMembers, ClusterVersions, CreateApiKey, CreateAuthKey,
-    CreateScalewayKey, DeleteApiKey, DeleteDevice, DeletedApiKey, DeviceEntry, DeviceList, ErrorBody,
-    ErrorCode, Health, ListDevices, MadeKey, MemberChanged, MemberId, Rekey, RemovedMount, RemovedMounts,
-    RestoreMount, RevokeCertificate, RootToken, RotateAuthority, ScalewayKey, SealStatus, Status,
-    TransferLeadership, Verification, Verify, VersionCreated,
+    CreateScalewayKey, DeleteApiKey, DeleteDevice, DeleteSecret, DeletedApiKey, DeviceEntry, DeviceList,
+    ErrorBody, ErrorCode, Health, ListDevices, MadeKey, MemberChanged, MemberId, Rekey, RemovedMount,
+    RemovedMounts, RestoreMount, RevokeCertificate, RootToken, RotateAuthority, ScalewayKey, SealStatus,
+    SecretDeleted, Status, TransferLeadership, Verification, Verify, VersionCreated,
 };
 use bytes::Bytes;
 use reqwest::{
@@ -105,6 +105,22 @@ impl Client {
         let body = end_with_value(&frame, value);
         self.exchange(Method::POST, "secrets/create-version", body, Repetition::Harmful)
             .await
+    }
+
+    /// As [`Self::delete`], and returns whether the secret existed. `None`: it is gone, but whether it existed is unknown.
+    pub async fn delete_if_exists(&self, name: &str) -> Result<Option<bool>, ClientError> {
+        let request = DeleteSecret {
+            secret: name.to_owned(),
+        };
+        // A repetition would deny that the first attempt deleted anything.
+        match self.order("secrets/delete", &request, Repetition::Harmful).await {
+            Ok(SecretDeleted { deleted }) => Ok(Some(deleted)),
+            // The response was lost, or the node is too old to have the route. setec's method can be repeated.
+            Err(ClientError::OutcomeUnknown(_) | ClientError::Other(_)) => {
+                self.delete(name).await.map(|()| None)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// The members of the cluster as one node knows them.

@@ -113,8 +113,18 @@ impl Delete {
         let client = self.connection.client()?;
         self.confirmation
             .require(&format!("Every version of {:?} will be destroyed.", self.name))?;
-        client.delete(&self.name).await?;
-        format.print(&json!({"name": self.name, "deleted": true}), || "deleted".into())
+        let deleted = client.delete_if_exists(&self.name).await?;
+        let text = match deleted {
+            Some(true) => "deleted",
+            Some(false) if self.name.contains('*') => {
+                "nothing was deleted: no secret has this name, and `delete` takes no patterns"
+            }
+            Some(false) => "nothing was deleted: no secret has this name",
+            None => "no secret has this name now; whether one had it before is unknown",
+        };
+        format.print(&json!({"name": self.name, "deleted": deleted}), || {
+            text.to_owned()
+        })
     }
 }
 

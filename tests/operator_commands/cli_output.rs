@@ -6,6 +6,19 @@ use conclave_cluster::apply::NEWEST_RULES;
 use std::fs;
 
 #[tokio::test]
+async fn delete_says_whether_it_deleted_anything() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    cluster.client().put("app/leaked", b"one").await.expect("a put");
+    for name in ["app/laeked", "app/*"] {
+        let shown = cluster.succeed(&["delete", name, "--yes"]);
+        assert!(shown.starts_with("nothing was deleted"), "{shown}");
+    }
+    assert_eq!(cluster.succeed(&["delete", "app/leaked", "--yes"]), "deleted\n");
+    let shown = cluster.succeed(&["--json", "delete", "app/leaked", "--yes"]);
+    assert!(shown.contains(r#""deleted":false"#), "{shown}");
+}
+
+#[tokio::test]
 async fn an_empty_list_mentions_the_permission() {
     let cluster = TestCluster::builder()
         .nodes(1)

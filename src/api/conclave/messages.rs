@@ -15,6 +15,7 @@
 //! | `GET /conclave/v1/audit/stream` | a query, [`StreamRequest`] | events ([`events`]) | `audit` |
 //! | `GET /conclave/v1/events/stream` | the same | events | any; `info` for each secret |
 //! | `POST /conclave/v1/secrets/create-version` | [`CreateVersion`] | [`VersionCreated`] | `create-version`, and `activate` to activate |
+//! | `POST /conclave/v1/secrets/delete` | [`DeleteSecret`] | [`SecretDeleted`] | `delete` |
 //! | `POST /conclave/v1/secrets/import` | [`ImportSecret`] | [`SecretImported`] | `put`, `create-version`, `activate` and `delete` |
 //! | `GET /conclave/v1/cluster` | – | [`ClusterMembers`] | `operate` |
 //! | `GET /conclave/v1/cluster/versions` | – | [`ClusterVersions`] | `operate` |
@@ -87,6 +88,21 @@ pub struct CreateVersion<'a> {
     /// A string in standard base64, as it stands in the body.
     #[serde(borrow)]
     pub value: &'a RawValue,
+}
+
+/// Destroys a secret with all its versions.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeleteSecret {
+    /// The secret's name.
+    pub secret: String,
+}
+
+/// The secret does not exist any more.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SecretDeleted {
+    /// False if it did not exist before either.
+    pub deleted: bool,
 }
 
 /// A version was added.

@@ -13,7 +13,7 @@
 //! | `cluster`  | members and their changes, leadership, verification               |
 //! | `backup`   | the whole state, as a file                                        |
 //! | `seal`     | the seal                                                          |
-//! | `secrets`  | versions that are added and do not become active                  |
+//! | `secrets`  | adding an inactive version; deleting a secret                     |
 //! | `import`   | secrets of other servers                                          |
 //! | `certificates` | which are revoked, and revoking one                           |
 //! | `mounts`   | mounts of Vault's API that were taken away                        |
@@ -59,7 +59,7 @@ use axum::{
     handler::Handler,
     routing::{self, MethodRouter},
 };
-use conclave_cluster::model::Action::{AuditRead, CreateVersion, Login, Operate};
+use conclave_cluster::model::Action::{AuditRead, CreateVersion, Delete, Login, Operate};
 use hyper::{
     Method, Uri,
     header::{ALLOW, HeaderValue},
@@ -89,6 +89,7 @@ pub(super) fn router() -> Router<Arc<Edge>> {
         .route("audit/stream", audited, for_pages(streams::audit))
         .route("events/stream", changed, for_pages(streams::changes))
         .route("secrets/create-version", CreateVersion, post(secrets::create))
+        .route("secrets/delete", Delete, post(secrets::delete))
         .route("secrets/import", CreateVersion, post(import::secret))
         .route("cluster", Operate, get(cluster::members))
         .route("cluster/versions", Operate, get(cluster::versions))

@@ -1,10 +1,10 @@
-//! What setec's API cannot say of secrets: to add a version under its number, and leave active what is.
+//! What setec's API cannot express: adding a version without activating it, and whether a deletion found a secret.
 
 use super::{
     audit::invalid,
     call::{Call, Json},
     errors::Failure,
-    messages::{CreateVersion, VersionCreated},
+    messages::{CreateVersion, DeleteSecret, SecretDeleted, VersionCreated},
 };
 use crate::{api::base64_value, name::FullName};
 use conclave_cluster::model::Version;
@@ -27,4 +27,12 @@ pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, Failure> 
         version: made.version.get(),
         active: made.active,
     }))
+}
+
+pub(super) async fn delete(call: Call) -> Result<Json<SecretDeleted>, Failure> {
+    let request: DeleteSecret = call.message()?;
+    let name = FullName::setec(request.secret).map_err(|error| invalid("secret", &error.to_string()))?;
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let deleted = operations.delete_if_exists(&call.caller, &name, deadline).await?;
+    Ok(Json(SecretDeleted { deleted }))
 }
