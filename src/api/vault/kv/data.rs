@@ -9,6 +9,7 @@ use super::{
         holder::Holder,
         query::{self, Numbered},
     },
+    DATA,
     named::Named,
 };
 use crate::{
@@ -166,7 +167,7 @@ impl Request {
         Ok(Self {
             data,
             rules: Rules::activating(Some(Rules::KEEP_VERSIONS)).following(follows),
-            warnings: fields.unknown(&["data", "options", "version", "path"]),
+            warnings: fields.unknown(&DATA.map(|field| field.name)),
         })
     }
 }

@@ -5,6 +5,7 @@ use super::{
         call::Call,
         envelope,
         errors::{Refusal, invalid},
+        fields::{Field, Kind, field},
         listing, paths, query,
     },
     metadata::Metadata,
@@ -18,6 +19,13 @@ use crate::{
 use futures::future::try_join_all;
 use serde::Serialize;
 use std::collections::BTreeMap;
+
+pub(super) const EXCLUDE_DELETED: Field = field(
+    "exclude_deleted",
+    Kind::Flag,
+    "Whether a list leaves out secrets whose current version is deleted.",
+)
+.in_query();
 
 #[derive(Serialize)]
 struct Keys<'a> {
@@ -75,7 +83,7 @@ fn shown(call: &Call, keys: &[String], infos: Option<Vec<Info>>) -> Answer {
 async fn keys(call: &Call, named: &Named, depth: Depth) -> Result<Vec<String>, Refusal> {
     let limit = listing::limit(call)?.unwrap_or(usize::MAX);
     let mut after = query::parameter(call.query(), "after").unwrap_or_default();
-    let excludes_deleted = query::flag_in(call.query(), "exclude_deleted")?;
+    let excludes_deleted = query::flag_in(call.query(), EXCLUDE_DELETED.name)?;
     let mut keys = Vec::new();
     loop {
         let section = Section {

@@ -5,15 +5,14 @@ use super::{
         body::Body,
         envelope::{self, custom_metadata, deletion_time, is_destroyed},
         errors::Refusal,
-        fields::{Fields, Pairs},
-        help::{Field, Kind, field},
+        fields::{Field, Fields, Kind, Pairs, field},
         holder::Holder,
         times,
     },
+    PATH,
+    listing::EXCLUDE_DELETED,
     named::Named,
-    rules::{
-        CAS_REQUIRED, DELETE_VERSION_AFTER, FIELDS as RULES, MAX_VERSIONS, METADATA_CAS_REQUIRED, WantedRules,
-    },
+    rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, WantedRules},
 };
 use crate::{
     api::{Answer, Edge},
@@ -117,7 +116,7 @@ async fn configure(
             .change(caller, &name, change, edge.deadline())
             .await?;
     }
-    let mut warnings = fields.unknown(&KNOWN);
+    let mut warnings = fields.warnings(&FIELDS);
     if wanted.rules.check_and_set_required == Some(false) {
         let store = edge
             .operations
@@ -156,7 +155,9 @@ fn keep_decisive(
 }
 
 /// What a request can say.
-pub(super) const FIELDS: [Field; 6] = [
+pub(super) const FIELDS: [Field; 8] = [
+    PATH,
+    EXCLUDE_DELETED,
     RULES[0],
     RULES[1],
     RULES[2],
@@ -177,15 +178,6 @@ pub(super) const FIELDS: [Field; 6] = [
     ),
 ];
 
-const KNOWN: [&str; 7] = [
-    "path",
-    METADATA_CAS,
-    METADATA_CAS_REQUIRED,
-    MAX_VERSIONS,
-    CAS_REQUIRED,
-    DELETE_VERSION_AFTER,
-    CUSTOM_METADATA,
-];
 const CUSTOM_METADATA: &str = "custom_metadata";
 const METADATA_CAS: &str = "metadata_cas";
 

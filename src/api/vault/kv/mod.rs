@@ -27,7 +27,7 @@ mod v1;
 mod versions;
 
 use super::{
-    help::{Field, Kind, field},
+    fields::{Field, Kind, SNAPSHOT_FIELDS, field},
     routes::{At, Terms},
 };
 use crate::mounts::Engine;
@@ -64,7 +64,26 @@ const SECRETS: [&str; 7] = [
     "destroy",
 ];
 
-const DATA: [Field; 2] = [
+/// Some clients repeat the secret's name in the body.
+const PATH: Field = field("path", Kind::Any, "Ignored: the URL names the secret.").informational();
+const VERSION: Field = field(
+    "version",
+    Kind::Integer,
+    "The version that a read returns; 0 for the current one.",
+)
+.in_query();
+const SUBKEYS: [Field; 2] = [
+    VERSION,
+    field(
+        "depth",
+        Kind::Integer,
+        "How many levels of fields are returned; 0 for all.",
+    )
+    .in_query(),
+];
+const DATA: [Field; 4] = [
+    PATH,
+    VERSION,
     field(
         "data",
         Kind::Object,
@@ -76,7 +95,10 @@ const DATA: [Field; 2] = [
         "Perhaps `cas`: the version that has to be current, or 0 for none.",
     ),
 ];
-const VERSIONS: [Field; 1] = [field("versions", Kind::Versions, "The numbers of the versions.")];
+const VERSIONS: [Field; 2] = [
+    PATH,
+    field("versions", Kind::Versions, "The numbers of the versions."),
+];
 
 fn first_version() -> Vec<(&'static str, At)> {
     use Action::{Delete, Get, List, Put};
@@ -97,6 +119,7 @@ fn first_version() -> Vec<(&'static str, At)> {
                 .scan(List, listing::all)
                 .write(Put, v1::write)
                 .delete(Delete, v1::delete)
+                .fields(&SNAPSHOT_FIELDS)
                 .on(Terms::MAKES_SECRETS),
         ),
     ]
@@ -104,12 +127,17 @@ fn first_version() -> Vec<(&'static str, At)> {
 
 fn second_version() -> Vec<(&'static str, At)> {
     use Action::{Configure, Delete, DeleteVersion, Get, Info, List, Put, Restore};
-    let all = |at: At| at.list(List, listing::folder).scan(List, listing::all);
+    let all = |at: At| {
+        at.list(List, listing::folder)
+            .scan(List, listing::all)
+            .fields(&[listing::EXCLUDE_DELETED])
+    };
     let which = "Which secrets there are.";
     let all_in_detail = || {
         At::new("Which secrets there are, and what is said of each.")
             .list(Info, listing::folder_in_detail)
             .scan(Info, listing::all_in_detail)
+            .fields(&[listing::EXCLUDE_DELETED])
     };
     vec![
         (
@@ -124,7 +152,7 @@ fn second_version() -> Vec<(&'static str, At)> {
         ),
         (
             "/kv2/subkeys/{*path}",
-            At::new("Which fields a secret's value has, without what is in them.").read(Get, subkeys::read),
+            At::new("Which fields a secret's value has, without what is in them.").read(Get, subkeys::read).fields(&SUBKEYS),
         ),
         (
             "/kv2/delete/{*path}",
@@ -169,7 +197,7 @@ fn second_version() -> Vec<(&'static str, At)> {
             At::new("Rules for all secrets of the store.")
                 .read(Info, store_config::read)
                 .write(Configure, store_config::write)
-                .fields(&store_config::FIELDS),
+                .fields(&store_config::SETTINGS.fields()),
         ),
         (
             "/kv2/{*path}",

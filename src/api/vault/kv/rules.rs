@@ -2,9 +2,11 @@
 
 use super::super::{
     errors::Refusal,
-    fields::Fields,
-    help::{Field, Kind, field},
+    fields::{Field, Fields, Kind, codec::Codec, field},
+    times,
 };
+use serde_json::{Value, json};
+use std::time::Duration;
 
 /// The fields of a body that say it.
 pub(super) const FIELDS: [Field; 3] = [
@@ -25,9 +27,9 @@ pub(super) const FIELDS: [Field; 3] = [
     ),
 ];
 
-pub(super) const MAX_VERSIONS: &str = "max_versions";
-pub(super) const CAS_REQUIRED: &str = "cas_required";
-pub(super) const DELETE_VERSION_AFTER: &str = "delete_version_after";
+const MAX_VERSIONS: &str = "max_versions";
+const CAS_REQUIRED: &str = "cas_required";
+const DELETE_VERSION_AFTER: &str = "delete_version_after";
 pub(super) const METADATA_CAS_REQUIRED: &str = "metadata_cas_required";
 
 /// Rules that a request sets.
@@ -41,29 +43,56 @@ pub(super) struct WantedRules {
 
 impl WantedRules {
     pub(super) fn read(fields: &Fields) -> Result<Self, Refusal> {
-        let keep_versions = match fields.integer(MAX_VERSIONS)?.map(u32::try_from) {
-            None => None,
-            Some(Ok(number)) => Some((number > 0).then_some(number)),
-            Some(Err(_)) => {
-                return Err(Refusal::field(
-                    MAX_VERSIONS,
-                    "it must be a number from 0 to 4294967295",
-                ));
-            }
-        };
-        let lifetime_ms = match fields.duration(DELETE_VERSION_AFTER)? {
-            None => None,
-            Some((true, _)) => return Err(Refusal::field(DELETE_VERSION_AFTER, "it must not be negative")),
+        Ok(Self {
+            keep_versions: VersionLimit::parse(fields, MAX_VERSIONS)?,
+            check_and_set_required: fields.flag(CAS_REQUIRED)?,
+            lifetime_ms: Lifetime::parse(fields, DELETE_VERSION_AFTER)?,
+        })
+    }
+}
+
+/// A number of versions, where 0 means that none is set.
+pub(super) struct VersionLimit;
+
+impl Codec for VersionLimit {
+    type Stored = Option<u32>;
+
+    const KIND: Kind = Kind::Integer;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Option<u32>>, Refusal> {
+        match fields.integer(name)?.map(u32::try_from) {
+            None => Ok(None),
+            Some(Ok(number)) => Ok(Some((number > 0).then_some(number))),
+            Some(Err(_)) => Err(Refusal::field(name, "it must be a number from 0 to 4294967295")),
+        }
+    }
+
+    fn render(stored: &Option<u32>) -> Value {
+        json!(stored.unwrap_or(0))
+    }
+}
+
+/// A version's lifetime in milliseconds, where 0 means that none is set. Rendered as Go writes durations.
+pub(super) struct Lifetime;
+
+impl Codec for Lifetime {
+    type Stored = Option<u64>;
+
+    const KIND: Kind = Kind::Duration;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Option<u64>>, Refusal> {
+        match fields.duration(name)? {
+            None => Ok(None),
+            Some((true, _)) => Err(Refusal::field(name, "it must not be negative")),
             Some((false, lifetime)) => {
                 let ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-                Some((ms > 0).then_some(ms))
+                Ok(Some((ms > 0).then_some(ms)))
             }
-        };
-        Ok(Self {
-            keep_versions,
-            check_and_set_required: fields.flag(CAS_REQUIRED)?,
-            lifetime_ms,
-        })
+        }
+    }
+
+    fn render(stored: &Option<u64>) -> Value {
+        json!(times::written(Duration::from_millis(stored.unwrap_or(0))))
     }
 }
 

@@ -1,4 +1,4 @@
-//! `config`: rules for the secrets that set none themselves.
+//! `config`: the rules for all secrets of a mount.
 
 use super::{
     super::{
@@ -6,56 +6,58 @@ use super::{
         body::Body,
         envelope,
         errors::Refusal,
-        fields::Fields,
-        help::{Field, Kind, field},
+        fields::{Fields, Kind, Setting, Table, codec::Flag, field, setting},
         holder::Holder,
-        times,
     },
-    rules::{
-        CAS_REQUIRED, DELETE_VERSION_AFTER, FIELDS as RULES, MAX_VERSIONS, METADATA_CAS_REQUIRED, WantedRules,
-    },
+    rules::{FIELDS as RULES, Lifetime, METADATA_CAS_REQUIRED, VersionLimit},
 };
 use crate::{
     api::{Answer, Edge},
     name::StorePath,
-    operations::StoreSettings,
+    operations::{OperationError, StoreSettings},
 };
 use axum::extract::State;
-use serde::Serialize;
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
+use serde_json::Value;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 
-/// The fields of a request.
-pub(super) const FIELDS: [Field; 4] = [
-    RULES[0],
-    RULES[1],
-    RULES[2],
-    field(
+pub(super) const SETTINGS: Table<StoreSettings> = Table::new(&[
+    setting!(
+        RULES[0].name,
+        VersionLimit,
+        StoreSettings.keep_versions,
+        RULES[0].about
+    ),
+    setting!(
+        RULES[1].name,
+        Flag,
+        StoreSettings.check_and_set_required,
+        RULES[1].about
+    ),
+    setting!(RULES[2].name, Lifetime, StoreSettings.lifetime_ms, RULES[2].about),
+    setting!(
         APPLY_TO_SETEC,
-        Kind::Flag,
+        Flag,
+        StoreSettings.applies_to_setec,
         "Whether writes through setec's API obey these rules too. Only for the mount that setec's API serves.",
     ),
-];
+    Setting::new(
+        field(
+            METADATA_CAS_REQUIRED,
+            Kind::Flag,
+            "It can be required for single secrets only, in their metadata.",
+        )
+        .rejected(),
+        |_, _, _| Ok(()),
+        |_| Value::Bool(false),
+    ),
+]);
 
 const APPLY_TO_SETEC: &str = "apply_to_setec";
 const SETEC_IS_EXEMPT: &str = "Writes through setec's API and the conclave command are exempt from this mount's rules. \
                                Set apply_to_setec=true in this configuration to enforce the rules for them too.";
-
-#[derive(Serialize)]
-struct Config {
-    /// Omitted unless set, so that clients see only the fields that they know.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    apply_to_setec: bool,
-    cas_required: bool,
-    delete_version_after: String,
-    max_versions: u32,
-    metadata_cas_required: bool,
-}
 
 pub(super) async fn read(
     State(edge): State<Arc<Edge>>,
@@ -66,17 +68,15 @@ pub(super) async fn read(
         .operations
         .store_settings(&caller, &address.store(), edge.deadline())
         .await?;
-    let config = Config {
-        apply_to_setec: settings.applies_to_setec,
-        cas_required: settings.check_and_set_required,
-        delete_version_after: times::written(Duration::from_millis(settings.lifetime_ms.unwrap_or(0))),
-        max_versions: settings.keep_versions.unwrap_or(0),
-        metadata_cas_required: false,
-    };
+    let mut config = SETTINGS.render(&settings);
+    if !settings.applies_to_setec {
+        // By default, clients see only the fields that they know.
+        config.remove(APPLY_TO_SETEC);
+    }
     Ok(envelope::answer(&caller, &config))
 }
 
-/// Replaces what is given.
+/// Replaces the settings that the request names.
 pub(super) async fn write(
     State(edge): State<Arc<Edge>>,
     Holder(caller): Holder,
@@ -84,47 +84,27 @@ pub(super) async fn write(
     body: Body,
 ) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    // Whoever relies on it is not to believe that it holds.
-    if fields.says_something(METADATA_CAS_REQUIRED) {
-        let reason = "it can be required for single secrets only, at their metadata";
-        return Err(Refusal::field(METADATA_CAS_REQUIRED, reason));
-    }
-    let wanted = WantedRules::read(&fields)?;
-    let applies_to_setec = fields.flag(APPLY_TO_SETEC)?;
+    let mut requested = StoreSettings::default();
+    SETTINGS.update(&mut requested, &fields)?;
     let is_served_by_setec = address.store() == StorePath::setec();
-    if applies_to_setec == Some(true) && !is_served_by_setec {
+    if requested.applies_to_setec && !is_served_by_setec {
         return Err(Refusal::field(
             APPLY_TO_SETEC,
             "setec's API does not serve this mount",
         ));
     }
     let exempts_setec = AtomicBool::new(false);
-    if wanted != WantedRules::default() || applies_to_setec.is_some() {
-        let change = |present: StoreSettings| {
-            let settings = StoreSettings {
-                keep_versions: wanted.keep_versions.unwrap_or(present.keep_versions),
-                check_and_set_required: wanted
-                    .check_and_set_required
-                    .unwrap_or(present.check_and_set_required),
-                lifetime_ms: wanted.lifetime_ms.unwrap_or(present.lifetime_ms),
-                applies_to_setec: applies_to_setec.unwrap_or(present.applies_to_setec),
-            };
-            exempts_setec.store(settings.exempts_setec(), Ordering::Relaxed);
-            Ok(settings)
-        };
-        edge.operations
-            .configure_store(&caller, &address.store(), &change, edge.deadline())
-            .await?;
-    }
-    let known = [
-        MAX_VERSIONS,
-        CAS_REQUIRED,
-        DELETE_VERSION_AFTER,
-        METADATA_CAS_REQUIRED,
-        APPLY_TO_SETEC,
-    ];
-    let mut warnings = fields.unknown(&known);
-    if is_served_by_setec && exempts_setec.into_inner() {
+    let change = |mut settings: StoreSettings| -> Result<StoreSettings, OperationError> {
+        let updated = SETTINGS.update(&mut settings, &fields);
+        updated.map_err(|_| OperationError::Invalid("the configuration is invalid".to_owned()))?;
+        exempts_setec.store(settings.exempts_setec(), Ordering::Relaxed);
+        Ok(settings)
+    };
+    edge.operations
+        .configure_store(&caller, &address.store(), &change, edge.deadline())
+        .await?;
+    let mut warnings = fields.warnings(&SETTINGS.fields());
+    if is_served_by_setec && exempts_setec.load(Ordering::Relaxed) {
         warnings.push(SETEC_IS_EXEMPT.to_owned());
     }
     Ok(envelope::done(&caller, &warnings))

@@ -2,7 +2,7 @@
 
 use super::{
     super::{body::Body, envelope, errors::Refusal, fields::Fields, holder::Holder},
-    data,
+    VERSIONS, data,
     named::Named,
 };
 use crate::{
@@ -58,5 +58,5 @@ async fn change(
             .await;
         data::unless_nothing(changed)?;
     }
-    Ok(envelope::done(caller, &fields.unknown(&["versions", "path"])))
+    Ok(envelope::done(caller, &fields.warnings(&VERSIONS)))
 }
