@@ -7,8 +7,8 @@ use crate::{
 };
 use clap::Args;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
-use std::{os::unix::process::CommandExt, time::Duration};
-use tokio::runtime::Runtime;
+use std::{num::NonZero, os::unix::process::CommandExt, thread::available_parallelism, time::Duration};
+use tokio::runtime::{Builder, Runtime};
 
 /// Runs a node until it is told to stop (SIGTERM, SIGINT). SIGHUP reads certificates, grants and the
 /// seal key again.
@@ -35,10 +35,16 @@ impl Server {
             path: self.source.file,
             overrides,
         };
-        let runtime = Runtime::new().map_err(|error| Failure::Other(error.to_string()))?;
-        let result = runtime.block_on(node::run(source, self.rescan));
+        let cores = available_parallelism().map_or(1, NonZero::get);
+        let raft = runtime(
+            Builder::new_multi_thread().worker_threads((cores / 2).clamp(2, 4)),
+            "raft-worker",
+        )?;
+        let requests = runtime(&mut Builder::new_multi_thread(), "request-worker")?;
+        let result = requests.block_on(node::run_with_raft_on(raft.handle().clone(), source, self.rescan));
         // Whatever still blocks a thread must not keep a stopped node's process alive.
-        runtime.shutdown_timeout(Duration::from_secs(1));
+        requests.shutdown_timeout(Duration::from_secs(1));
+        raft.shutdown_timeout(Duration::from_secs(1));
         result.map_err(|error| match error {
             RunError::Configuration { .. } => Failure::Invalid(error.to_string()),
             // The disk is known to be old; what follows from that needs no operator.
@@ -46,6 +52,11 @@ impl Server {
             _ => Failure::Other(error.to_string()),
         })
     }
+}
+
+fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, Failure> {
+    let built = builder.thread_name(thread_name).enable_all().build();
+    built.map_err(|error| Failure::Other(format!("cannot start the {thread_name} threads: {error}")))
 }
 
 /// Runs this program again in place of itself, with the same arguments. Returns only what kept it

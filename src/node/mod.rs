@@ -57,6 +57,7 @@ use std::{
 };
 use tokio::{
     net::TcpListener,
+    runtime::Handle,
     time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
@@ -103,7 +104,15 @@ pub enum RunError {
 }
 
 /// Runs a node until SIGTERM or SIGINT; where it is to `rescan`, only on data that is as it was written.
+///
+/// Raft shares the caller's runtime with the requests. [`run_with_raft_on`] separates them.
 pub async fn run(source: ConfigSource, rescan: bool) -> Result<(), RunError> {
+    run_with_raft_on(Handle::current(), source, rescan).await
+}
+
+/// Like [`run`], with Raft and the connections between nodes on another runtime, so that expensive requests cannot
+/// delay heartbeats and cause an election.
+pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) -> Result<(), RunError> {
     let (config, findings) = config_check::check(&source.path, &source.overrides);
     let (errors, warnings): (Vec<_>, Vec<_>) = findings
         .into_iter()
@@ -133,7 +142,7 @@ pub async fn run(source: ConfigSource, rescan: bool) -> Result<(), RunError> {
         tracing::info!(target: LOG, "looking through the stored data");
         Cluster::rescan(config.data_dir.clone()).await?;
     }
-    let node = Node::start(source, config).await?;
+    let node = Node::start(&raft, source, config).await?;
     let result = node.run(&mut signals).await;
     node.stop().await;
     result
@@ -150,7 +159,7 @@ struct Node {
 }
 
 impl Node {
-    async fn start(source: ConfigSource, config: Config) -> Result<Self, RunError> {
+    async fn start(raft: &Handle, source: ConfigSource, config: Config) -> Result<Self, RunError> {
         let start = |what: String| move |error: io::Error| RunError::Start(format!("{what}: {error}"));
         make_data_dir(&config).map_err(start(config.data_dir.display().to_string()))?;
         let prometheus = metrics::install().map_err(|error| RunError::Start(error.to_string()))?;
@@ -172,7 +181,11 @@ impl Node {
             .local_addr()
             .map_err(start(format!("metrics.listen {listen}")))?;
 
-        let cluster = Cluster::start(cluster_options(&config, certificates.clone())).await?;
+        // The cluster's tasks and sockets belong to the runtime that starts it.
+        let starting = raft.spawn(Cluster::start(cluster_options(&config, certificates.clone())));
+        let cluster = starting
+            .await
+            .map_err(|error| RunError::Start(error.to_string()))??;
         let bound = Duration::from_millis(config.cluster.staleness_bound_ms);
         let authorities = config
             .tls

@@ -89,6 +89,9 @@ pub(crate) struct Transport {
     /// Who was connected to before, by which lane.
     connected: Mutex<BTreeSet<(String, Lane)>>,
     tasks: TaskTracker,
+    /// The runtime that the node started on. A link also carries votes and heartbeats, so it must run there even
+    /// if a request on another runtime is the first to use it.
+    runtime: Option<tokio::runtime::Handle>,
     stopping: CancellationToken,
 }
 
@@ -104,6 +107,7 @@ impl Transport {
             links: Mutex::default(),
             connected: Mutex::default(),
             tasks: TaskTracker::new(),
+            runtime: tokio::runtime::Handle::try_current().ok(),
             stopping: CancellationToken::new(),
         })
     }
@@ -133,9 +137,13 @@ impl Transport {
     /// Runs a task until it ends or the transport stops.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.stopping.clone();
-        self.tasks.spawn(Runtime::inherited(async move {
+        let task = Runtime::inherited(async move {
             stopping.run_until_cancelled_owned(task).await;
-        }));
+        });
+        drop(match &self.runtime {
+            Some(runtime) => self.tasks.spawn_on(task, runtime),
+            None => self.tasks.spawn(task),
+        });
     }
 
     /// Closes every connection and waits until nothing runs any more.
