@@ -12,10 +12,13 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, ready},
 };
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
 /// What one connection is busy with.
-pub(super) struct Activity(Mutex<ActivityState>);
+pub(super) struct Activity {
+    state: Mutex<ActivityState>,
+    first_request: Notify,
+}
 
 struct ActivityState {
     /// Requests whose answers were not sent yet.
@@ -26,6 +29,9 @@ struct ActivityState {
     unsent: VecDeque<(u64, Instant)>,
     /// How many of them there were.
     answered: u64,
+    has_had_request: bool,
+    /// A request was answered while the client may still have been sending its body.
+    has_unread_body: bool,
 }
 
 /// A request until its answer was sent, or its caller wants none any more.
@@ -58,16 +64,25 @@ struct Unsent {
 
 impl Activity {
     pub(super) fn new() -> Arc<Self> {
-        Arc::new(Self(Mutex::new(ActivityState {
-            in_flight: 0,
-            last_end: Instant::now(),
-            unsent: VecDeque::new(),
-            answered: 0,
-        })))
+        Arc::new(Self {
+            state: Mutex::new(ActivityState {
+                in_flight: 0,
+                last_end: Instant::now(),
+                unsent: VecDeque::new(),
+                answered: 0,
+                has_had_request: false,
+                has_unread_body: false,
+            }),
+            first_request: Notify::new(),
+        })
     }
 
     pub(super) fn begin(self: &Arc<Self>) -> Busy {
-        self.state().in_flight += 1;
+        let mut state = self.state();
+        state.in_flight += 1;
+        if !mem::replace(&mut state.has_had_request, true) {
+            self.first_request.notify_one();
+        }
         Busy {
             activity: self.clone(),
             arrival: None,
@@ -90,8 +105,23 @@ impl Activity {
         self.state().answered > 0
     }
 
+    /// Waits until the first request has begun. Only one caller may wait, once.
+    pub(super) async fn first_request(&self) {
+        self.first_request.notified().await;
+    }
+
+    pub(super) fn has_unread_body(&self) -> bool {
+        self.state().has_unread_body
+    }
+
     fn state(&self) -> MutexGuard<'_, ActivityState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Busy {
+    pub(super) fn note_unread_body(&self) {
+        self.activity.state().has_unread_body = true;
     }
 }
 

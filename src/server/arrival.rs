@@ -178,24 +178,29 @@ impl Arrival {
     /// Reads away what is left of a small body, so that whoever was refused unread hears why: with the
     /// rest unread, HTTP/1 closes the connection, and HTTP/2 resets the stream and after about a
     /// thousand of those closes the connection too.
-    pub(super) async fn discard_body(&self) {
-        let Some(mut body) = self.take_body() else { return };
+    ///
+    /// Returns false if the client may still be sending.
+    pub(super) async fn discard_body(&self) -> bool {
+        let Some(mut body) = self.take_body().filter(|body| !body.is_end_stream()) else {
+            return true;
+        };
         // Whoever asks first has sent nothing, and is not to be told to go on.
-        if self.asks_first || body.is_end_stream() || body.size_hint().lower() > DISCARDED_BYTES as u64 {
-            return;
+        if self.asks_first || body.size_hint().lower() > DISCARDED_BYTES as u64 {
+            return false;
         }
         let reading = async {
             let mut left_bytes = DISCARDED_BYTES;
             while let Some(Ok(frame)) = body.frame().await {
                 let bytes = frame.data_ref().map_or(0, Bytes::len);
                 let Some(left) = left_bytes.checked_sub(bytes) else {
-                    return;
+                    return false;
                 };
                 left_bytes = left;
             }
+            true
         };
         // On the heap: almost every body was read.
-        let _ = Box::pin(timeout(DISCARD_TIMEOUT, reading)).await;
+        Box::pin(timeout(DISCARD_TIMEOUT, reading)).await.unwrap_or(false)
     }
 
     fn take_body(&self) -> Option<Body> {

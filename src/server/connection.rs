@@ -29,7 +29,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
     task::coop::unconstrained,
     time::{Instant, sleep_until, timeout},
@@ -112,13 +112,19 @@ pub(super) async fn serve(
         }
         Signal::End
     };
+    let activity = Activity::new();
+    let replaced = async {
+        ending.in_use.replaced.cancelled().await;
+        // Clients do not retry the first request of a connection, so it must not be closed as idle.
+        let _ = timeout(limits.shutdown_grace, activity.first_request()).await;
+        Signal::End
+    };
     let signals = Signals::from_iter([
         ending.gracefully.cancelled().map(|()| Signal::End).boxed(),
-        ending.in_use.replaced.cancelled().map(|()| Signal::End).boxed(),
+        replaced.boxed(),
         expired.boxed(),
         client_refused,
     ]);
-    let activity = Activity::new();
     let answer = {
         let (activity, identity) = (activity.clone(), identity.clone());
         move |request: Request<Incoming>| {
@@ -168,8 +174,19 @@ pub(super) async fn serve(
                 let told = dismiss(stream, &parts.read_buf, "408 Request Timeout", text);
                 let _ = timeout(FAREWELL, told).await;
             }
+        } else if activity.has_unread_body() && activity.unsent_since().is_none() {
+            let (socket, _) = connection.into_parts().io.into_inner().into_inner();
+            let lingering = ending.gracefully.run_until_cancelled(linger(socket));
+            let _ = timeout(LINGER_TIMEOUT, lingering).await;
         }
     }
+}
+
+/// Discards what the client still sends, without decrypting it. Closing a socket with unread data resets the
+/// connection, and a client that sends its whole body before reading would never see the response.
+async fn linger(mut socket: TcpStream) -> io::Result<u64> {
+    socket.shutdown().await?;
+    tokio::io::copy(&mut socket.take(LINGER_BYTES_MAX), &mut tokio::io::sink()).await
 }
 
 /// What may end a connection from outside.
@@ -187,6 +204,9 @@ const CLIENT_REFUSED: &str = "the client's certificate was revoked, or its CA wi
 const MAX_STREAMS: u32 = 64;
 /// How long a peer may take for the last words to it, and one that is refused for what it began.
 const FAREWELL: Duration = Duration::from_secs(1);
+/// Limits for discarding a request body after the response was sent.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
+const LINGER_BYTES_MAX: u64 = 64 << 20;
 /// How long any connection may stay.
 const LONGEST_LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 

@@ -84,7 +84,9 @@ impl Requests {
             response.headers_mut().insert(header::CONTENT_TYPE, plain);
             response
         });
-        arrival.discard_body().await;
+        if !arrival.discard_body().await {
+            busy.note_unread_body();
+        }
         complete(&mut response, &arrival.request_id, is_head);
         response.map(|body| Sending::new(busy, arrival, body))
     }
