@@ -11,6 +11,7 @@
 //! | `doubts`         | finds records in the name of somebody who did not ask for it               |
 //! | `shared_records` | records that stand for many requests                                       |
 //! | `shared_looks`   | the same for equal looks at metadata                                       |
+//! | `anonymous_budget` | one budget for the entries of all unauthenticated callers                |
 //! | `query`          | reading the audit                                                          |
 //! | `words`          | actions and outcomes in words                                              |
 //! | `checkpoint`     | the signed roots of the audit's tree                                       |
@@ -28,6 +29,7 @@
 //! | `room`           | how much room is left, and for how long                                    |
 
 mod access;
+mod anonymous_budget;
 mod archive;
 pub mod bundle;
 mod bundle_file;
@@ -50,6 +52,7 @@ mod verify;
 mod words;
 
 pub use access::{Access, AccessFilter, RECOVERABLY};
+pub(crate) use anonymous_budget::AnonymousBudget;
 pub use archive::{ARCHIVED, Archive, ArchiveError, ArchiveSource, Archived, SignedCheckpoint};
 pub use bundle_file::{BundleWriter, root_by_records, verify_bundles};
 pub use checkpoint::{Checkpoint, CheckpointError, CheckpointKey, log_name};

@@ -101,6 +101,12 @@ impl SharedRecords {
         is_counted
     }
 
+    /// Whether an aggregated entry for this caller and action is waiting to be written.
+    pub(super) fn is_pending(&self, caller: &Caller, action: Action) -> bool {
+        let counted = self.callers.get(&(caller.principal.clone(), action));
+        counted.is_some_and(|counted| counted.pending.is_some())
+    }
+
     /// Takes what is to be written of windows that have ended.
     pub fn take_ended(&mut self, now: Instant) -> Vec<SharedRecord> {
         let mut taken = Vec::new();

@@ -5,9 +5,11 @@ use super::{Kept, Leases, Names, NewLease, change::about, content};
 use crate::{
     name::NamespacePath,
     operations::{Caller, OperationError},
+    seal::random_bytes,
 };
 use conclave_cluster::{
-    command::{Operation, Outcome, Refusal},
+    apply::CHECKED_RETENTION,
+    command::{Operation, Outcome, Refusal, Step},
     model::{Action, LeaseId},
 };
 use tokio::time::Instant;
@@ -49,14 +51,20 @@ impl Leases {
                 Some(found) => Some(self.open::<T>(&keyring, found, now_ms, deadline).await?.content),
                 None => None,
             };
+            let lease = match &found {
+                Some(found) => found.lease,
+                None if !T::IS_AUDITED && self.cluster.rules_in_force() >= CHECKED_RETENTION => {
+                    LeaseId::unaudited(random_bytes())
+                }
+                None => LeaseId(random_bytes()),
+            };
             let (amended, answer) = change(present.as_deref());
             let refilling = |content: &T| {
                 let found = found.as_ref()?;
                 Some(content::refilling(&keyring, found, handle, content))
             };
             let steps = match (amended, &found, &present) {
-                (Amended::Says { content, lifetime_ms }, Some(found), _) => {
-                    let lease = found.lease;
+                (Amended::Says { content, lifetime_ms }, Some(_), _) => {
                     let renewing = Operation::Renew { lease, lifetime_ms };
                     vec![
                         (Action::Refill, refilling(&content)),
@@ -75,13 +83,15 @@ impl Leases {
                         handle: handle.to_owned().into(),
                         ..Names::random("")
                     };
-                    let (_, granting) = self.granting(&keyring, namespace, &names, &new);
+                    let (_, granting) = self.granting_with_id(&keyring, store, lease, &names, &new);
                     vec![(Action::Grant, Some(granting))]
                 }
                 // Only as it was seen: what it says by now may have to stay.
-                (Amended::Ends, Some(found), Some(present)) => {
-                    let (lease, release) = (found.lease, false);
-                    let revoking = Operation::Revoke { lease, release };
+                (Amended::Ends, Some(_), Some(present)) => {
+                    let revoking = Operation::Revoke {
+                        lease,
+                        release: false,
+                    };
                     vec![
                         (Action::Refill, refilling(present)),
                         (Action::Revoke, Some(revoking)),
@@ -90,8 +100,16 @@ impl Leases {
                 _ => return Ok(answer),
             };
             let call = self.call(caller, steps[0].0, &about, deadline).await?;
+            let step = |action, operation| match lease.is_unaudited() {
+                true => Step {
+                    preconditions: Vec::new(),
+                    operation,
+                    audit: None,
+                },
+                false => call.step_as(action, operation),
+            };
             let steps = steps.into_iter();
-            let steps = steps.filter_map(|(action, operation)| Some(call.step_as(action, operation?)));
+            let steps = steps.filter_map(|(action, operation)| Some(step(action, operation?)));
             let refusal = match call.propose_steps(steps.collect()).await?.outcome {
                 Outcome::Done(_) => return Ok(answer),
                 Outcome::Refused { refusal, .. } => refusal,

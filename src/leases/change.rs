@@ -164,6 +164,18 @@ impl Leases {
         new: &NewLease<T>,
     ) -> (LeaseId, Operation) {
         let lease = LeaseId(keyring.lease_id(names.bearer.as_bytes()));
+        self.granting_with_id(keyring, store, lease, names, new)
+    }
+
+    /// Like [`Self::granting_in`], with an ID that is not derived from the bearer.
+    pub(super) fn granting_with_id<T: Kept>(
+        &self,
+        keyring: &Keyring,
+        store: Token,
+        lease: LeaseId,
+        names: &Names,
+        new: &NewLease<T>,
+    ) -> (LeaseId, Operation) {
         let clear = Clear {
             parent: new.parent,
             last_ms: new.last_ms,

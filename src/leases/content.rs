@@ -17,6 +17,9 @@ pub trait Kept: Serialize + DeserializeOwned + Send + Sync + 'static {
     const IS_REMEMBERED: bool = false;
     /// Whether handles of this kind can name a position in the [path index](super::Indexed).
     const IS_INDEXED: bool = false;
+    /// Whether [`Leases::amend`](super::Leases::amend) writes audit entries. False only for bookkeeping that
+    /// unauthenticated callers cause and that grants nothing.
+    const IS_AUDITED: bool = true;
 }
 
 /// What is repeated of what stands in clear.

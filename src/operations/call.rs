@@ -221,7 +221,8 @@ impl<'a> Call<'a> {
         let is_refusal = |step: &Step| matches!(step.operation, Operation::Refuse(_));
         let refuses = steps.iter().all(is_refusal);
         // Refusals have a limit of their own, and who operates the cluster has to be able to end this one.
-        let is_counted = self.action != Action::Operate && !refuses;
+        let is_audited = steps.iter().any(|step| step.audit.is_some());
+        let is_counted = self.action != Action::Operate && !refuses && is_audited;
         if is_counted {
             self.operations.take_record(self.caller, self.action)?;
         }

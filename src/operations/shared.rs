@@ -9,7 +9,10 @@ use super::{
     known_rules::propose,
 };
 use crate::{
-    audit::{NewRecord, PlainRecord, SharedLook, SharedLooks, SharedRecord, SharedRecords, Subject, Verdict},
+    audit::{
+        AnonymousBudget, NewRecord, PlainRecord, SharedLook, SharedLooks, SharedRecord, SharedRecords,
+        Subject, Verdict,
+    },
     name::FullName,
 };
 use conclave_cluster::{
@@ -33,6 +36,8 @@ pub(super) struct Shared {
     over_rate: Arc<Mutex<SharedRecords>>,
     looks: Arc<Mutex<SharedRecords>>,
     equal_looks: Arc<Mutex<SharedLooks>>,
+    /// Locked after the counts above.
+    anonymous_budget: Arc<Mutex<AnonymousBudget>>,
 }
 
 /// What the records say.
@@ -53,22 +58,28 @@ impl Shared {
             over_rate: Arc::new(Mutex::new(SharedRecords::new(0))),
             looks: Arc::new(Mutex::new(SharedRecords::new(0))),
             equal_looks: Arc::default(),
+            anonymous_budget: Arc::new(Mutex::new(AnonymousBudget::new(
+                own_refusal_records,
+                Instant::now(),
+            ))),
         }
     }
 
     /// Counts a refusal, unless it gets a record of its own.
     pub(super) fn count_refusal(&self, caller: &Caller, action: Action, subject: Subject<'_>) -> Verdict {
-        self.of(Kind::Refusals)
-            .count(caller, action, subject, Instant::now())
+        let (mut refusals, now) = (self.of(Kind::Refusals), Instant::now());
+        if AnonymousBudget::applies_to(caller) {
+            self.anonymous_budget()
+                .count(&mut refusals, caller, action, subject, now)
+        } else {
+            refusals.count(caller, action, subject, now)
+        }
     }
 
     /// Counts a refusal that cannot have a record of its own now. Beyond the callers that are counted
     /// at once it is only in the node's log.
     pub(super) fn share_refusal(&self, caller: &Caller, action: Action, subject: Subject<'_>) {
-        if !self
-            .of(Kind::Refusals)
-            .share(caller, action, subject, Instant::now())
-        {
+        if !self.share(Kind::Refusals, caller, action, subject) {
             tracing::warn!("a refusal could not be counted: too many callers are refused");
         }
     }
@@ -77,9 +88,7 @@ impl Shared {
     /// only in the metrics.
     pub(super) fn share_over_rate(&self, caller: &Caller, action: Action, limit: &str) {
         let subject = Subject::Other(limit);
-        let _ = self
-            .of(Kind::OverRate)
-            .share(caller, action, subject, Instant::now());
+        self.share(Kind::OverRate, caller, action, subject);
     }
 
     /// Counts a look. Refused beyond the callers that are counted at once.
@@ -108,6 +117,23 @@ impl Shared {
     pub(super) fn attempts(&self) -> u64 {
         let counted = [Kind::Refusals, Kind::OverRate, Kind::Looks].map(|kind| self.of(kind).attempts());
         counted.iter().sum::<u64>() + self.equal_looks().attempts()
+    }
+
+    /// Counts a request in an aggregated entry. Returns false if too many callers are counted already.
+    fn share(&self, kind: Kind, caller: &Caller, action: Action, subject: Subject<'_>) -> bool {
+        let (mut counts, now) = (self.of(kind), Instant::now());
+        if AnonymousBudget::applies_to(caller) {
+            self.anonymous_budget()
+                .share(&mut counts, caller, action, subject, now)
+        } else {
+            counts.share(caller, action, subject, now)
+        }
+    }
+
+    fn anonymous_budget(&self) -> MutexGuard<'_, AnonymousBudget> {
+        self.anonymous_budget
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn of(&self, kind: Kind) -> MutexGuard<'_, SharedRecords> {
@@ -142,6 +168,17 @@ pub(super) async fn keep_writing(operations: Weak<Operations>) {
 }
 
 impl Operations {
+    /// Takes audit entries for an unauthenticated caller, if the budget can spare them.
+    pub(crate) fn take_anonymous_entries(&self, entries: u32) -> bool {
+        self.shared.anonymous_budget().take_spare(entries, Instant::now())
+    }
+
+    /// Counts a successful request of an unauthenticated caller in an aggregated audit entry.
+    pub(crate) fn count_anonymous(&self, caller: &Caller, action: Action, detail: &str) {
+        self.shared
+            .share(Kind::Looks, caller, action, Subject::Other(detail));
+    }
+
     /// Writes what `take` takes. What cannot be written is kept for the next time.
     pub(super) async fn write_shared(
         &self,

@@ -5,17 +5,18 @@
 //! its command, which only a leader proposes for itself), re-sealing, which changes nothing that
 //! anyone could see, and what the edge does to the keyring, before which there are no keys to seal a record
 //! with, and to the audit's signatures, of which each record would need another. What is done to revoked
-//! certificates the core records by itself.
+//! certificates the core records by itself. Leases with an [unaudited ID](crate::model::LeaseId::unaudited) need
+//! no stub either: they count failed logins, which anyone can cause.
 
 use super::{
     action,
     machine::{Machine, Stop},
     malformed_refusal, recording,
-    rules::FETCH,
+    rules::{CHECKED_RETENTION, FETCH},
     subject::{self, Subject},
 };
 use crate::{
-    command::{Command, Look, NumberChoice, Operation, Step},
+    command::{Command, Grant, Look, NumberChoice, Operation, Step},
     model::{Action, AuditStub, Place, Sealed, Token},
     state::Meta,
 };
@@ -123,10 +124,10 @@ fn may_go_unrecorded(
         Operation::Look(Look::Store(place)) => needs_no_stub(rules, *place),
         Operation::Restore { .. } | Operation::Move { .. } | Operation::NoteArchived { .. } => false,
         Operation::Look(Look::Other | Look::Several { .. }) | Operation::Refuse(_) => false,
-        Operation::Grant(_)
-        | Operation::Redeem { .. }
-        | Operation::Renew { .. }
-        | Operation::Revoke { .. } => false,
+        Operation::Grant(Grant { lease, .. })
+        | Operation::Renew { lease, .. }
+        | Operation::Revoke { lease, .. } => rules >= CHECKED_RETENTION && lease.is_unaudited(),
+        Operation::Redeem { .. } => false,
     })
 }
 

@@ -58,6 +58,24 @@ impl Token {
     pub const AUDIT_SIGNATURES: Self = Self(*b"audit-signatures");
 }
 
+impl LeaseId {
+    const UNAUDITED_PREFIX: [u8; 8] = *b"no-audit";
+
+    /// Returns the ID of a lease that may be granted, renewed and revoked without audit entries, from state
+    /// machine version 9 on. No credential can have such an ID, because a credential's ID is a keyed digest.
+    pub fn unaudited(random: [u8; 8]) -> Self {
+        let mut id = [0; 16];
+        id[..8].copy_from_slice(&Self::UNAUDITED_PREFIX);
+        id[8..].copy_from_slice(&random);
+        Self(id)
+    }
+
+    /// Whether the ID was made by [`Self::unaudited`].
+    pub fn is_unaudited(self) -> bool {
+        self.0.starts_with(&Self::UNAUDITED_PREFIX)
+    }
+}
+
 /// Where a secret lies: the index entry (namespace, store, name) that points to its id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Place {

@@ -128,6 +128,43 @@ fn rows(bench: &Bench) -> usize {
 }
 
 #[test]
+fn only_a_lease_with_an_unaudited_id_changes_without_audit_entries() {
+    let mut edge = Edge::new();
+    let unaudited = crate::model::LeaseId::unaudited([7; 8]);
+    edge.grant(mortal(1, 60_000));
+    let entries = edge.records(&AuditFilter::default()).len();
+    for (new, existing, is_allowed) in [(unaudited, unaudited, true), (lease(2), lease(1), false)] {
+        let operations = [
+            Operation::Grant(Grant {
+                lease: new,
+                ..mortal(2, 60_000)
+            }),
+            Operation::Renew {
+                lease: existing,
+                lifetime_ms: 60_000,
+            },
+            Operation::Revoke {
+                lease: existing,
+                release: false,
+            },
+        ];
+        for operation in operations {
+            let mut command = steps(vec![operation]);
+            command.steps[0].audit = None;
+            assert_eq!(
+                matches!(edge.command(&command), Outcome::Done(_)),
+                is_allowed,
+                "{command:?}"
+            );
+        }
+        if is_allowed {
+            assert_eq!(edge.records(&AuditFilter::default()).len(), entries);
+        }
+    }
+    assert!(edge.lives(1) && !edge.lives(2));
+}
+
+#[test]
 fn one_lives_until_its_end_and_as_far_as_that_can_be_moved() {
     let mut edge = Edge::new();
     edge.grant(Grant {

@@ -38,6 +38,8 @@ struct Failures {
 
 impl Kept for Failures {
     const KIND: &'static str = "failed login";
+    // Anyone can fail to log in. The failures themselves are audited, within the budget for such callers.
+    const IS_AUDITED: bool = false;
 }
 
 impl Failures {
@@ -46,9 +48,9 @@ impl Failures {
     }
 }
 
-/// How the lease calls them. No other mount has this accessor.
+/// How the lease calls them. No other mount has this accessor, and user names are case-insensitive.
 fn handle(accessor: &str, alias: &str) -> String {
-    format!("{accessor}/{alias}")
+    format!("{accessor}/{}", alias.to_lowercase())
 }
 
 /// As whom somebody tries to log in at a mount.

@@ -16,16 +16,15 @@ use super::{
         login::{configured, role_name, unanswered},
         role::{Callback, Role},
     },
-    Begun, NAMESPACE, PREFIX, TIME_MS, Way,
+    Begun, NAMESPACE, Way,
+    pending::NewLogin,
 };
 use crate::{
     api::{Answer, Edge},
     identity::jwt::{Attempt, Client, FlowError},
-    leases::{Names, NewLease},
     operations::Caller,
 };
 use axum::extract::State;
-use conclave_cluster::model::Action;
 use reqwest::Url;
 use serde::Serialize;
 use std::sync::Arc;
@@ -86,23 +85,16 @@ pub(super) async fn auth_url(
                 return Ok(envelope::answer(&caller, &Told::default()));
             }
             let attempt = Attempt::new(redirect_uri, role.max_age_s);
-            let names = Names::random(PREFIX);
+            let login =
+                NewLogin::new(&edge, &address, begun(Way::Browser(attempt.clone())), deadline).await?;
             let state = match namespace {
-                None => names.bearer.to_string(),
-                Some(namespace) => format!("{}{NAMESPACE}{namespace}", *names.bearer),
+                None => login.state.clone(),
+                Some(namespace) => format!("{}{NAMESPACE}{namespace}", login.state),
             };
             let providers = edge.identifier.providers();
             let address_there = client.login_address(providers, &attempt, &state, &role.scopes, deadline);
             let auth_url = address_there.await.map_err(|_| unanswered())?;
-            keep(
-                &edge,
-                &caller,
-                &address,
-                names,
-                begun(Way::Browser(attempt)),
-                deadline,
-            )
-            .await?;
+            login.store(&edge, &caller, &address, deadline).await?;
             Told {
                 auth_url,
                 ..Told::default()
@@ -147,10 +139,10 @@ async fn device(
         FlowError::Provider(_) => unanswered(),
         other => invalid(format!("error authorizing device: {other}")),
     })?;
-    let names = Names::random(PREFIX);
-    let state = names.bearer.to_string();
     let way = Way::Device(login.device_code.clone());
-    keep(edge, caller, address, names, begun(way), deadline).await?;
+    let pending = NewLogin::new(edge, address, begun(way), deadline).await?;
+    let state = pending.state.clone();
+    pending.store(edge, caller, address, deadline).await?;
     let whole = login
         .verification_uri_complete
         .clone()
@@ -172,28 +164,6 @@ async fn device(
 
 /// Between two questions of a device, where nobody says anything else.
 const INTERVAL_S: u32 = 5;
-
-async fn keep(
-    edge: &Edge,
-    caller: &Caller,
-    address: &Address,
-    names: Names,
-    content: Begun,
-    deadline: Instant,
-) -> Result<(), Refusal> {
-    let new = NewLease {
-        parent: address.mounted.mount.anchor,
-        lifetime_ms: Some(TIME_MS),
-        last_ms: Some(TIME_MS),
-        uses: None,
-        content,
-    };
-    let leases = &edge.leases;
-    leases
-        .grant_as(caller, Action::Grant, address.home(), names, new, deadline)
-        .await?;
-    Ok(())
-}
 
 /// The address without the namespace in its query, and that namespace.
 fn without_namespace(address: String) -> (String, Option<String>) {

@@ -1,5 +1,4 @@
-//! Who logged in at the issuer. Each login is finished once, whoever asks how often at how many nodes: it ends before the
-//! issuer is asked for what it gives once.
+//! Who logged in at the issuer. Each login yields at most one token, however many nodes are asked.
 
 use super::{
     super::{
@@ -19,12 +18,12 @@ use super::{
         role::Role,
         who::who,
     },
-    Begun, NAMESPACE, Way,
+    NAMESPACE, Way,
+    pending::PendingLogin,
 };
 use crate::{
     api::{Answer, Edge},
     identity::jwt::{Attempt, Client, FlowError, Tokens},
-    leases::{By, Lease},
     operations::{Caller, OperationError},
 };
 use axum::extract::{RawQuery, State};
@@ -124,18 +123,15 @@ struct Login {
     caller: Caller,
     address: Address,
     deadline: Instant,
-    begun: Lease<Begun>,
+    begun: PendingLogin,
 }
 
 impl Login {
     async fn find(edge: Arc<Edge>, caller: Caller, address: Address, state: &str) -> Result<Self, Refusal> {
         let deadline = edge.deadline();
         let state = state.split_once(NAMESPACE).map_or(state, |(state, _)| state);
-        let found = edge
-            .leases
-            .find_now::<Begun>(address.home(), By::Bearer(state.as_bytes()), deadline)
-            .await?;
-        let is_here = |begun: &Lease<Begun>| begun.content.mount == address.mounted.mount.accessor;
+        let found = PendingLogin::find(&edge, &address, state, deadline).await?;
+        let is_here = |begun: &PendingLogin| begun.content.mount == address.mounted.mount.accessor;
         Ok(Self {
             begun: found.filter(is_here).ok_or_else(expired)?,
             edge,
@@ -145,16 +141,10 @@ impl Login {
         })
     }
 
-    /// Nobody finishes it after this.
+    /// Revokes the login's lease, so that no other request can use it.
     async fn end(&self) -> Result<(), Refusal> {
-        let leases = &self.edge.leases;
-        match leases
-            .revoke(&self.caller, &self.begun, false, self.deadline)
-            .await
-        {
-            Err(OperationError::NotFound) => Err(expired()),
-            ended => Ok(ended?),
-        }
+        let revoking = self.begun.revoke_lease(&self.edge, &self.caller, self.deadline);
+        revoking.await?.then_some(()).ok_or_else(expired)
     }
 
     async fn check_nonce(&self, said: &str) -> Result<(), Refusal> {
@@ -183,6 +173,12 @@ impl Login {
         let role = role.ok_or_else(|| failed("Role could not be found"))?;
         match self.who(&config, &role.record, code, tokens).await {
             Ok(who) => {
+                let marking = self
+                    .begun
+                    .mark_completed(edge, &self.caller, &self.address, self.deadline);
+                if !marking.await? {
+                    return Err(expired());
+                }
                 let mut caller = self.caller.clone();
                 caller.basis = role.basis(edge, home, None);
                 issue(edge, &caller, &self.address, who).await

@@ -1,4 +1,4 @@
-//! Logins at an issuer of OpenID Connect. What was begun is a lease, so that any node may finish it, and once only.
+//! Logins at an issuer of OpenID Connect. Any node can complete a pending login, and only once (see `pending`).
 //!
 //! With a browser: the program asks for the address of the login (`auth_url`), the issuer sends the browser back to the
 //! program with a code, and that gives the code here (`callback`). Without one: the program asks (`poll`) until somebody has
@@ -6,6 +6,7 @@
 
 mod begin;
 mod finish;
+mod pending;
 
 use super::super::super::routes::{At, Kind, Terms, field};
 use crate::{identity::jwt::Attempt, leases::Kept};
