@@ -3,12 +3,13 @@
 use super::{
     Metadata, Mounts, Namespace,
     change::{invalid, lying},
+    ids::NamespaceId,
     namespace::Kept,
     removed::{Removed, What},
     uuid,
 };
 use crate::{
-    name::is_format_character,
+    name::{NamespacePath, is_format_character},
     operations::{Caller, OperationError},
     registry::Draft,
 };
@@ -69,8 +70,13 @@ impl Mounts {
             };
             if present.is_none() {
                 table.check_room_for(parent, name)?;
-                let anchor = self.grant_anchor(draft, &child(&kept)?, parent.anchor)?;
-                kept.anchor = Some(anchor);
+                let (new, root) = (child(&kept)?, NamespacePath::root());
+                if draft.get::<NamespaceId>(&root, new.id())?.is_some() {
+                    return Err(OperationError::Changing);
+                }
+                let path = new.path.clone();
+                draft.put(&root, new.id(), &NamespaceId { path })?;
+                kept.anchor = Some(self.grant_anchor(draft, &new, parent.anchor)?);
             }
             draft.put(&parent.home, name, &kept)?;
             child(&kept)
@@ -81,12 +87,12 @@ impl Mounts {
             .await
     }
 
-    /// One of which the beginning, by which the namespace is known too, is no other's.
+    /// Returns a UUID whose prefix, the namespace ID, is not in use.
     async fn unused_uuid(&self, deadline: Instant) -> Result<String, OperationError> {
-        let all = self.namespaces(&Namespace::root(), deadline).await?;
         loop {
             let uuid = uuid::random();
-            if !all.iter().any(|namespace| uuid.starts_with(namespace.id())) {
+            let path = self.path_by_id(&uuid[..Namespace::ID_BYTES], deadline).await?;
+            if path.is_none() {
                 return Ok(uuid);
             }
         }
@@ -113,6 +119,7 @@ impl Mounts {
                 return Err(invalid("unable to delete namespace containing child namespaces"));
             }
             draft.delete::<Kept>(&parent.home, name)?;
+            draft.delete::<NamespaceId>(&NamespacePath::root(), namespace.id())?;
             self.revoke(draft, namespace.anchor)?;
             let removed = Removed {
                 removed_ms,

@@ -69,8 +69,7 @@ pub struct Mounts {
     unknown: Semaphore,
     /// The same of handshakes that show a certificate which is not known here.
     strangers: Semaphore,
-    /// Where namespaces were found by their ids.
-    paths: ids::Paths,
+    unindexed: ids::UnindexedNamespaces,
     /// Who else keeps something of ways to log in.
     others: OnceLock<Box<Forget>>,
 }
@@ -95,7 +94,7 @@ impl Mounts {
             leases,
             unknown: Semaphore::new(Self::UNKNOWN_MAX),
             strangers: Semaphore::new(Self::STRANGERS_MAX),
-            paths: ids::Paths::default(),
+            unindexed: ids::UnindexedNamespaces::default(),
             others: OnceLock::new(),
         }
     }

@@ -77,7 +77,7 @@ impl Namespace {
         }
     }
 
-    const ID_BYTES: usize = 8;
+    pub(super) const ID_BYTES: usize = 8;
 
     /// The path of what lies in it, from the root.
     pub fn path_of(&self, path: &str) -> String {

@@ -10,8 +10,8 @@ use zeroize::Zeroizing;
 pub(super) struct Table {
     /// That none of them changed, nor anything else that decides rights there.
     pub(super) unchanged: Precondition,
-    namespaces: BTreeMap<String, Namespace>,
-    mounts: BTreeMap<String, Arc<Mounted>>,
+    namespaces: Arc<BTreeMap<String, Namespace>>,
+    mounts: Arc<BTreeMap<String, Arc<Mounted>>>,
 }
 
 /// Where setec's store lies, unless somebody took it away.
@@ -43,7 +43,16 @@ impl Record for Away {
 impl Table {
     /// What the records of a namespace say.
     pub(super) fn of(records: &Records, namespace: &Namespace) -> Result<Arc<Self>, DamagedRecord> {
-        let read = || Self::read(records, namespace);
+        let read = || {
+            // The maps survive changes to other kinds of records. The precondition does not.
+            let kinds = &[Mount::KIND, Kept::KIND, Away::KIND];
+            let maps = records.index_of(kinds, || Self::read(records, namespace))?;
+            Ok(Self {
+                unchanged: records.unchanged(),
+                namespaces: maps.namespaces.clone(),
+                mounts: maps.mounts.clone(),
+            })
+        };
         records.derived("what is mounted", |_: &Self| true, read)
     }
 
@@ -78,8 +87,8 @@ impl Table {
         }
         Ok(Self {
             unchanged: records.unchanged(),
-            namespaces,
-            mounts,
+            namespaces: namespaces.into(),
+            mounts: mounts.into(),
         })
     }
 
@@ -135,8 +144,8 @@ mod tests {
                 secret: conclave_cluster::model::SecretId([0; 16]),
                 revision: 0,
             },
-            namespaces: BTreeMap::new(),
-            mounts: paths.iter().map(mounted).collect(),
+            namespaces: Arc::default(),
+            mounts: Arc::new(paths.iter().map(mounted).collect()),
         }
     }
 

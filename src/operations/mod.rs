@@ -96,6 +96,8 @@ pub struct Operations {
     listings: Turns,
     /// Changes that are made of what is there.
     changes: PlaceTurns,
+    /// Changes that depend on all records of a namespace. Always taken after `changes`.
+    namespace_changes: PlaceTurns,
     /// They use threads that the core uses as well.
     audit_readings: Turns,
     commitments: Commitments,
@@ -130,6 +132,7 @@ impl Operations {
             shared: Shared::new(limits.refusal_records_per_ten_seconds),
             listings: Turns::new(Self::LISTINGS),
             changes: PlaceTurns::default(),
+            namespace_changes: PlaceTurns::default(),
             audit_readings: Turns::new(Self::AUDIT_READINGS),
             commitments: Commitments::default(),
             background_records: Arc::new(Semaphore::new(Self::BACKGROUND_RECORDS)),

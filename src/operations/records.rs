@@ -99,6 +99,7 @@ impl Operations {
         self.wait_briefly_for_rules(FETCH, deadline).await?;
         let _turn = self.changes.take_for(what, deadline).await?;
         let mut tries = Tries::default();
+        let mut namespace_turn = None;
         loop {
             let index = self.cluster.read_barrier(deadline).await?.index;
             let view = self.cluster.view();
@@ -109,11 +110,32 @@ impl Operations {
                 (drafted, _) = self.draft(&view, &call.keyring, &change);
             }
             drop(view);
-            let (result, Plan { steps, grows }) = drafted?;
+            let (
+                result,
+                Plan {
+                    steps,
+                    grows,
+                    exclusive_in,
+                },
+            ) = drafted?;
             if steps.is_empty() {
                 // No command finds out whether the caller still may.
                 call.read_barrier().await?;
                 return Ok(result);
+            }
+            // Of several such commands only one could succeed, so they are proposed one after the other.
+            if namespace_turn.is_none()
+                && let Some(namespace) = &exclusive_in
+            {
+                namespace_turn = self.namespace_changes.try_take_for(namespace.as_str());
+                if namespace_turn.is_none() {
+                    namespace_turn = Some(
+                        self.namespace_changes
+                            .take_for(namespace.as_str(), deadline)
+                            .await?,
+                    );
+                    continue;
+                }
             }
             for namespace in &grows {
                 self.check_room(namespace, deadline).await?;

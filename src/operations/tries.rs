@@ -39,9 +39,18 @@ impl PlaceTurns {
         what: &str,
         deadline: Instant,
     ) -> Result<MutexGuard<'_, ()>, OperationError> {
+        self.take_one(Self::number_for(what), deadline).await
+    }
+
+    /// Like [`Self::take_for`], but returns `None` instead of waiting.
+    pub(super) fn try_take_for(&self, what: &str) -> Option<MutexGuard<'_, ()>> {
+        self.0[Self::number_for(what) % self.0.len()].try_lock().ok()
+    }
+
+    fn number_for(what: &str) -> usize {
         let mut hasher = DefaultHasher::new();
         what.hash(&mut hasher);
-        self.take_one(hasher.finish() as usize, deadline).await
+        hasher.finish() as usize
     }
 
     async fn take_one(&self, number: usize, deadline: Instant) -> Result<MutexGuard<'_, ()>, OperationError> {

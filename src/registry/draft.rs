@@ -50,6 +50,8 @@ pub(crate) struct Plan {
     pub(crate) steps: Vec<Planned>,
     /// Where records are made that every node holds in memory.
     pub(crate) grows: BTreeSet<NamespacePath>,
+    /// A namespace whose records the command depends on as a whole and also changes. Two such commands conflict.
+    pub(crate) exclusive_in: Option<NamespacePath>,
 }
 
 /// Where a record is or is to be.
@@ -222,6 +224,9 @@ impl<'a> Draft<'a> {
             }
             plan.steps.push(step);
         }
+        let is_changed =
+            |namespace: &&NamespacePath| counters.contains(&self.keyring.record_store(namespace));
+        plan.exclusive_in = self.read.keys().find(is_changed).cloned();
         for store in counters {
             plan.steps.push(counting(self.view, stored::counter(store))?);
         }

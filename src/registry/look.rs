@@ -5,6 +5,7 @@ use super::{
     stored::{self, Layout, Stored},
 };
 use crate::{
+    cache::BoundedCache,
     name::NamespacePath,
     seal::{Keyring, SYSTEM_NAMESPACE},
 };
@@ -13,11 +14,7 @@ use conclave_cluster::{
     model::{Place, PlaceRecord, SecretId, Token},
     state::StateView,
 };
-use std::{
-    collections::HashMap,
-    io,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{io, sync::Arc};
 use tokio::time::Instant;
 
 /// A record, as it was at one index.
@@ -42,8 +39,7 @@ const READ_AT_ONCE: usize = 256;
 const FIRST: usize = 16;
 
 /// Records that were opened, while they are the same still.
-#[derive(Default)]
-pub(super) struct OpenedLately(RwLock<HashMap<SecretId, Stored>>);
+pub(super) struct OpenedLately(BoundedCache<SecretId, Stored>);
 
 impl Registry {
     /// The record of this name, as this node has applied it by now.
@@ -156,9 +152,17 @@ impl Registry {
         if !R::ARE_MANY && stored::lying_at(view, &stored::counter(place.store))?.is_none() {
             return Ok((place, None));
         }
-        let held = |secret| self.opened_lately.get(secret);
+        let mut cached_revision = None;
+        let held = |secret| {
+            let cached = self.opened_lately.0.get(&secret)?;
+            cached_revision = Some(cached.sealed_revision);
+            Some(cached)
+        };
         let stored = Stored::find(view, layout, place, held)?;
-        if let Some(stored) = &stored {
+        if let Some(stored) = &stored
+            && stored.opened.is_ok()
+            && cached_revision != Some(stored.sealed_revision)
+        {
             self.opened_lately.note(stored);
         }
         Ok((place, stored))
@@ -198,32 +202,20 @@ fn read_some(
 }
 
 impl OpenedLately {
-    /// Beyond, it begins anew.
-    const HELD_MAX: usize = 16_384;
-
-    fn get(&self, secret: SecretId) -> Option<Stored> {
-        let held = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        held.get(&secret).cloned()
-    }
+    const BYTES_MAX: usize = 64 << 20;
 
     pub(super) fn forget(&self) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.clear();
     }
 
     fn note(&self, stored: &Stored) {
-        let is_new = |held: Option<&Stored>| {
-            held.is_none_or(|held| held.sealed_revision != stored.sealed_revision || held.opened.is_err())
-        };
-        {
-            let held = self.0.read().unwrap_or_else(PoisonError::into_inner);
-            if !is_new(held.get(&stored.secret)) {
-                return;
-            }
-        }
-        let mut held = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        if held.len() >= Self::HELD_MAX {
-            held.clear();
-        }
-        held.insert(stored.secret, stored.clone());
+        self.0
+            .insert(stored.secret, stored.clone(), stored.memory_bytes());
+    }
+}
+
+impl Default for OpenedLately {
+    fn default() -> Self {
+        Self(BoundedCache::new(Self::BYTES_MAX))
     }
 }

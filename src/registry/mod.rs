@@ -7,6 +7,7 @@
 //! | `records` | those that decide every call of a namespace, as they were at one index |
 //! | `look`    | one by its name alone, and those of which there are many in pages    |
 //! | `written` | what was written lately: no more is read again                       |
+//! | `computed` | indexes and compiled policies, kept across unrelated changes        |
 //! | `draft`   | what is to become of some of them in one command                     |
 //!
 //! They lie in the system's namespace, where no API can name a place, by the same commands as secrets. All that is said
@@ -20,6 +21,7 @@
 //! Others are many, as users are ([`Record::ARE_MANY`]). They are found by their name alone, and whoever judges by one names
 //! its own revision.
 
+mod computed;
 mod draft;
 mod look;
 mod offline;
@@ -28,6 +30,7 @@ mod records;
 mod stored;
 mod written;
 
+pub(crate) use computed::ComputedCache;
 pub use draft::{Draft, Planned};
 pub(crate) use draft::{Plan, told};
 pub use look::{Page, Seen};
@@ -36,16 +39,17 @@ pub use record::{DamagedRecord, Record};
 pub use records::Records;
 
 use crate::{
+    cache::BoundedCache,
     name::NamespacePath,
     seal::{Keyring, SealedReason, Sealer},
 };
 use conclave_cluster::{model::SecretId, node::Cluster, state::StateView};
 use look::OpenedLately;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     hash::{DefaultHasher, Hash, Hasher},
     io,
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
 };
 use tokio::{
     sync::{Mutex, MutexGuard},
@@ -58,11 +62,12 @@ pub struct Registry {
     cluster: Cluster,
     sealer: Arc<Sealer>,
     /// What decides every call, as it was last read.
-    held: RwLock<BTreeMap<NamespacePath, Arc<Records>>>,
+    held: BoundedCache<NamespacePath, Arc<Records>>,
     written: Written,
     /// One reading of a namespace at a time: others wait for what it finds. A few namespaces share one.
     reading: [Mutex<()>; 64],
     opened_lately: OpenedLately,
+    computed: ComputedCache,
 }
 
 /// Why there are no records to judge by.
@@ -86,17 +91,22 @@ pub enum RegistryError {
 }
 
 impl Registry {
-    /// Namespaces that are held at once. Beyond, all are read again.
-    const HELD_MAX: usize = 4096;
+    /// Estimated memory for the decrypted records of all namespaces, and for their indexes.
+    const HELD_BYTES_MAX: usize = 1 << 30;
+    /// A larger namespace counts as this much. Every request needs its records, so they must fit into the cache.
+    const HELD_BYTES_PER_NAMESPACE_MAX: usize = Self::HELD_BYTES_MAX / 4;
+    /// Estimated memory for the compiled policies of all namespaces.
+    const COMPUTED_BYTES_MAX: usize = 64 << 20;
 
     /// None yet: they are read when somebody asks.
     pub fn new(cluster: Cluster, sealer: Arc<Sealer>) -> Self {
         Self {
             sealer,
-            held: RwLock::default(),
+            held: BoundedCache::new(Self::HELD_BYTES_MAX),
             written: Written::new(&cluster),
             reading: std::array::from_fn(|_| Mutex::default()),
             opened_lately: OpenedLately::default(),
+            computed: ComputedCache::new(Self::COMPUTED_BYTES_MAX),
             cluster,
         }
     }
@@ -133,8 +143,13 @@ impl Registry {
 
     /// Drops all records from memory, until somebody asks for them again.
     pub fn forget(&self) {
-        self.held.write().unwrap_or_else(PoisonError::into_inner).clear();
+        self.held.clear();
         self.opened_lately.forget();
+        self.computed.clear();
+    }
+
+    pub(crate) fn computed(&self) -> &ComputedCache {
+        &self.computed
     }
 
     /// Drafts a change of records as they are at one index.
@@ -201,11 +216,8 @@ impl Registry {
             read = self.read_with(namespace, keyring, deadline).await?;
         }
         let read = Arc::new(read);
-        let mut held = self.held.write().unwrap_or_else(PoisonError::into_inner);
-        if held.len() >= Self::HELD_MAX {
-            held.clear();
-        }
-        held.insert(namespace.clone(), read.clone());
+        let bytes = read.memory_bytes().min(Self::HELD_BYTES_PER_NAMESPACE_MAX);
+        self.held.insert(namespace.clone(), read.clone(), bytes);
         Ok(read)
     }
 
@@ -236,7 +248,6 @@ impl Registry {
     }
 
     fn held(&self, namespace: &NamespacePath) -> Option<Arc<Records>> {
-        let held = self.held.read().unwrap_or_else(PoisonError::into_inner);
-        held.get(namespace).cloned()
+        self.held.get(namespace)
     }
 }

@@ -2,9 +2,12 @@
 
 use super::{
     DamagedRecord, Record,
+    computed::Index,
+    record::Opened,
     stored::{self, Layout, Stored},
 };
 use crate::{
+    cache::BoundedCache,
     name::NamespacePath,
     seal::{Keyring, SYSTEM_NAMESPACE},
 };
@@ -14,11 +17,11 @@ use conclave_cluster::{
     state::StateView,
 };
 use std::{
-    any::Any,
+    any::{Any, TypeId},
     collections::{BTreeMap, BTreeSet},
     io,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -40,7 +43,10 @@ pub struct Records {
     stored: BTreeMap<Token, Stored>,
     /// Whether some were sealed with keys that are not known here.
     lack_keys: bool,
-    derived: Mutex<BTreeMap<String, Arc<dyn Any + Send + Sync>>>,
+    plaintext_bytes: usize,
+    derived: BoundedCache<String, Arc<dyn Any + Send + Sync>>,
+    /// By the type of the value. Shared with earlier and later `Records` that have the same inputs.
+    indexes: Mutex<BTreeMap<TypeId, Arc<Index>>>,
 }
 
 #[derive(Clone, Copy)]
@@ -63,8 +69,10 @@ impl Counter {
 const FEW: usize = 1_024;
 /// No entry's index.
 const NEVER: u64 = u64::MAX;
-/// The most that is kept of what is derived: beyond, it begins anew.
-const DERIVED_MAX: usize = 4096;
+/// Limits the keys and inline sizes of [`Records::derived`] values.
+const DERIVED_BYTES_MAX: usize = 1 << 20;
+/// Estimated memory of a namespace without records, with its built-in mounts.
+const EMPTY_BYTES: usize = 4096;
 
 impl Records {
     /// Reads them, but what was opened before and is still the same.
@@ -76,7 +84,7 @@ impl Records {
         namespace: &NamespacePath,
         held: Option<&(Arc<Self>, Option<BTreeSet<SecretId>>)>,
     ) -> io::Result<Self> {
-        match held {
+        let records = match held {
             Some((held, Some(written)))
                 if held.counter.is_some()
                     && held.keyring.is_same_as(&keyring)
@@ -85,7 +93,41 @@ impl Records {
                 held.updated(view, written)
             }
             held => Self::read(view, keyring, namespace, held.map(|(held, _)| &**held)),
+        }?;
+        if let Some((held, _)) = held {
+            records.inherit_indexes(held);
         }
+        Ok(records)
+    }
+
+    /// Takes over the indexes whose inputs have not changed.
+    fn inherit_indexes(&self, earlier: &Self) {
+        let mut indexes = earlier.indexes().clone();
+        indexes.retain(|_, index| self.inputs(index.kinds).eq(earlier.inputs(index.kinds)));
+        *self.indexes() = indexes;
+    }
+
+    /// Identifies the records of these kinds. An unchanged record keeps its allocation from one read to the next.
+    /// A damaged record could be of any kind, so it counts for all.
+    fn inputs(&self, kinds: &'static [&'static str]) -> impl Iterator<Item = (Token, Option<*const Opened>)> {
+        self.stored
+            .iter()
+            .filter_map(move |(name, stored)| match &stored.opened {
+                Ok(opened) => {
+                    let is_input = kinds.iter().any(|kind| *kind == opened.kind);
+                    is_input.then_some((*name, Some(Arc::as_ptr(opened))))
+                }
+                Err(_) => Some((*name, None)),
+            })
+    }
+
+    fn indexes(&self) -> MutexGuard<'_, BTreeMap<TypeId, Arc<Index>>> {
+        self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Estimates the memory of the records and their indexes.
+    pub(super) fn memory_bytes(&self) -> usize {
+        EMPTY_BYTES + self.stored.values().map(Stored::memory_bytes).sum::<usize>()
     }
 
     /// The same in a later state, in which at most this was written.
@@ -152,8 +194,10 @@ impl Records {
             index: view.applied_index().unwrap_or(0),
             same_after: AtomicU64::new(NEVER),
             lack_keys: stored.values().any(Stored::lacks_keys),
+            plaintext_bytes: stored.values().map(Stored::plaintext_bytes).sum(),
             stored,
-            derived: Mutex::default(),
+            derived: BoundedCache::new(DERIVED_BYTES_MAX),
+            indexes: Mutex::default(),
         }
     }
 
@@ -277,6 +321,23 @@ impl Records {
         stored::unchanged(place, self.stored.get(&name))
     }
 
+    /// Returns the namespace's one value of type `T`, and rebuilds it only after a record of these kinds changed.
+    ///
+    /// `build` must read no other kind.
+    pub(crate) fn index_of<T: Any + Send + Sync, E>(
+        &self,
+        kinds: &'static [&'static str],
+        build: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
+        let new = || Arc::new(Index::new(kinds));
+        let index = self
+            .indexes()
+            .entry(TypeId::of::<T>())
+            .or_insert_with(new)
+            .clone();
+        index.get_or_build(self.plaintext_bytes, build)
+    }
+
     /// What somebody made of these records, made anew where it is not there or will not do any more.
     pub fn derived<T: Any + Send + Sync, E>(
         &self,
@@ -284,18 +345,78 @@ impl Records {
         will_do: impl FnOnce(&T) -> bool,
         make: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
-        let lock = || self.derived.lock().unwrap_or_else(PoisonError::into_inner);
-        let kept = lock().get(key).cloned();
-        let kept = kept.and_then(|kept| kept.downcast::<T>().ok());
+        let kept = self.derived.get(key).and_then(|kept| kept.downcast::<T>().ok());
         if let Some(kept) = kept.filter(|kept| will_do(kept)) {
             return Ok(kept);
         }
         let made = Arc::new(make()?);
-        let mut derived = lock();
-        if derived.len() >= DERIVED_MAX {
-            derived.clear();
-        }
-        derived.insert(key.to_owned(), made.clone());
+        self.derived
+            .insert(key.to_owned(), made.clone(), key.len() + size_of::<T>());
         Ok(made)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seal::OpenError;
+    use conclave_raft::codec;
+    use std::convert::Infallible;
+    use zeroize::Zeroizing;
+
+    fn record(kind: &str) -> Stored {
+        let opened = Opened::read(Zeroizing::new(codec::encode(&(kind, "name"))));
+        Stored {
+            secret: SecretId([0; 16]),
+            revision: 1,
+            sealed_revision: 1,
+            opened: opened.map(Arc::new),
+        }
+    }
+
+    fn records(stored: &[&Stored]) -> Records {
+        let numbered = (0..).zip(stored);
+        Records {
+            namespace: NamespacePath::root(),
+            keyring: Arc::new(Keyring::generate()),
+            counter_place: Place::KEYRING,
+            counter: None,
+            index: 0,
+            same_after: AtomicU64::new(NEVER),
+            stored: numbered
+                .map(|(number, &stored)| (Token([number; 16]), stored.clone()))
+                .collect(),
+            lack_keys: false,
+            plaintext_bytes: 0,
+            derived: BoundedCache::new(0),
+            indexes: Mutex::default(),
+        }
+    }
+
+    #[test]
+    fn an_index_is_rebuilt_only_when_a_record_of_its_kinds_changes() {
+        let (group, policy) = (record("group"), record("policy"));
+        let damaged = Stored {
+            opened: Err(OpenError::Malformed),
+            ..policy.clone()
+        };
+        let index = |records: &Records| {
+            records
+                .index_of(&["group"], || Ok::<_, Infallible>(0_u8))
+                .unwrap()
+        };
+        let earlier = records(&[&group, &policy]);
+        let first = index(&earlier);
+        let is_reused = |stored: &[&Stored]| {
+            let later = records(stored);
+            later.inherit_indexes(&earlier);
+            Arc::ptr_eq(&first, &index(&later))
+        };
+        assert!(is_reused(&[&group, &record("policy")]));
+        assert!(is_reused(&[&group]));
+        assert!(!is_reused(&[&record("group"), &policy]));
+        assert!(!is_reused(&[&group, &policy, &record("group")]));
+        assert!(!is_reused(&[&policy]));
+        assert!(!is_reused(&[&group, &damaged]));
     }
 }

@@ -76,6 +76,15 @@ impl Stored {
         opened.as_record()
     }
 
+    /// Estimates the memory of the plaintext, its parsed form and the index entries that point to it.
+    pub(super) fn memory_bytes(&self) -> usize {
+        512 + 8 * self.plaintext_bytes()
+    }
+
+    pub(super) fn plaintext_bytes(&self) -> usize {
+        self.opened.as_ref().map_or(0, |opened| opened.written().len())
+    }
+
     /// Whether it was sealed with keys that are not known here.
     pub(super) fn lacks_keys(&self) -> bool {
         matches!(self.opened, Err(OpenError::UnknownTerm(_)))

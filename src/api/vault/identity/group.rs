@@ -10,7 +10,10 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 use zeroize::Zeroizing;
 
@@ -83,6 +86,8 @@ impl Record for Changes {
 /// The groups of a namespace, as they were at one index.
 #[derive(Default)]
 pub(super) struct Groups {
+    /// Unique in this process, so that values computed from the groups can tell when they are outdated.
+    pub(super) generation: u64,
     by_id: BTreeMap<String, Arc<Group>>,
     by_name: HashMap<String, String>,
     by_alias: HashMap<(String, String), String>,
@@ -94,15 +99,15 @@ pub(super) struct Groups {
 impl Groups {
     /// Those of these records.
     pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
-        records.derived(
-            Group::KIND,
-            |_: &Self| true,
-            || {
-                let ids = records.names::<Group>();
-                let groups = ids.iter().filter_map(|id| records.get::<Group>(id).transpose());
-                Ok(Self::from_iter(groups.collect::<Result<Vec<_>, _>>()?))
-            },
-        )
+        static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
+        records.index_of(&[Group::KIND], || {
+            let ids = records.names::<Group>();
+            let groups = ids.iter().filter_map(|id| records.get::<Group>(id).transpose());
+            Ok(Self {
+                generation: NEXT_GENERATION.fetch_add(1, Ordering::Relaxed),
+                ..groups.collect::<Result<Self, DamagedRecord>>()?
+            })
+        })
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Group>> {

@@ -57,6 +57,11 @@ impl Known {
             .unchanged)
     }
 
+    /// A number that changes whenever any group of these records does.
+    pub(in crate::api::vault) fn groups_generation(records: &Records) -> Result<u64, DamagedRecord> {
+        Ok(Groups::of(records)?.generation)
+    }
+
     /// The id that the token says.
     pub(in crate::api::vault) fn id(&self) -> &str {
         &self.id

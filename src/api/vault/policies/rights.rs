@@ -8,7 +8,12 @@ use super::{
     stored::{Stored, find, in_force, present_ms},
 };
 use crate::{
-    api::Edge, identity::By, leases::Token, mounts::Namespace, operations::OperationError, registry::Records,
+    api::Edge,
+    identity::By,
+    leases::Token,
+    mounts::Namespace,
+    operations::OperationError,
+    registry::{ComputedCache, Records},
 };
 use conclave_cluster::command::Precondition;
 use std::sync::Arc;
@@ -16,8 +21,10 @@ use tokio::time::Instant;
 
 /// With more policies than this a token is judged by whether any changed, not by whether its own did.
 const JUDGED_ONE_BY_ONE_MAX: usize = 32;
-/// What is made for one person alone of policies with more text than this is made anew each time.
-const KEPT_FOR_ONE_BYTES_MAX: usize = 64 * 1024;
+/// Estimated memory of one compiled rule, without its path and parameters.
+const RULE_BYTES: usize = 256;
+/// An upper estimate of how much longer a policy's text gets when its templates are filled in.
+const TEMPLATE_GROWTH: usize = 16;
 
 /// What a token of this namespace may do, and by what that was judged. `root` does not count here.
 pub(in crate::api::vault) async fn rights(
@@ -42,13 +49,21 @@ pub(in crate::api::vault) async fn rights(
         holder = Some(known);
     }
     let records = registry.records(home, deadline).await?;
-    let judged = Judged {
+    let holder_version = match &holder {
+        Some(holder) => Some(HolderVersion {
+            entity: holder.unchanged,
+            groups: Known::groups_generation(&records)?,
+        }),
+        None => None,
+    };
+    let compiler = Compiler {
+        cache: registry.computed(),
         records: &records,
         namespace,
-        holder: holder.as_ref(),
+        holder: holder.as_ref().zip(holder_version),
         now_ms,
     };
-    let names = judged.names(token)?;
+    let names = compiler.names(token)?;
     if by == By::Records && names.len() <= JUDGED_ONE_BY_ONE_MAX {
         let mut found = Vec::new();
         for name in names.iter() {
@@ -56,113 +71,111 @@ pub(in crate::api::vault) async fn rights(
             unchanged.push(seen.unchanged);
             found.extend(in_force(seen.record, name, now_ms));
         }
-        return Ok((judged.together(&found, holder.as_ref())?.acl, unchanged));
+        return Ok((compiler.acl(&found)?, unchanged));
     }
     unchanged.push(records.unchanged());
-    Ok((judged.acl(&names)?, unchanged))
+    let found = names.iter().map(|name| find(&records, name, now_ms));
+    let found: Vec<_> = found.filter_map(Result::transpose).collect::<Result<_, _>>()?;
+    Ok((compiler.acl(&found)?, unchanged))
 }
 
-/// By what somebody is judged.
-struct Judged<'a> {
+/// Compiles a token's policies into an ACL, or finds the result in the node's cache.
+struct Compiler<'a> {
+    cache: &'a ComputedCache,
     records: &'a Records,
     namespace: &'a Namespace,
-    holder: Option<&'a Known>,
+    holder: Option<(&'a Known, HolderVersion)>,
     now_ms: u64,
 }
 
-/// The names of all policies that count for somebody, while they are as they were.
-struct Names {
+/// Changes whenever an entity or any group of its namespace does.
+#[derive(Clone, Copy, PartialEq)]
+struct HolderVersion {
+    entity: Precondition,
+    groups: u64,
+}
+
+/// The policies of a token, its entity and the entity's groups.
+struct PolicyNames {
     names: Arc<[String]>,
-    holder: Precondition,
+    holder: HolderVersion,
 }
 
-/// What several policies come to.
-struct Together {
+struct CompiledPolicies {
     acl: Arc<Acl>,
-    /// Until one of them ends, or something in one does.
-    until_ms: Option<u64>,
-    /// Whether they say something about who holds them, and how much text they have.
     is_templated: bool,
-    text_bytes: usize,
-    /// For whom it was made, where it was for somebody.
-    holder: Option<Precondition>,
+    /// The entity that the templates were filled in for.
+    holder: Option<HolderVersion>,
 }
 
-impl Judged<'_> {
+impl Compiler<'_> {
     fn names(&self, token: &Token) -> Result<Arc<[String]>, OperationError> {
-        let Some(holder) = self.holder else {
+        let Some((holder, version)) = self.holder else {
             return Ok(token.policies.as_slice().into());
         };
-        let names = self.records.derived(
-            // Whatever is in the names, no two lists are written alike.
-            &format!("{:?} {:?}", token.entity, token.policies),
-            |names: &Names| names.holder == holder.unchanged,
-            || {
-                let mut names = holder.policies(self.records)?;
-                names.extend(token.policies.iter().cloned());
-                names.sort_unstable();
-                names.dedup();
-                Ok::<_, OperationError>(Names {
-                    names: names.into(),
-                    holder: holder.unchanged,
-                })
-            },
-        )?;
-        Ok(names.names.clone())
-    }
-
-    /// What they come to, made anew only where it has to be.
-    fn acl(&self, names: &[String]) -> Result<Arc<Acl>, OperationError> {
-        let key = format!("{names:?}");
-        let of_anybody = self.kept(&key, names, None)?;
-        let Some(holder) = self.holder.filter(|_| of_anybody.is_templated) else {
-            return Ok(of_anybody.acl.clone());
+        let build = || {
+            let mut names = holder.policies(self.records)?;
+            names.extend(token.policies.iter().cloned());
+            names.sort_unstable();
+            names.dedup();
+            let bytes: usize = names.iter().map(|name| size_of::<String>() + name.len()).sum();
+            let names = PolicyNames {
+                names: names.into(),
+                holder: version,
+            };
+            Ok::<_, OperationError>((names, bytes))
         };
-        if of_anybody.text_bytes > KEPT_FOR_ONE_BYTES_MAX {
-            return Ok(self.together(&self.found(names)?, Some(holder))?.acl);
-        }
-        let key = format!("{:?} {key}", holder.id());
-        Ok(self.kept(&key, names, Some(holder))?.acl.clone())
+        // Debug formatting quotes the names, so different lists never share a key.
+        let key = format!("names {:?} {:?}", holder.id(), token.policies);
+        let is_current = |names: &PolicyNames| names.holder == version;
+        Ok(self.cache.get_or_build(&key, 0, is_current, build)?.names.clone())
     }
 
-    fn kept(
+    /// The cache key names the policies that exist, so tokens that differ only in unknown names share an ACL, and
+    /// writing another policy does not invalidate it.
+    fn acl(&self, policies: &[Arc<Stored>]) -> Result<Arc<Acl>, OperationError> {
+        let instances: Vec<u64> = policies.iter().map(|policy| policy.instance).collect();
+        let key = format!("acl {:?} {instances:?}", self.namespace.path.as_str());
+        let mut compiled = self.cached(&key, policies, None)?;
+        if let Some((holder, _)) = self.holder.filter(|_| compiled.is_templated) {
+            compiled = self.cached(&format!("{key} {:?}", holder.id()), policies, self.holder)?;
+        }
+        Ok(compiled.acl.clone())
+    }
+
+    fn cached(
         &self,
         key: &str,
-        names: &[String],
-        holder: Option<&Known>,
-    ) -> Result<Arc<Together>, OperationError> {
-        let unchanged = holder.map(|holder| holder.unchanged);
-        let will_do = |together: &Together| {
-            let lasts = together.until_ms.is_none_or(|until_ms| self.now_ms < until_ms);
-            lasts && together.holder == unchanged
+        policies: &[Arc<Stored>],
+        holder: Option<(&Known, HolderVersion)>,
+    ) -> Result<Arc<CompiledPolicies>, OperationError> {
+        let version = holder.map(|(_, version)| version);
+        let is_current = |compiled: &CompiledPolicies| {
+            let until_ms = compiled.acl.valid_until_ms();
+            compiled.holder == version && until_ms.is_none_or(|until_ms| self.now_ms < until_ms)
         };
-        self.records
-            .derived(key, will_do, || self.together(&self.found(names)?, holder))
-    }
-
-    fn found(&self, names: &[String]) -> Result<Vec<Arc<Stored>>, OperationError> {
-        let found = names.iter().map(|name| find(self.records, name, self.now_ms));
-        found.filter_map(Result::transpose).collect()
-    }
-
-    /// What these policies come to for somebody, or for anybody.
-    fn together(&self, found: &[Arc<Stored>], holder: Option<&Known>) -> Result<Together, OperationError> {
-        let namespace = &self.namespace.path;
-        let identity = match holder {
-            Some(holder) => holder.identity(self.records, namespace)?,
-            None => Identity::default(),
+        let text_bytes: usize = policies.iter().map(|policy| policy.kept().text.len()).sum();
+        let build = || {
+            let namespace = &self.namespace.path;
+            let (identity, filled_bytes) = match holder {
+                Some((holder, _)) => (
+                    holder.identity(self.records, namespace)?,
+                    TEMPLATE_GROWTH * text_bytes,
+                ),
+                None => (Identity::default(), text_bytes),
+            };
+            let granted = policies.iter().map(|policy| policy.granted(namespace));
+            let granted = granted.collect::<Result<Vec<_>, _>>()?;
+            let rules: usize = granted.iter().map(|granted| granted.policy.rule_count()).sum();
+            // An ACL can hold each rule twice: as written, and with lowercase names.
+            let bytes = 2 * (filled_bytes + rules * (RULE_BYTES + namespace.as_str().len()));
+            let compiled = CompiledPolicies {
+                is_templated: granted.iter().any(|granted| granted.policy.is_templated()),
+                acl: Arc::new(Acl::of(granted, &identity, self.now_ms)),
+                holder: version,
+            };
+            Ok::<_, OperationError>((compiled, bytes))
         };
-        let granted: Result<Vec<_>, _> = found.iter().map(|stored| stored.granted(namespace)).collect();
-        let granted = granted?;
-        let is_templated = granted.iter().any(|granted| granted.policy.is_templated());
-        let acl = Acl::of(granted, &identity, self.now_ms);
-        let ends = found.iter().filter_map(|stored| stored.kept().expires_ms);
-        Ok(Together {
-            until_ms: ends.chain(acl.valid_until_ms()).min(),
-            acl: Arc::new(acl),
-            is_templated,
-            text_bytes: found.iter().map(|stored| stored.kept().text.len()).sum(),
-            holder: holder.map(|holder| holder.unchanged),
-        })
+        self.cache.get_or_build(key, text_bytes, is_current, build)
     }
 }

@@ -12,7 +12,10 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{SystemTime, UNIX_EPOCH},
 };
 use tokio::time::Instant;
@@ -43,6 +46,8 @@ pub(super) struct Kept {
 
 /// A policy that lies in the registry, or is there from the start.
 pub(super) struct Stored {
+    /// Unique in this process. It identifies this version of the policy in cache keys.
+    pub(super) instance: u64,
     kept: Kept,
     /// Read once it is judged by. `None` within: only a later build understands it.
     policy: OnceLock<Option<Policy>>,
@@ -50,7 +55,9 @@ pub(super) struct Stored {
 
 impl From<Kept> for Stored {
     fn from(kept: Kept) -> Self {
+        static NEXT_INSTANCE: AtomicU64 = AtomicU64::new(0);
         Self {
+            instance: NEXT_INSTANCE.fetch_add(1, Ordering::Relaxed),
             kept,
             policy: OnceLock::new(),
         }

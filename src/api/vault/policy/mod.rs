@@ -84,6 +84,11 @@ impl Policy {
         read_as(text, rules::read).map(|rules| Self { rules })
     }
 
+    /// The number of `path` blocks.
+    pub(crate) fn rule_count(&self) -> usize {
+        self.rules.len()
+    }
+
     /// Whether it depends on who asks.
     pub fn is_templated(&self) -> bool {
         self.rules.iter().any(|rule| rule.path.is_templated())

@@ -43,8 +43,9 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .patch(Put, patch)
                 .delete(Delete, delete)
                 .fields(&[
-                    field(METADATA, Kind::Pairs, "What is to be said of it."),
-                    field(SEAL, Kind::Text, "It cannot have one of its own: only nothing."),
+                    field(METADATA, Kind::Pairs, "What is to be said of it.").informational(),
+                    field(SEAL, Kind::Text, "It cannot have one of its own: only nothing.")
+                        .rejected_by_handler(),
                 ]),
         ),
     ]

@@ -1,22 +1,26 @@
 //! How many requests there were of each source, at this node.
 
 use super::quota::Quota;
-use crate::identity::source_of;
+use crate::{cache::BoundedCache, identity::source_of};
 use hyper::{
     HeaderMap,
     header::{HeaderName, HeaderValue},
 };
 use std::{
-    collections::HashMap,
     net::IpAddr,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 use tokio::time::Instant;
 
 /// Counts by quota and [source](source_of).
-#[derive(Default)]
-pub(super) struct Counts(Mutex<HashMap<(u64, IpAddr), Counted>>);
+pub(super) struct Counts(BoundedCache<(u64, IpAddr), Arc<Mutex<Counted>>>);
+
+impl Default for Counts {
+    fn default() -> Self {
+        Self(BoundedCache::new(Self::BYTES_MAX))
+    }
+}
 
 struct Counted {
     interval_ends: Instant,
@@ -36,8 +40,8 @@ pub(super) struct Taken {
 }
 
 impl Counts {
-    /// So many are remembered. Beyond, counting begins anew.
-    const REMEMBERED: usize = 65_536;
+    /// Room for about 100,000 counters. Beyond that, the source that has been silent longest is forgotten.
+    const BYTES_MAX: usize = 16 << 20;
 
     /// Counts a request from there.
     pub(super) fn take(&self, quota: &Quota, from: IpAddr) -> Taken {
@@ -54,16 +58,9 @@ impl Counts {
             left: quota.requests(),
             blocked_until: None,
         };
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (quota.id, source_of(from));
-        if counts.len() >= Self::REMEMBERED && !counts.contains_key(&key) {
-            counts.retain(|_, counted| now < counted.interval_ends.max(counted.blocked_until.unwrap_or(now)));
-            // Else the next ones would have it looked through again.
-            if counts.len() > Self::REMEMBERED / 2 {
-                counts.clear();
-            }
-        }
-        let counted = counts.entry(key).or_insert_with(begun);
+        let (key, new) = ((quota.id, source_of(from)), || Arc::new(Mutex::new(begun())));
+        let counter = self.0.get_or_insert_with(key, size_of::<Mutex<Counted>>(), new);
+        let mut counted = counter.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(until) = counted.blocked_until.filter(|until| now < *until) {
             return Taken {
                 refused_for: Some(until - now),
@@ -150,11 +147,18 @@ mod tests {
     }
 
     #[test]
-    fn no_more_are_remembered_than_there_is_room_for() {
-        let (counts, quota, now) = (Counts::default(), quota(1.0, 60, 0), Instant::now());
-        for number in 0..u32::try_from(Counts::REMEMBERED).unwrap() + 10 {
-            counts.take_at(&quota, IpAddr::from(number.to_be_bytes()), now);
+    fn many_new_sources_do_not_reset_the_counter_of_an_active_one() {
+        let (counts, quota, now) = (
+            Counts(BoundedCache::new(4_096)),
+            quota(1.0, 60, 0),
+            Instant::now(),
+        );
+        let is_refused = |from| counts.take_at(&quota, from, now).refused_for.is_some();
+        assert!(!is_refused(HERE) && !is_refused(THERE));
+        for number in 0..1_000_u32 {
+            assert!(!is_refused(IpAddr::from(number.to_be_bytes())));
+            assert!(is_refused(HERE));
         }
-        assert!(counts.0.lock().unwrap().len() <= Counts::REMEMBERED);
+        assert!(!is_refused(THERE), "the silent source was evicted");
     }
 }

@@ -1,7 +1,7 @@
 //! By which quota a request is counted: the one that says most of it. No other counts beside that.
 
 use super::{super::super::address::Way, quota::Quota, settings::Settings};
-use crate::registry::{DamagedRecord, Records};
+use crate::registry::{DamagedRecord, Record, Records};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -54,7 +54,7 @@ struct OfMount {
 impl Table {
     /// What the records of the root say.
     pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
-        records.derived("vault quotas", |_: &Self| true, || Self::read(records))
+        records.index_of(&[Quota::KIND, Settings::KIND], || Self::read(records))
     }
 
     fn read(records: &Records) -> Result<Self, DamagedRecord> {
