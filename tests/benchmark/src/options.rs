@@ -32,6 +32,8 @@ pub enum Part {
     Get,
     /// Gets by a token through Vault's API beside those by a certificate through setec's.
     Kv,
+    /// The latency of a get while unauthenticated clients flood each route that needs no credential.
+    Flood,
     /// Accesses by an API key through Scaleway's API beside gets by a certificate through setec's.
     Scaleway,
     /// Puts, gets and logins through Vault's API beside OpenBao's, where its program is given.

@@ -7,6 +7,7 @@
 //! | `rates`           | put, get and poll beside etcd and the bare handler              |
 //! | `half`            | latency at half of the highest rate                            |
 //! | `kv`              | a get by a token beside one by a certificate                    |
+//! | `flood`           | a get while unauthenticated clients flood a route               |
 //! | `scaleway`        | an access by an API key beside a get by a certificate           |
 //! | `openbao`         | the same work through Vault's API beside OpenBao                |
 //! | `syncs`           | syncs of all processes, counted by the kernel's tracer          |
@@ -22,6 +23,7 @@
 
 mod accounts;
 mod disk;
+mod flood;
 mod half;
 mod hour;
 mod kv;
@@ -48,12 +50,13 @@ use ::conclave::bench::Secrets;
 
 /// Every section that is ever written.
 #[cfg(test)]
-pub const SECTIONS: [&str; 19] = [
+pub const SECTIONS: [&str; 20] = [
     crate::report::SUMMARY,
     "machine",
     "put",
     "get",
     "kv",
+    "flood",
     "scaleway",
     "openbao",
     "poll",
@@ -102,6 +105,9 @@ async fn run_parts(options: &Options, report: &Report<'_>) -> Result<(), Failure
     }
     if options.wants(Part::Kv) {
         report.write(&kv::run(options).await?)?;
+    }
+    if options.wants(Part::Flood) {
+        report.write(&flood::run(options).await?)?;
     }
     if options.wants(Part::Scaleway) {
         report.write(&scaleway::run(options).await?)?;
