@@ -70,7 +70,9 @@ pub struct Asked {
 /// Why a body was not read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
-    #[error("the request body has more than {limit_bytes} bytes")]
+    #[error(
+        "the request body has more than {limit_bytes} bytes; a secret's value must also fit limits.value_bytes"
+    )]
     TooLarge { limit_bytes: usize },
     #[error("the request body was not sent within {limit_ms} ms")]
     TooSlow { limit_ms: u64 },

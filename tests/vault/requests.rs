@@ -143,7 +143,7 @@ async fn sizes(vault: &Vault) {
     says(
         &vault.post("secret/data/there", of(200_000)).await,
         413,
-        "131072 bytes",
+        "131072 bytes; a secret's value must also fit limits.value_bytes",
     );
 }
 
