@@ -2,14 +2,50 @@
 //! guesses would have them busy with it. Only misses count: who has a key is not held up by its own joining, however many
 //! machines it brings.
 
+use super::Edge;
 use crate::{identity::source_of, operations::OperationError};
+use conclave_cluster::model::LeaseId;
 use std::{
     collections::HashMap,
     net::IpAddr,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+
+/// How long a node waits to apply a credential that another node may just have issued.
+const REPLICATION_WAIT: Duration = Duration::from_millis(100);
+
+/// Decides whether a token or key may be looked up. The caller [counts](Guesses::count) it if it is unknown.
+///
+/// An address over its limit causes no read barrier. Its valid credentials still work, because they are found in this node's
+/// own state: many clients can share the address of one that is misconfigured.
+pub(super) async fn allow_lookup(
+    edge: &Edge,
+    presented: &[u8],
+    from: IpAddr,
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    let Err(limited) = edge.guesses.allow(from) else {
+        return Ok(());
+    };
+    let lease = LeaseId(edge.sealer.keyring_by(deadline).await?.lease_id(presented));
+    if is_valid_locally(edge, lease)? {
+        return Ok(());
+    }
+    sleep(REPLICATION_WAIT).await;
+    if is_valid_locally(edge, lease)? {
+        Ok(())
+    } else {
+        Err(limited)
+    }
+}
+
+fn is_valid_locally(edge: &Edge, lease: LeaseId) -> Result<bool, OperationError> {
+    let view = edge.cluster.view();
+    let found = view.lease(lease, view.time_ms())?;
+    Ok(found.is_some_and(|found| found.is_living))
+}
 
 /// Counts misses by [source](source_of).
 pub struct Guesses {

@@ -25,10 +25,11 @@ pub(super) fn is_one(presented: &[u8]) -> bool {
 
 /// What a request's bearer presents.
 pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let credential = headers.get(AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, token) = credential.split_once(' ')?;
-    let token = Some(token.trim()).filter(|token| !token.is_empty());
-    token.filter(|_| scheme.eq_ignore_ascii_case("bearer"))
+    headers.get_all(AUTHORIZATION).iter().find_map(|credential| {
+        let (scheme, token) = credential.to_str().ok()?.split_once(' ')?;
+        let token = Some(token.trim()).filter(|token| !token.is_empty());
+        token.filter(|_| scheme.eq_ignore_ascii_case("bearer"))
+    })
 }
 
 /// Admits whoever holds the key that is presented.

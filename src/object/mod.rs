@@ -18,6 +18,7 @@ mod tree;
 
 use crate::plaintext::Plaintext;
 use base64::{Engine, engine::general_purpose::STANDARD};
+use std::collections::BTreeMap;
 use tree::Node;
 use zeroize::Zeroizing;
 
@@ -46,6 +47,9 @@ pub enum ObjectError {
     /// Too deep.
     #[error("it is nested more than {limit} levels deep")]
     TooDeep { limit: usize },
+    /// Too many values, counted at every depth.
+    #[error("it has more than {limit} values")]
+    TooManyValues { limit: usize },
 }
 
 /// What a JSON string means; `None` for any other value's text.
@@ -63,17 +67,56 @@ const DEPTH_MAX: usize = 128;
 impl Object {
     /// Reads a text.
     pub fn parse(text: &[u8]) -> Result<Self, ObjectError> {
-        Self::parse_within(text, DEPTH_MAX)
+        Self::parse_limited(0, usize::MAX, text)
     }
 
     /// Reads a text in which a value lies so many levels deep.
     pub fn parse_around(levels: usize, text: &[u8]) -> Result<Self, ObjectError> {
-        Self::parse_within(text, DEPTH_MAX + levels)
+        Self::parse_limited(levels, usize::MAX, text)
     }
 
-    fn parse_within(text: &[u8], depth_max: usize) -> Result<Self, ObjectError> {
+    /// Like [`Self::parse_around`], but stops after `values_max` values. Many small values cost far more CPU time than one
+    /// string of the same size.
+    pub(crate) fn parse_limited(levels: usize, values_max: usize, text: &[u8]) -> Result<Self, ObjectError> {
         let text = std::str::from_utf8(text).map_err(|_| ObjectError::NotText)?;
-        scan::object(text, depth_max).map(Self)
+        scan::object(text, DEPTH_MAX + levels, values_max).map(Self)
+    }
+
+    /// An object whose values are all strings.
+    pub(crate) fn of_strings(fields: &BTreeMap<&str, &str>) -> Self {
+        let field_bytes = fields
+            .iter()
+            .map(|(name, value)| string::quoted_bytes(name) + string::quoted_bytes(value) + 2);
+        let mut text = Zeroizing::new(Vec::with_capacity(field_bytes.sum::<usize>() + 2));
+        text.push(b'{');
+        for (position, (name, value)) in fields.iter().enumerate() {
+            if position > 0 {
+                text.push(b',');
+            }
+            string::quote(name, &mut text);
+            text.push(b':');
+            string::quote(value, &mut text);
+        }
+        text.push(b'}');
+        Self(text)
+    }
+
+    /// This object with its top-level keys in ASCII lowercase. Fails if two keys then collide.
+    pub(crate) fn with_lowercase_keys(&self) -> Result<Self, ObjectError> {
+        // A key that is quoted again is never longer than it was, so the buffer does not grow.
+        let mut text = Zeroizing::new(Vec::with_capacity(self.0.len()));
+        text.push(b'{');
+        for (position, (mut name, value)) in self.fields().enumerate() {
+            if position > 0 {
+                text.push(b',');
+            }
+            name.make_ascii_lowercase();
+            string::quote(&name, &mut text);
+            text.push(b':');
+            text.extend_from_slice(value.as_bytes());
+        }
+        text.push(b'}');
+        Self::parse_around(1, &text)
     }
 
     /// What a value is for those who know only objects.
@@ -196,13 +239,7 @@ impl Object {
     }
 
     fn of_one_field(name: &str, text: &str) -> Self {
-        let mut object = Zeroizing::new(Vec::with_capacity(name.len() + string::quoted_bytes(text) + 5));
-        object.extend_from_slice(b"{\"");
-        object.extend_from_slice(name.as_bytes());
-        object.extend_from_slice(b"\":");
-        string::quote(text, &mut object);
-        object.push(b'}');
-        Self(object)
+        Self::of_strings(&BTreeMap::from([(name, text)]))
     }
 }
 

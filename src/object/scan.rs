@@ -5,11 +5,17 @@ use std::collections::HashSet;
 use zeroize::Zeroizing;
 
 /// The text of the one object that a text consists of.
-pub(super) fn object(text: &str, depth_max: usize) -> Result<Zeroizing<Vec<u8>>, ObjectError> {
+pub(super) fn object(
+    text: &str,
+    depth_max: usize,
+    values_max: usize,
+) -> Result<Zeroizing<Vec<u8>>, ObjectError> {
     let mut scanner = Scanner {
         text,
         at: 0,
         depth_max,
+        values: 0,
+        values_max,
         // Never longer than what came, so that it never moves and leaves no copy behind.
         compact: Zeroizing::new(Vec::with_capacity(text.len())),
     };
@@ -34,12 +40,21 @@ struct Scanner<'a> {
     text: &'a str,
     at: usize,
     depth_max: usize,
+    /// Values seen so far, at any depth.
+    values: usize,
+    values_max: usize,
     compact: Zeroizing<Vec<u8>>,
 }
 
 impl<'a> Scanner<'a> {
     /// One value, which lies in so many others.
     fn value(&mut self, depth: usize) -> Result<(), ObjectError> {
+        if self.values == self.values_max {
+            return Err(ObjectError::TooManyValues {
+                limit: self.values_max,
+            });
+        }
+        self.values += 1;
         match self.next() {
             Some(b'{' | b'[') if depth == self.depth_max => Err(ObjectError::TooDeep {
                 limit: self.depth_max,
@@ -173,7 +188,15 @@ mod tests {
                 ObjectError::DuplicateKey { at: 13 },
             ),
         ] {
-            assert_eq!(object(text, 8).err(), Some(error), "{text}");
+            assert_eq!(object(text, 8, usize::MAX).err(), Some(error), "{text}");
         }
+    }
+
+    #[test]
+    fn scanning_stops_at_the_first_value_over_the_limit() {
+        assert!(object(r#"{"a":[1,{}]}"#, 8, 4).is_ok());
+        // The malformed end is never reached.
+        let error = object(r#"{"a":[1,{},2,!"#, 8, 4).err();
+        assert_eq!(error, Some(ObjectError::TooManyValues { limit: 4 }));
     }
 }

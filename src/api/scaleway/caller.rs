@@ -11,7 +11,7 @@ use super::{
     place::{self, Place},
 };
 use crate::{
-    api::{Edge, admission, admission::NotAdmitted, keyed},
+    api::{Edge, admission, admission::NotAdmitted, guesses, keyed},
     grants::{Principal, PrincipalKind},
     identity::{Basis, By, Identity, Judge, Judgement, Unidentified, Unjudged},
     leases::{self, Allowed, ApiKey, Lease, Permission, ProjectRights, Reminder},
@@ -213,10 +213,13 @@ async fn identify(
     }
     // Another node may have made it just now. To ask is work, of which each source has its share.
     admission::admit_anybody(edge, parts, Dialect::Scaleway, Action::Login)?;
+    let from = Arrival::of(&parts.extensions).connection.remote.ip();
+    guesses::allow_lookup(edge, presented.as_bytes(), from, deadline).await?;
     let found = edge.leases.find_now::<ApiKey>(&root, by, deadline).await?;
     if let Some(found) = found.and_then(with_rights) {
         return Ok(found);
     }
+    edge.guesses.count(from);
     let reminder = Reminder::bearer(&presented);
     let by = leases::By::Bearer(reminder.as_bytes());
     let expired = edge.leases.find::<Reminder>(&root, by, 0, deadline).await?;

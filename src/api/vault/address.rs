@@ -1,7 +1,7 @@
 //! Where a request goes: its namespace, which header and path name together, and what is mounted there. The table of routes
 //! knows the path by what answers at the mount, wherever that lies: `team/kv/data/a` as `/kv2/data/a`.
 
-use super::{errors::Refusal, paths, policy::Operation};
+use super::{audit_path, errors::Refusal, paths, policy::Operation};
 use crate::{
     api::Edge,
     identity::{AskedPath, By},
@@ -160,26 +160,6 @@ impl Way {
         Some(self.path.get(mounted.path.len()..).unwrap_or_default())
     }
 
-    /// The path in the one spelling by which it is judged: capitals make no difference in the names of users, roles, entities
-    /// and groups. Else a rule for one could be walked round.
-    pub(super) fn spelled(&self) -> Arc<str> {
-        let names: &[&str] = match self.mounted.as_ref().map(|mounted| mounted.mount.engine) {
-            Some(Engine::Userpass) => &["users/"],
-            Some(Engine::Approle | Engine::Jwt | Engine::Oidc | Engine::Kubernetes) => &["role/"],
-            Some(Engine::Cert) => &["certs/", "crls/"],
-            Some(Engine::Identity) => &["entity/name/", "group/name/"],
-            _ => return self.path.clone(),
-        };
-        let has_name = |rest: &str| names.iter().any(|names| rest.starts_with(names));
-        match self.rest() {
-            Some(rest) if has_name(rest) && rest.contains(char::is_uppercase) => {
-                let mount = self.path.strip_suffix(rest).unwrap_or_default();
-                format!("{mount}{}", rest.to_lowercase()).into()
-            }
-            _ => self.path.clone(),
-        }
-    }
-
     /// What a request for it asked, as its records say it: by a token with these policies, and by which lease, if it is one.
     pub(super) fn asked(
         &self,
@@ -191,7 +171,7 @@ impl Way {
         Arc::new(AskedPath {
             namespace: namespace.map(str::to_owned),
             operation: operation.as_str().to_owned(),
-            path: told(&self.path).to_owned(),
+            path: audit_path::redacted(&self.path),
             policies: some(policies),
             token: token.map(|token| token.to_string()),
         })
@@ -254,29 +234,6 @@ pub(super) fn prefix(engine: Engine) -> &'static str {
         // The table has no routes there.
         Engine::Unsupported => "unsupported",
     }
-}
-
-/// A path as records have it: without what only its sender may know, and no longer than any that leads somewhere.
-fn told(path: &str) -> &str {
-    /// Behind the first are the names in a cubbyhole. Behind the others old clients name a token.
-    const END_THERE: [&str; 10] = [
-        "cubbyhole",
-        "auth/token/lookup",
-        "auth/token/lookup-accessor",
-        "auth/token/renew",
-        "auth/token/revoke",
-        "auth/token/revoke-accessor",
-        "auth/token/revoke-orphan",
-        "sys/wrapping/lookup",
-        "sys/wrapping/rewrap",
-        "sys/wrapping/unwrap",
-    ];
-    const BYTES_MAX: usize = 1_024;
-    let goes_on = |end: &&str| path.strip_prefix(*end).is_some_and(|rest| rest.starts_with('/'));
-    let path = END_THERE.into_iter().find(goes_on).unwrap_or(path);
-    let mut ends = (0..=path.len().min(BYTES_MAX)).rev();
-    let end = ends.find(|end| path.is_char_boundary(*end));
-    &path[..end.unwrap_or_default()]
 }
 
 /// As many names as a record has room for: it is kept for long, and each request has one.
@@ -366,23 +323,6 @@ fn with_path(uri: &Uri, path: &str) -> Result<Uri, Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn records_have_paths_without_tokens_and_not_without_end() {
-        for (path, expected) in [
-            ("secret/data/s.abc", "secret/data/s.abc"),
-            ("auth/token/lookup/s.abc", "auth/token/lookup"),
-            ("cubbyhole/for-you", "cubbyhole"),
-            ("cubbyholes/a", "cubbyholes/a"),
-            ("auth/token/lookup-self", "auth/token/lookup-self"),
-            ("auth/token/roles/lookup", "auth/token/roles/lookup"),
-            ("sys/wrapping/unwrap/w.abc/d", "sys/wrapping/unwrap"),
-        ] {
-            assert_eq!(told(path), expected);
-        }
-        assert_eq!(told(&"ü".repeat(5_000)).len(), 1_024);
-        assert_eq!(told(&format!("a{}", "ü".repeat(5_000))).len(), 1_023);
-    }
 
     #[test]
     fn records_have_the_policies_that_fit() {

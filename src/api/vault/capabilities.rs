@@ -27,12 +27,20 @@ use std::{collections::BTreeMap, sync::Arc};
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     const PATHS: Field = field("paths", Kind::Texts, "The paths that are asked about.");
     const PATH: Field = field("path", Kind::Texts, "The former name of `paths`.");
+    const NAMESPACE: Field = field(
+        "namespace",
+        Kind::Text,
+        "Select a namespace with the `X-Vault-Namespace` header.",
+    )
+    .rejected();
+    const OWN_TOKEN: Field =
+        field("token", Kind::Text, "The caller's own token is always used.").informational();
     vec![
         (
             "/sys/capabilities-self",
             At::new("What the own token may do on some paths.")
                 .write(Action::Info, of_self)
-                .fields(&[PATHS, PATH])
+                .fields(&[PATHS, PATH, OWN_TOKEN, NAMESPACE])
                 .on(Terms::UNRECORDED),
         ),
         (

@@ -21,6 +21,8 @@ use std::{fmt::Display, time::Duration};
 pub(super) enum Refusal {
     /// No token was presented.
     TokenMissing,
+    /// The presented token is unknown, revoked or expired.
+    InvalidToken,
     /// Not recognised, or over a limit.
     NotAdmitted(NotAdmitted),
     /// The token that a request is about does not live.
@@ -35,6 +37,8 @@ pub(super) enum Refusal {
     UnsupportedPath,
     /// The body was not read.
     Body(BodyError),
+    /// The body of a request that needs no token is too large.
+    UnauthenticatedBodyTooLarge { limit_bytes: usize },
     /// The body is no JSON object.
     Json(ObjectError),
     /// A patch that does not say what it is.
@@ -75,10 +79,12 @@ impl Refusal {
     /// Says to whoever has no token that lives what else gives one.
     pub(super) fn where_tokens_are_lost(self) -> Self {
         match self {
-            Self::TokenMissing | Self::NotAdmitted(NotAdmitted::Unidentified) => Self::Forbidden(format!(
-                "{DENIED}: beginning this and giving it up want a token that allows it; where every one is lost, `conclave \
+            Self::TokenMissing | Self::InvalidToken | Self::NotAdmitted(NotAdmitted::Unidentified) => {
+                Self::Forbidden(format!(
+                    "{DENIED}: beginning this and giving it up want a token that allows it; where every one is lost, `conclave \
                  vault root-token` makes another"
-            )),
+                ))
+            }
             other => other,
         }
     }
@@ -160,6 +166,8 @@ fn answer(refusal: &Refusal) -> Answer {
             StatusCode::FORBIDDEN,
             &format!("{DENIED}: the request has no token (X-Vault-Token)"),
         ),
+        // Vault Agent and Vault Proxy log in again only if the error contains "invalid token".
+        Refusal::InvalidToken => refuse(StatusCode::FORBIDDEN, &format!("{DENIED}: invalid token")),
         Refusal::BadToken => refuse(StatusCode::FORBIDDEN, "bad token"),
         Refusal::NotAdmitted(
             NotAdmitted::Unidentified | NotAdmitted::UnknownDevice | NotAdmitted::UnknownKey,
@@ -193,6 +201,12 @@ fn answer(refusal: &Refusal) -> Answer {
             };
             refuse(status, &error.to_string())
         }
+        Refusal::UnauthenticatedBodyTooLarge { limit_bytes } => refuse(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            &format!(
+                "the request body has more than {limit_bytes} bytes, the limit for paths that need no token"
+            ),
+        ),
         Refusal::Json(error) => bad(&format!("failed to decode JSON input: {error}")),
         Refusal::Untyped => {
             bad("Content-Type: mime: no media type; PATCH requires application/merge-patch+json")
@@ -289,6 +303,7 @@ mod tests {
         };
         for (refusal, status, words) in [
             (Refusal::TokenMissing, 403, "permission denied"),
+            (Refusal::InvalidToken, 403, "permission denied: invalid token"),
             (NotAdmitted::Unidentified.into(), 403, "permission denied"),
             (OperationError::Denied.into(), 403, "permission denied"),
             (OperationError::NotFound.into(), 404, r#"{"errors":[]}"#),

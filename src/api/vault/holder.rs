@@ -10,7 +10,7 @@ use super::{
     policy::Operation,
 };
 use crate::{
-    api::{self, Edge, admission},
+    api::{self, Edge, admission, guesses},
     grants::{Grants, Principal, PrincipalKind},
     identity::{AskedPath, Identity, Unidentified},
     leases::{Lease, Token},
@@ -20,7 +20,7 @@ use crate::{
     server::Arrival,
 };
 use axum::extract::FromRequestParts;
-use hyper::{HeaderMap, header::AUTHORIZATION, http::request::Parts};
+use hyper::{HeaderMap, http::request::Parts};
 use std::{convert::Infallible, sync::Arc};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -49,17 +49,17 @@ pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) ->
     }
     let deadline = edge.deadline();
     let way = Way::of(&parts.extensions).clone();
-    let (identified, held) = identify(edge, parts, &way, deadline).await?;
-    let is_missing = matches!(identified, Err(Unidentified::TokenMissing));
-    let account = held.as_ref().map(|held| named(held.token.account()));
-    let caller = admission::admit_on_account(edge, parts, identified, account, Dialect::Vault, asked.action);
-    let mut caller = caller.map_err(|refusal| {
-        if is_missing {
-            Refusal::TokenMissing
-        } else {
-            refusal.into()
+    let (identified, held) = match identify(edge, parts, &way, deadline).await? {
+        Identified::As(identity, held) => (identity, held),
+        Identified::Not(reason, refusal) => {
+            // Only logs and counts the failure.
+            let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Vault, asked.action);
+            return Err(refusal);
         }
-    })?;
+    };
+    let account = held.as_ref().map(|held| named(held.token.account()));
+    let mut caller =
+        admission::admit_on_account(edge, parts, Ok(identified), account, Dialect::Vault, asked.action)?;
     let way = belonging::way(edge, parts, way, held.as_ref()).await?;
     caller.asked = Some(asked_by(held.as_ref(), &way, asked));
     let bearer = judge::judge(edge, &mut caller, parts, way, held, asked).await?;
@@ -91,7 +91,7 @@ pub(super) async fn let_share_holder_in(
         Operation::Read => None,
         _ => identify(edge, parts, &way, edge.deadline()).await.ok(),
     };
-    let Some((Ok(identity), held)) = identified else {
+    let Some(Identified::As(identity, held)) = identified else {
         return let_anybody_in(edge, parts, asked).await;
     };
     let account = held.as_ref().map(|held| named(held.token.account()));
@@ -112,21 +112,31 @@ fn asked_by(held: Option<&Held>, way: &Way, asked: Asked) -> Arc<AskedPath> {
     }
 }
 
+/// The result of looking up a request's token.
+#[allow(clippy::large_enum_variant, reason = "it is only returned and taken apart")]
+enum Identified {
+    As(Identity, Option<Held>),
+    /// The reason for the log, and the response.
+    Not(Unidentified, Refusal),
+}
+
 /// Whose token it is. Its policies are about its own namespace and those below. Where it is known and there is no lease, it is
 /// the root token of a development cluster.
-async fn identify(
-    edge: &Edge,
-    parts: &Parts,
-    way: &Way,
-    deadline: Instant,
-) -> Result<(Result<Identity, Unidentified>, Option<Held>), Refusal> {
+async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> Result<Identified, Refusal> {
     let presented = token(&parts.headers);
     let connection = &Arrival::of(&parts.extensions).connection;
     let identified = edge.identifier.identify_by_token(connection, presented);
-    let (Err(Unidentified::TokenUnknown), Some(presented)) = (&identified, presented) else {
-        return Ok((identified, None));
+    let denied = || Refusal::from(admission::NotAdmitted::Unidentified);
+    let presented = match (identified, presented) {
+        (Ok(identity), _) => return Ok(Identified::As(identity, None)),
+        (Err(Unidentified::TokenUnknown), Some(presented)) => presented,
+        (Err(reason @ Unidentified::TokenMissing), _) => {
+            return Ok(Identified::Not(reason, Refusal::TokenMissing));
+        }
+        (Err(reason), _) => return Ok(Identified::Not(reason, denied())),
     };
     let from = connection.remote.ip();
+    guesses::allow_lookup(edge, presented, from, deadline).await?;
     let on_the_way: Vec<&Namespace> = way.above.iter().chain([&way.namespace]).collect();
     let elsewhere = belonging::elsewhere(edge, &on_the_way, presented, from, deadline).await?;
     let namespaces: Vec<&Namespace> = on_the_way.iter().copied().chain(&elsewhere).collect();
@@ -135,12 +145,17 @@ async fn identify(
         .leases
         .presented_in::<Token>(&homes, presented, from, deadline)
         .await?;
+    if found.is_none() {
+        edge.guesses.count(from);
+        return Ok(Identified::Not(Unidentified::TokenUnknown, Refusal::InvalidToken));
+    }
     // Elsewhere than where it is bound to a token is none; nor is one that may do everything, outside its namespace.
     let is_usable = |(at, token): &(usize, Lease<Token>)| {
         token.content.is_usable_from(from) && (*at < on_the_way.len() || !token.content.is_root())
     };
     let Some((at, token)) = found.filter(is_usable) else {
-        return Ok((identified, None));
+        // Not `InvalidToken`: a client that logged in again would be denied again.
+        return Ok(Identified::Not(Unidentified::TokenUnknown, denied()));
     };
     let namespace = namespaces[at].clone();
     let identity = Identity {
@@ -149,7 +164,7 @@ async fn identify(
         // Its policies decide, on the path of each request.
         grants: Arc::new(Grants::all()),
     };
-    Ok((Ok(identity), Some(Held { token, namespace })))
+    Ok(Identified::As(identity, Some(Held { token, namespace })))
 }
 
 fn named(name: String) -> Principal {
@@ -168,11 +183,8 @@ pub(super) fn is_of_development(edge: &Edge, arrival: &Arrival, token: &str) -> 
 /// The token that is presented: in Vault's own header, or else as a bearer's.
 pub(super) fn token(headers: &HeaderMap) -> Option<&[u8]> {
     let own = headers.get(TOKEN).map(|token| token.as_bytes());
-    let token = own.filter(|token| !token.is_empty()).or_else(|| {
-        let mut credentials = headers.get_all(AUTHORIZATION).iter();
-        credentials.find_map(|credential| credential.as_bytes().strip_prefix(b"Bearer "))
-    });
-    token.filter(|token| !token.is_empty())
+    let own = own.filter(|token| !token.is_empty());
+    own.or_else(|| api::keyed::bearer(headers).map(str::as_bytes))
 }
 
 #[cfg(test)]
@@ -196,6 +208,10 @@ mod tests {
                 Some("a"),
             ),
             (&[("X-Vault-Token", ""), ("Authorization", "Bearer b")], Some("b")),
+            (
+                &[("Authorization", "Basic YTpi"), ("Authorization", "bearer b")],
+                Some("b"),
+            ),
             (&[("Authorization", "Basic YTpi")], None),
             (&[("X-Vault-Token", "")], None),
             (&[], None),

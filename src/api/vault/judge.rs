@@ -6,12 +6,13 @@
 
 use super::{
     address::Way,
-    body::Body,
+    body::{Body, BodyFormat},
     errors::Refusal,
-    fields, kv, paths, policies,
-    policy::{Acl, Operation, Parameters, Request},
+    fields::FieldSource,
+    kv, paths, policies,
+    policy::{Acl, Operation, Parameters, Request, TypedBody},
     query,
-    routes::Terms,
+    routes::{Field, Terms},
     wrapping,
 };
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
     audit::Subject,
     identity::{Basis, By, Judge, Judgement, Unjudged},
     leases::{self, Lease, Token},
-    mounts::Namespace,
+    mounts::{Engine, Namespace},
     name::{FullName, NamespacePath, SecretName},
     object::Object,
     operations::{Caller, OperationError},
@@ -178,7 +179,10 @@ pub(super) async fn judge(
         let denied = edge
             .operations
             .deny(caller, asked.action, question.subject(), deadline);
-        return Err(denied.await.into());
+        return Err(match denied.await {
+            OperationError::Denied if decision.is_token_invalid => Refusal::InvalidToken,
+            error => error.into(),
+        });
     };
     if let Some(limit) = permission.limit {
         parts.uri = query::with_limit(&parts.uri, limit)?;
@@ -214,12 +218,22 @@ struct Question {
     way: Arc<Way>,
     /// As policies see it.
     path: Arc<str>,
-    query: Option<String>,
-    fields: Option<Object>,
+    parameters: RequestParameters,
     /// For how long its answer is to be wrapped.
     wrap_for: Option<Duration>,
     /// The secret that it is about.
     secret: Option<FullName>,
+}
+
+/// The parameters that the handler will read. A write ignores its query, and a read ignores its body.
+enum RequestParameters {
+    /// There are none, or no policy looks at them.
+    None,
+    Query(String),
+    Body {
+        object: Arc<Object>,
+        declared: Arc<[Field]>,
+    },
 }
 
 impl Question {
@@ -233,18 +247,28 @@ impl Question {
         let wrap_for = wrapping::wanted(&parts.headers)?;
         let is_write = matches!(asked.operation, Operation::Update | Operation::Patch);
         let is_ruled = held.is_some_and(|held| !held.token.content.is_root());
-        let fields = if is_write && is_ruled && !asked.terms.takes_a_file {
-            fields::parsed(&Body::read_early(edge, &mut parts.extensions).await?)?
+        let parameters = if !is_write {
+            let query = parts.uri.query().map(query::without_listing);
+            query.map_or(RequestParameters::None, RequestParameters::Query)
+        } else if is_ruled && !asked.terms.takes_a_file {
+            let object = Body::read_early(edge, &mut parts.extensions).await?.to_object()?;
+            let format = parts.extensions.get::<BodyFormat>();
+            let declared = format
+                .and_then(|format| format.declared.clone())
+                .unwrap_or_default();
+            object.map_or(RequestParameters::None, |object| RequestParameters::Body {
+                object,
+                declared,
+            })
         } else {
-            None
+            RequestParameters::None
         };
         Ok(Self {
             asked,
             secret: secret_at(&way),
-            path: paths::judged(&way.spelled(), asked.operation),
+            path: paths::judged(&way.path, asked.operation),
             way,
-            query: parts.uri.query().map(query::without_listing),
-            fields,
+            parameters,
             wrap_for,
         })
     }
@@ -254,10 +278,10 @@ impl Question {
     }
 
     fn request(&self, operation: Operation) -> Request<'_> {
-        let parameters = match (&self.fields, &self.query) {
-            (Some(fields), _) => Parameters::Body(fields),
-            (None, Some(query)) => Parameters::Query(query),
-            (None, None) => Parameters::None,
+        let parameters = match &self.parameters {
+            RequestParameters::None => Parameters::None,
+            RequestParameters::Query(query) => Parameters::Query(query),
+            RequestParameters::Body { object, declared } => Parameters::Typed(TypedBody { object, declared }),
         };
         Request {
             namespace: self.namespace(),
@@ -266,6 +290,15 @@ impl Question {
             parameters,
             wrap_for: self.wrap_for,
         }
+    }
+
+    /// The path without its trailing slash, if the handler may ignore that slash: `DELETE sys/mounts/kv/` removes
+    /// `sys/mounts/kv`. In the name of a secret the slash is significant.
+    fn path_without_slash(&self) -> Option<&str> {
+        let engine = self.way.mounted.as_ref()?.mount.engine;
+        let names_secret = matches!(engine, Engine::KvV1 | Engine::KvV2 | Engine::Cubbyhole);
+        let is_single = matches!(self.asked.operation, Operation::Read | Operation::Delete);
+        self.path.strip_suffix('/').filter(|_| is_single && !names_secret)
     }
 
     fn subject(&self) -> Subject<'_> {
@@ -324,6 +357,8 @@ struct Decision {
     permission: Option<Permission>,
     /// As it was found for this.
     token: Option<Lease<Token>>,
+    /// The token turned out to be revoked or expired.
+    is_token_invalid: bool,
     acl: Option<Arc<Acl>>,
     by: Vec<Precondition>,
 }
@@ -344,6 +379,7 @@ impl PolicyJudge {
                 limit: None,
             }),
             token: self.held.as_ref().map(|held| held.token.clone()),
+            is_token_invalid: false,
             acl: None,
             by: by_what,
         };
@@ -376,7 +412,10 @@ impl PolicyJudge {
         match found {
             Some(token) => decision.token = Some(token),
             None if self.held.is_none() || self.is_use_spent.load(Ordering::Acquire) => {}
-            None => decision.permission = None,
+            None => {
+                decision.permission = None;
+                decision.is_token_invalid = true;
+            }
         }
         Ok(decision)
     }
@@ -418,7 +457,11 @@ impl PolicyJudge {
             return Ok(self.may_do_anything(acl).then_some(ordinary));
         }
         let allowed = |operation| {
-            let allowed = acl.decide(&self.question.request(operation))?;
+            let request = self.question.request(operation);
+            let mut allowed = acl.decide(&request)?;
+            if let Some(path) = self.question.path_without_slash() {
+                allowed.with_sudo &= acl.decide(&Request { path, ..request })?.with_sudo;
+            }
             (allowed.with_sudo || !terms.want_sudo_to(self.question.asked.operation)).then_some(Permission {
                 has_sudo: allowed.with_sudo,
                 limit: allowed.limit,

@@ -11,7 +11,9 @@
 //! | `judge`       | whether that may do what is asked for                                      |
 //! | `keyed`       | whoever presents a key of another API, and which paths that opens          |
 //! | `belonging`   | in which namespace a token or a lease lies                                 |
-//! | `body`        | a request's body                                                           |
+//! | `audit_path`  | a path as the audit log records it                                         |
+//! | `body`        | a request's parameters, parsed once for policies and handlers              |
+//! | `form`        | form-encoded parameters                                                    |
 //! | `call`        | what most handlers begin with                                              |
 //! | `fields`      | what a request says, read as leniently as Vault reads it                   |
 //! | `listing`     | lists of names                                                             |
@@ -32,6 +34,7 @@
 //! Differences from upstream and their reasons are in `docs/api/vault.md`.
 
 mod address;
+mod audit_path;
 mod belonging;
 mod body;
 mod call;
@@ -40,6 +43,7 @@ mod cubbyhole;
 mod envelope;
 mod errors;
 mod fields;
+mod form;
 #[cfg(test)]
 mod fuzz;
 mod help;

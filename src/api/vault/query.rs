@@ -82,7 +82,7 @@ pub(super) fn without_listing(query: &str) -> String {
 /// The same address with another `limit`.
 pub(super) fn with_limit(uri: &Uri, limit: u64) -> Result<Uri, Refusal> {
     let pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-    let pairs = pairs.filter(|(name, _)| matches!(name.as_ref(), "list" | "scan" | "after"));
+    let pairs = pairs.filter(|(name, _)| name != "limit");
     let query = form_urlencoded::Serializer::new(String::new())
         .extend_pairs(pairs)
         .append_pair("limit", &limit.to_string())
@@ -143,6 +143,7 @@ mod tests {
             with("/secret/metadata/a%2Fb?list=true&limit=9"),
             "/secret/metadata/a%2Fb?list=true&limit=7"
         );
+        assert_eq!(with("/a?limit=9&other=1"), "/a?other=1&limit=7");
         assert_eq!(with("/secret/metadata/"), "/secret/metadata/?limit=7");
     }
 }

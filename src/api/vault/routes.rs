@@ -5,9 +5,9 @@ pub(super) use super::help::{Field, Kind, field};
 
 use super::{
     address::{self, Way},
-    body::Body,
+    body::{Body, BodyFormat, BodyLimit},
     errors::{Refusal, invalid},
-    fields::Fields,
+    fields::{Fields, Location},
     help::Help,
     holder,
     judge::{self, Asked},
@@ -66,6 +66,8 @@ pub(super) struct Terms {
     pub(super) leaves_no_record: bool,
     /// What is written there is a file: it has no fields that policies could look at.
     pub(super) takes_a_file: bool,
+    /// Field names are case-insensitive. Vault decodes these bodies into Go structs, and its CLI relies on that.
+    pub(super) ignores_field_case: bool,
 }
 
 /// Looks, by all that was committed before, whether there is what a request's path names.
@@ -95,6 +97,7 @@ impl Terms {
         is_there: None,
         leaves_no_record: false,
         takes_a_file: false,
+        ignores_field_case: false,
     };
     pub(super) const WANTS_SUDO: Self = Self {
         wants_sudo: true,
@@ -151,9 +154,14 @@ impl Terms {
 pub(super) fn table(paths: impl IntoIterator<Item = (&'static str, At)>) -> Router<Arc<Edge>> {
     let paths: Vec<_> = paths.into_iter().collect();
     let help = Arc::new(Help::of(&paths));
-    let routed = |route, at| {
-        let help = help.clone();
-        Routed(Arc::new(Route { route, at, help }))
+    let routed = |route, at: At| {
+        let (help, declared) = (help.clone(), Arc::from(at.fields.as_slice()));
+        Routed(Arc::new(Route {
+            route,
+            at,
+            declared,
+            help,
+        }))
     };
     let add = |router: Router<_>, (route, at)| {
         let routed = any(routed(Some(route), at));
@@ -173,8 +181,18 @@ struct Route {
     /// `None`: no path of the table.
     route: Option<&'static str>,
     at: At,
+    /// The fields of `at`, shared with each request.
+    declared: Arc<[Field]>,
     help: Arc<Help>,
 }
+
+/// Routes whose body is the caller's own JSON, which may have any number of values.
+const DATA_ROUTES: [&str; 4] = [
+    "/kv1/{*path}",
+    "/kv2/data/{*path}",
+    "/cubbyhole/{*path}",
+    "/sys/wrapping/wrap",
+];
 
 /// What is done at a path by one operation.
 #[derive(Clone)]
@@ -329,6 +347,11 @@ impl Route {
             return Err(invalid("operation only available in root namespace"));
         }
         let operation = operation(&parts)?;
+        let is_write = matches!(operation, Operation::Update | Operation::Patch);
+        // A handler that ignores the slash would write to a path that a policy denies.
+        if is_write && Way::of(&parts.extensions).path.ends_with('/') {
+            return Err(Refusal::WriteToFolder);
+        }
         if operation == Operation::Patch {
             check_patch(&parts.headers)?;
         }
@@ -345,6 +368,8 @@ impl Route {
                 holder::token(&parts.headers).is_none_or(wrapping::is_wrapping_token)
             }
         };
+        let format = self.body_format(&parts, operation, is_for_anybody);
+        parts.extensions.insert(format);
         match at.terms.callers {
             _ if is_for_anybody => {
                 holder::let_anybody_in(&edge, &mut parts, asked).await?;
@@ -366,7 +391,7 @@ impl Route {
         // Who has no rights to the path is not told what can be done there.
         let deed = deed.ok_or(Refusal::UnsupportedOperation)?;
         Fields::check_query(parts.uri.query(), &at.fields)?;
-        if matches!(operation, Operation::Update | Operation::Patch) && !at.fields.is_empty() {
+        if is_write && at.fields.iter().any(|field| field.location == Location::Body) {
             let body = Body::read_early(&edge, &mut parts.extensions).await?;
             Fields::read(&body)?.check(&at.fields)?;
         }
@@ -379,6 +404,23 @@ impl Route {
             Some(wrap) => wrap.answer(&edge, response).await,
             None => response,
         })
+    }
+
+    fn body_format(&self, parts: &Parts, operation: Operation, is_for_anybody: bool) -> BodyFormat {
+        let terms = self.at.terms;
+        let is_for_key_holders =
+            matches!(terms.callers, Callers::ShareHolders(theirs) if theirs.contains(&operation));
+        let limit = if is_for_anybody || is_for_key_holders {
+            BodyLimit::Unauthenticated
+        } else if self.route.is_some_and(|route| DATA_ROUTES.contains(&route)) {
+            BodyLimit::Data
+        } else {
+            BodyLimit::Parameters
+        };
+        let mut format = BodyFormat::new(parts, limit);
+        format.ignores_case = terms.ignores_field_case;
+        format.declared = Some(self.declared.clone());
+        format
     }
 }
 

@@ -24,39 +24,57 @@ pub(super) use table::{Setting, Table, setting};
 use super::errors::Refusal;
 use crate::object::{self, Object, ObjectError};
 use conclave_cluster::model::Version;
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// How deep a value lies in a body.
 const LEVELS: usize = 1;
 
 /// A body's fields.
-pub(super) struct Fields(Option<Object>);
+pub(super) struct Fields(Option<Arc<Object>>);
 
 impl From<Object> for Fields {
     fn from(object: Object) -> Self {
-        Self(Some(object))
+        Self(Some(Arc::new(object)))
     }
 }
 
-/// The fields of a body, for whoever looks at them before its handler does.
+/// What [`Fields`] are read from: a request's [`Body`](super::body::Body), which is already parsed, or JSON text.
+pub(super) trait FieldSource {
+    /// `None`: there are no fields.
+    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal>;
+}
+
+impl FieldSource for [u8] {
+    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal> {
+        Ok(parsed(self)?.map(Arc::new))
+    }
+}
+
+impl<const LENGTH: usize> FieldSource for [u8; LENGTH] {
+    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal> {
+        self.as_slice().to_object()
+    }
+}
+
+/// Parses JSON text whose size is already limited.
 pub(super) fn parsed(body: &[u8]) -> Result<Option<Object>, Refusal> {
-    // Clients written in Go send that where they have nothing to say: `vault write -f`.
-    if body.trim_ascii() == b"null" {
+    parse_json(body, usize::MAX).map_err(Refusal::Json)
+}
+
+/// Parses a JSON body with at most `values_max` values. `None`: it is empty.
+pub(super) fn parse_json(body: &[u8], values_max: usize) -> Result<Option<Object>, ObjectError> {
+    // Go clients send `null` for a request without parameters, such as `vault write -f`.
+    if matches!(body.trim_ascii(), b"" | b"null") {
         return Ok(None);
     }
-    match Object::parse_around(LEVELS, body) {
-        Ok(object) => Ok(Some(object)),
-        Err(ObjectError::Empty) => Ok(None),
-        // Go's clients write so that they say nothing.
-        Err(ObjectError::NotAnObject) if body.trim_ascii() == b"null" => Ok(None),
-        Err(error) => Err(Refusal::Json(error)),
-    }
+    Object::parse_limited(LEVELS, values_max, body).map(Some)
 }
 
 impl Fields {
     /// Reads a body; an empty one has none.
-    pub(super) fn read(body: &[u8]) -> Result<Self, Refusal> {
-        parsed(body).map(Self)
+    pub(super) fn read(body: &(impl FieldSource + ?Sized)) -> Result<Self, Refusal> {
+        body.to_object().map(Self)
     }
 
     /// The text of a field that is there.
@@ -76,6 +94,16 @@ impl Fields {
                 None => Err(Refusal::field(name, "it must be an object")),
             },
         }
+    }
+
+    /// The fields of a nested object that Vault decodes into a Go struct, which matches names case-insensitively.
+    pub(super) fn nested_ignoring_case(&self, name: &'static str) -> Result<Option<Self>, Refusal> {
+        let Some(object) = self.object(name)? else {
+            return Ok(None);
+        };
+        let object = object.with_lowercase_keys();
+        let object = object.map_err(|_| Refusal::field(name, "two of its keys differ only in case"))?;
+        Ok(Some(object.into()))
     }
 
     /// A text. A number is the one that it came as, and `null` is none.
@@ -121,7 +149,11 @@ impl Fields {
 
     /// What the caller said and nobody knows here, to be told so.
     pub(super) fn unknown(&self, known: &[&str]) -> Vec<String> {
-        let names = self.0.iter().flat_map(Object::fields).map(|(name, _)| name);
+        let names = self
+            .0
+            .iter()
+            .flat_map(|object| object.fields())
+            .map(|(name, _)| name);
         let mut unknown: Vec<Zeroizing<String>> =
             names.filter(|name| !known.contains(&name.as_str())).collect();
         unknown.sort_unstable_by(|a, b| a.as_str().cmp(b.as_str()));
@@ -137,7 +169,7 @@ impl Fields {
 }
 
 /// What a text or a number says; `None` for a list or an object.
-fn plain(text: &str) -> Option<Zeroizing<String>> {
+pub(super) fn plain(text: &str) -> Option<Zeroizing<String>> {
     match object::text_of(text) {
         Some(text) => Some(text),
         None => (!text.starts_with(['{', '['])).then(|| Zeroizing::new(text.to_owned())),
@@ -158,7 +190,8 @@ pub(super) fn flag(text: &str) -> Option<bool> {
     }
 }
 
-fn integer(text: &str) -> Option<i64> {
+/// The whole number that a JSON value stands for.
+pub(super) fn integer(text: &str) -> Option<i64> {
     match text {
         "null" | "false" | "\"\"" => Some(0),
         "true" => Some(1),

@@ -1,7 +1,10 @@
 //! Fields that say more than one thing: texts, versions, pairs.
 
 use super::{Fields, integer, plain, version};
-use crate::{api::vault::errors::Refusal, object};
+use crate::{
+    api::vault::{body::VALUES_MAX, errors::Refusal},
+    object,
+};
 use conclave_cluster::model::Version;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, value::RawValue};
@@ -25,7 +28,14 @@ impl Fields {
         if !text.starts_with('[') {
             let text = plain(text).ok_or_else(wrong)?;
             let texts = text.split(',').map(|text| text.trim().to_owned());
-            return Ok(Some(texts.filter(|text| !text.is_empty()).collect()));
+            let texts: Vec<String> = texts.take(VALUES_MAX + 1).collect();
+            if texts.len() > VALUES_MAX {
+                return Err(Refusal::field(
+                    name,
+                    format!("it has more than {VALUES_MAX} items"),
+                ));
+            }
+            return Ok(Some(texts.into_iter().filter(|text| !text.is_empty()).collect()));
         }
         let list: Vec<&RawValue> = serde_json::from_str(text).map_err(|_| wrong())?;
         let texts = list

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     api::{Answer, Edge},
+    mounts::Engine,
     operations::{ChangeRecord, OperationError},
     registry::Record,
 };
@@ -27,10 +28,15 @@ pub(in crate::api::vault) fn is_there<'a, R: Record>(
     deadline: Instant,
 ) -> BoxFuture<'a, Result<bool, OperationError>> {
     Box::pin(async move {
-        let (path, mounted) = (way.spelled(), way.mounted.as_ref());
-        let Some(mounted) = mounted else { return Ok(false) };
-        let rest = path.strip_prefix(&mounted.path).unwrap_or_default();
+        let (Some(mounted), Some(rest)) = (&way.mounted, way.rest()) else {
+            return Ok(false);
+        };
         let name = rest.split('/').nth(1).unwrap_or_default();
+        // Only token roles have case-sensitive names.
+        let name = match mounted.mount.engine {
+            Engine::Token => name.to_owned(),
+            _ => name.to_lowercase(),
+        };
         let record = format!("{}/{name}", mounted.mount.accessor);
         let found = standing::find_now::<R>(edge, &way.namespace.home, record, deadline);
         Ok(found.await?.is_some())

@@ -18,6 +18,7 @@ use super::{
     holder::Holder,
     judge::Bearer,
     paths::Rest,
+    policy::Policy,
     routes::At,
     times,
 };
@@ -27,7 +28,7 @@ use crate::{
     registry::{DamagedRecord, Record},
 };
 use axum::extract::State;
-use conclave_cluster::model::Action;
+use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use serde::Serialize;
 use std::sync::Arc;
 use stored::{DEFAULT, Kept, RESPONSE_WRAPPING, Stored};
@@ -304,11 +305,17 @@ async fn store(
 ) -> Result<(), OperationError> {
     let built_in = stored::built_in(name);
     let (operations, home) = (&edge.operations, address.home());
+    let is_upgrading = edge.cluster.view().meta().rules_version < CHECKED_RETENTION;
     let change = |present: Result<Option<Arc<Stored>>, DamagedRecord>| {
         // What does not open any more can be written anew.
         let present = present.ok().flatten();
         let present = present.as_ref().or(built_in.as_ref());
-        make(present.map(|present| present.kept())).map(|kept| Some(kept.into()))
+        let kept = make(present.map(|present| present.kept()))?;
+        // An older node could not parse it, and would fail every request of the tokens that have it.
+        if is_upgrading && Policy::parse(&kept.text).is_ok_and(|policy| policy.has_unsupported_grants()) {
+            return Err(OperationError::NeedsUpgrade);
+        }
+        Ok(Some(Stored::from(kept)))
     };
     operations
         .change_record::<Stored>(caller, home, name, &change, edge.deadline())

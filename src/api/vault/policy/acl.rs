@@ -101,7 +101,9 @@ impl Acl {
             (Rights::Ruled(rules), Some(needed)) => {
                 let (rules, path) = rules.about(namespace, path);
                 let rule = rules.decisive(&path, operation.is_listing());
-                rule.is_some_and(|rule| rule.capabilities().contains(needed))
+                let second = rules.second_list_rule(&path).filter(|_| operation.is_listing());
+                let permits = |rule: &Rule| rule.capabilities().contains(needed);
+                rule.is_some_and(permits) && second.is_none_or(permits)
             }
         }
     }
@@ -114,9 +116,12 @@ impl Acl {
             Rights::Ruled(rules) => rules,
         };
         let (rules, path) = rules.about(request.namespace, request.path);
-        rules
-            .decisive(&path, request.operation.is_listing())?
-            .decide(request)
+        let is_listing = request.operation.is_listing();
+        let allowed = rules.decisive(&path, is_listing)?.decide(request)?;
+        match rules.second_list_rule(&path).filter(|_| is_listing) {
+            Some(second) => Some(allowed.and(second.decide(request)?)),
+            None => Some(allowed),
+        }
     }
 
     /// What may be done on a path, as Vault's API names it: `deny` for nothing, `root` for everything.
@@ -126,7 +131,16 @@ impl Acl {
             Rights::Root(_) => vec![Rule::DENY],
             Rights::Ruled(rules) => {
                 let (rules, path) = rules.about(namespace, path);
-                names(rules.decisive(&path, true))
+                let mut granted = names(rules.decisive(&path, true));
+                if let Some(second) = rules.second_list_rule(&path) {
+                    let also = second.capabilities().names();
+                    granted.retain(|name| !matches!(*name, "list" | "scan") || also.contains(name));
+                }
+                if granted.is_empty() {
+                    vec![Rule::DENY]
+                } else {
+                    granted
+                }
             }
         }
     }
@@ -252,11 +266,23 @@ impl Rules {
         let exact = |path: &str| self.exact.get(path);
         exact(path)
             .or_else(|| exact(bare?))
-            .or_else(|| self.inexact(path))
-            .or_else(|| self.inexact(bare?))
+            .or_else(|| Some(self.inexact(path)?.1))
+            .or_else(|| Some(self.inexact(bare?)?.1))
     }
 
-    fn inexact(&self, path: &str) -> Option<&Rule> {
+    /// A rule that a list must satisfy in addition to the decisive one: a more specific pattern that matches only without the
+    /// trailing slash, such as `kv/+/private` compared with `kv/*`.
+    fn second_list_rule(&self, path: &str) -> Option<&Rule> {
+        let bare = path.strip_suffix('/')?;
+        if self.exact.contains_key(path) || self.exact.contains_key(bare) {
+            return None;
+        }
+        let (first_weight, _) = self.inexact(path)?;
+        let (weight, rule) = self.inexact(bare)?;
+        (weight > first_weight).then_some(rule)
+    }
+
+    fn inexact(&self, path: &str) -> Option<(Weight, &Rule)> {
         let prefix = self.longest_prefix(path);
         let least = prefix.map(|(prefix, _)| Weight::of_prefix(prefix.len()));
         let weightier = self
@@ -266,8 +292,8 @@ impl Rules {
         let mut matching = weightier.filter(|(pattern, _)| pattern.matches(path));
         matching
             .next()
-            .map(|(_, rule)| rule)
-            .or(prefix.map(|(_, rule)| rule))
+            .map(|(pattern, rule)| (pattern.weight(), rule))
+            .or(least.zip(prefix.map(|(_, rule)| rule)))
     }
 
     fn longest_prefix(&self, path: &str) -> Option<(&str, &Rule)> {
@@ -473,6 +499,34 @@ mod tests {
             assert_eq!(allows(&acl, List, path), is_allowed, "{path}");
         }
         assert!(!allows(&acl, Read, "bar/"));
+    }
+
+    #[test]
+    fn a_list_must_also_satisfy_a_more_specific_pattern_without_the_slash() {
+        let acl = acl(&[r#"
+            path "kv/*"           { capabilities = ["list", "scan"] }
+            path "kv/+/private"   { capabilities = ["deny"] }
+            path "kv/+/readable"  { capabilities = ["read"] }
+            path "kv/+/paged"     { capabilities = ["list"] pagination_limit = 5 }
+            path "kv/b/private/*" { capabilities = ["list"] }
+        "#]);
+        for (path, is_allowed) in [
+            ("kv/a/private/", false),
+            ("kv/a/readable/", false),
+            ("kv/a/other/", true),
+            ("kv/b/private/", true),
+        ] {
+            assert_eq!(allows(&acl, List, path), is_allowed, "{path}");
+            assert_eq!(acl.might(&ROOT, path, List), is_allowed, "{path}");
+            assert_eq!(
+                acl.capabilities(&ROOT, path).contains(&"list"),
+                is_allowed,
+                "{path}"
+            );
+        }
+        assert!(!allows(&acl, Scan, "kv/a/private/"));
+        let paged = acl.decide(&request(List, "kv/a/paged/"));
+        assert_eq!(paged.and_then(|allowed| allowed.limit), Some(5));
     }
 
     #[test]
@@ -706,32 +760,42 @@ mod tests {
                 .iter()
                 .find(|(pattern, _)| pattern == path && !has_wildcard(pattern))
         };
+        let specificity = |pattern: &str| {
+            let pluses = std::cmp::Reverse(pattern.matches('+').count());
+            (
+                pattern.find(['+', '*']),
+                !pattern.ends_with('*'),
+                pluses,
+                pattern.len(),
+            )
+        };
         let inexact = |path: &str| {
             let matching = rules.iter().filter(|(pattern, _)| {
                 has_wildcard(pattern) && plainly_matches(pattern.as_bytes(), path.as_bytes(), true)
             });
-            matching.max_by(|(one, _), (other, _)| {
-                let first = |pattern: &str| pattern.find(['+', '*']);
-                let pluses = |pattern: &str| pattern.matches('+').count();
-                first(one)
-                    .cmp(&first(other))
-                    .then(other.ends_with('*').cmp(&one.ends_with('*')))
-                    .then(pluses(other).cmp(&pluses(one)))
-                    .then(one.len().cmp(&other.len()))
-                    .then(one.cmp(other))
-            })
+            matching.max_by_key(|(pattern, _)| (specificity(pattern), pattern.clone()))
+        };
+        let granted = |decisive: &str| -> Vec<&'static str> {
+            let same = || rules.iter().filter(|(pattern, _)| pattern == decisive);
+            if same().any(|(_, names)| names.is_none()) {
+                return Vec::new();
+            }
+            same().filter_map(|(_, names)| names.clone()).flatten().collect()
         };
         let Some((decisive, _)) = exact(path).or(exact(bare)).or(inexact(path)).or(inexact(bare)) else {
             return vec!["deny"];
         };
-        let same = || rules.iter().filter(|(pattern, _)| pattern == decisive);
-        let mut names: Vec<_> = same().filter_map(|(_, names)| names.clone()).flatten().collect();
+        let mut names = granted(decisive);
+        if let Some((second, _)) = inexact(bare)
+            && has_wildcard(decisive)
+            && specificity(second) > specificity(decisive)
+            && !granted(second).contains(&"list")
+        {
+            names.retain(|name| *name != "list");
+        }
         names.sort_unstable();
         names.dedup();
-        if names.is_empty() || same().any(|(_, names)| names.is_none()) {
-            return vec!["deny"];
-        }
-        names
+        if names.is_empty() { vec!["deny"] } else { names }
     }
 
     /// Byte by byte, trying each length of a part for a `+`.

@@ -18,6 +18,9 @@ path "auth/token/revoke-self" {
 path "sys/capabilities-self" {
   capabilities = ["update"]
 }
+path "sys/internal/ui/resultant-acl" {
+  capabilities = ["read"]
+}
 
 # Who it belongs to.
 path "identity/entity/id/{{identity.entity.id}}" {
@@ -28,6 +31,9 @@ path "identity/entity/name/{{identity.entity.name}}" {
 }
 
 # Leases whose id it knows.
+path "sys/renew" {
+  capabilities = ["update"]
+}
 path "sys/leases/renew" {
   capabilities = ["update"]
 }
@@ -48,6 +54,14 @@ path "sys/wrapping/lookup" {
   capabilities = ["update"]
 }
 path "sys/wrapping/unwrap" {
+  capabilities = ["update"]
+}
+
+# Hash functions.
+path "sys/tools/hash" {
+  capabilities = ["update"]
+}
+path "sys/tools/hash/*" {
   capabilities = ["update"]
 }
 "#;
@@ -97,6 +111,9 @@ mod tests {
             ("identity/entity/id/e-1", &["read"]),
             ("identity/entity/id/e-2", &["deny"]),
             ("cubbyhole/a", &["create", "delete", "list", "read", "update"]),
+            ("sys/renew", &["update"]),
+            ("sys/tools/hash/sha2-512", &["update"]),
+            ("sys/tools/random", &["deny"]),
             ("secret/data/a", &["deny"]),
         ] {
             assert_eq!(acl.capabilities(&root, path), capabilities, "{path}");

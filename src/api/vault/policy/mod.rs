@@ -8,6 +8,7 @@
 //! | `request`     | what somebody wants to do, and how they may                              |
 //! | `permissions` | what the rules for one path come to, and whether a request keeps them    |
 //! | `parameters`  | what a request says, compared with the values that a rule names          |
+//! | `values`      | allowed and denied values, matched as the handler will read them         |
 //! | `keys_filter` | which keys of a list its reader is shown                                 |
 //! | `identity`    | who asks, filled into paths that name them                               |
 //! | `spelling`    | names in which capitals make no difference                               |
@@ -15,7 +16,8 @@
 //! | `acl`         | somebody's policies as one, and its decisions                            |
 //! | `built_in`    | the policies that are there from the start                               |
 //!
-//! OpenBao 2.6.2 is the reference, for the language and for the matcher. Differences are in `docs/api/vault.md`.
+//! The references are OpenBao 2.6.2 and Vault 2.0. The syntax of either is accepted, and the stricter decision applies.
+//! Differences are in `docs/api/vault-differences.md`.
 
 mod acl;
 mod built_in;
@@ -32,13 +34,14 @@ mod permissions;
 mod request;
 mod rules;
 mod spelling;
+mod values;
 
 pub use acl::{Acl, Granted};
 pub use built_in::{DEFAULT, RESPONSE_WRAPPING};
 pub use identity::{Alias, Entity, Filling, Group, Identity};
 pub use keys_filter::KeysFilter;
 pub use outline::RuleOutline;
-pub use parameters::Parameters;
+pub use parameters::{Parameters, TypedBody};
 pub use request::{Allowed, Operation, Request};
 pub(super) use {
     lexer::Number,
@@ -92,6 +95,11 @@ impl Policy {
     /// Whether it depends on who asks.
     pub fn is_templated(&self) -> bool {
         self.rules.iter().any(|rule| rule.path.is_templated())
+    }
+
+    /// Whether it has `subscribe`, `subscribe_event_types` or `recover`. Nodes before state machine version 9 cannot parse these.
+    pub(super) fn has_unsupported_grants(&self) -> bool {
+        self.rules.iter().any(|rule| rule.has_unsupported_grant)
     }
 }
 

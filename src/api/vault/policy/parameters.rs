@@ -5,8 +5,12 @@ use super::{
     lexer::Number,
     parser::{Node, Value},
 };
-use crate::object::{self, Object};
+use crate::{
+    api::vault::fields::{Field, Kind, Location},
+    object::{self, Object},
+};
 use serde_json::value::RawValue;
+use zeroize::Zeroizing;
 
 /// What a request says beside its path.
 #[derive(Clone, Copy)]
@@ -16,9 +20,19 @@ pub enum Parameters<'a> {
     Body(&'a Object),
     /// Its query, as it came.
     Query(&'a str),
+    /// The fields of its body, with the types that its handler reads them as.
+    Typed(TypedBody<'a>),
+}
+
+/// A parsed body and the fields that its route declares.
+#[derive(Clone, Copy)]
+pub struct TypedBody<'a> {
+    pub(in crate::api::vault) object: &'a Object,
+    pub(in crate::api::vault) declared: &'a [Field],
 }
 
 /// One parameter's value.
+#[derive(Clone, Copy)]
 pub(super) enum Given<'a> {
     /// As JSON without white space.
     Json(&'a str),
@@ -30,11 +44,27 @@ impl Parameters<'_> {
     pub(super) fn all(&self, mut is_right: impl FnMut(&str, Given<'_>) -> bool) -> bool {
         match self {
             Self::None => true,
-            Self::Body(object) => object
+            Self::Body(object) | Self::Typed(TypedBody { object, .. }) => object
                 .fields()
                 .all(|(name, value)| is_right(&name, Given::Json(value))),
             Self::Query(query) => form_urlencoded::parse(query.as_bytes())
                 .all(|(name, value)| is_right(&name, Given::Text(&value))),
+        }
+    }
+
+    /// The type that the handler reads a parameter as. `name` is in lowercase.
+    pub(super) fn kind(&self, name: &str) -> Option<Kind> {
+        match self {
+            Self::None | Self::Body(_) => None,
+            // The query parameters that select data, such as `version`, are integers.
+            Self::Query(_) => Some(Kind::Integer),
+            Self::Typed(body) => {
+                let field = body
+                    .declared
+                    .iter()
+                    .find(|field| field.name == name && field.location == Location::Body);
+                field.map(|field| field.kind)
+            }
         }
     }
 
@@ -61,6 +91,14 @@ impl Parameters<'_> {
 }
 
 impl Given<'_> {
+    /// Its text, if it is a string.
+    pub(super) fn string(&self) -> Option<Zeroizing<String>> {
+        match *self {
+            Self::Json(json) => object::text_of(json),
+            Self::Text(text) => Some(Zeroizing::new(text.to_owned())),
+        }
+    }
+
     /// Whether it is one of these values. Of no value at all, each is one.
     pub(super) fn is_among(&self, values: &[Value]) -> bool {
         let is = |value: &Value| match (value, self) {
@@ -76,7 +114,7 @@ impl Given<'_> {
 }
 
 /// A star at the beginning or the end stands for any text, but a star alone only for itself.
-fn matches(pattern: &str, text: &str) -> bool {
+pub(super) fn matches(pattern: &str, text: &str) -> bool {
     if pattern.len() < 2 {
         return pattern == text;
     }

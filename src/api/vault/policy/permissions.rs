@@ -5,6 +5,7 @@ use super::{
     parameters::Parameters,
     parser::Value,
     request::{Allowed, Operation, Request},
+    values::{is_allowed, is_denied},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -138,16 +139,11 @@ impl Permissions {
         let denies_all = self.denied.contains_key(OTHERS);
         parameters.all(|name, value| {
             let name = name.to_lowercase();
-            let is_denied = denies_all
-                || self
-                    .denied
-                    .get(&name)
-                    .is_some_and(|values| value.is_among(values));
-            let is_allowed = self
-                .allowed
-                .get(&name)
-                .map_or(allows_others, |values| value.is_among(values));
-            is_allowed && !is_denied
+            let kind = parameters.kind(&name);
+            let (denied, allowed) = (self.denied.get(&name), self.allowed.get(&name));
+            !denies_all
+                && !denied.is_some_and(|values| is_denied(&value, kind, values))
+                && allowed.map_or(allows_others, |values| is_allowed(&value, kind, values))
         })
     }
 

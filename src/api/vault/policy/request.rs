@@ -86,4 +86,14 @@ impl Allowed<'_> {
         limit: None,
         keys: None,
     };
+
+    /// What remains if two rules both apply.
+    pub(super) fn and(self, other: Self) -> Self {
+        let limits = self.limit.into_iter().chain(other.limit);
+        Self {
+            with_sudo: self.with_sudo && other.with_sudo,
+            limit: limits.filter(|limit| *limit > 0).min().or(self.limit),
+            keys: self.keys.or(other.keys),
+        }
+    }
 }

@@ -19,7 +19,12 @@ pub(super) struct PathRule {
     /// The last millisecond in which it holds.
     pub(super) until_ms: Option<u64>,
     pub(super) rule: Rule,
+    /// It grants access to a feature of Vault that does not exist here.
+    pub(super) has_unsupported_grant: bool,
 }
+
+/// Capabilities for Vault's event notifications and snapshot recovery. They only grant access, so ignoring them is safe.
+const UNSUPPORTED_CAPABILITIES: [&str; 2] = ["subscribe", "recover"];
 
 /// The most of them in one policy.
 pub(super) const RULES_MAX: usize = 10_000;
@@ -59,6 +64,7 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
     }
     let template = Template::parse(path).ok_or_else(|| Fault::at(at, "`{{` and `}}` do not match"))?;
     let (mut permissions, mut is_denied, mut until_ms) = (Permissions::default(), false, None);
+    let mut has_unsupported_grant = false;
     let mut add = |to: &mut Permissions, capability| match capability {
         Some(capability) => to.capabilities.insert(capability),
         None => is_denied = true,
@@ -67,8 +73,19 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
         match name.as_str() {
             "capabilities" => {
                 for node in list(node)? {
-                    add(&mut permissions, capability(node)?);
+                    if matches!(&node.value, Value::Text(name) if UNSUPPORTED_CAPABILITIES.contains(&name.as_str()))
+                    {
+                        has_unsupported_grant = true;
+                    } else {
+                        add(&mut permissions, capability(node)?);
+                    }
                 }
+            }
+            "subscribe_event_types" => {
+                for node in list(node)? {
+                    text(node)?;
+                }
+                has_unsupported_grant = true;
             }
             "policy" => {
                 for capability in shorthand(node)? {
@@ -128,10 +145,11 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
         path: template,
         until_ms,
         rule,
+        has_unsupported_grant,
     })
 }
 
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 13] = [
     "capabilities",
     "policy",
     "comment",
@@ -144,6 +162,7 @@ const KEYS: [&str; 12] = [
     "pagination_limit",
     "list_scan_response_keys_filter_path",
     "mfa_methods",
+    "subscribe_event_types",
 ];
 
 /// `None`: what takes all others away.
@@ -310,6 +329,11 @@ mod tests {
             ("capabilities = [\"read\", \"patch\",]", "patch read"),
             ("capabilities = [\"read\"] capabilities = [\"scan\"]", "read scan"),
             ("policy = \"read\"", "list read"),
+            ("capabilities = [\"subscribe\", \"recover\"]", ""),
+            (
+                "capabilities = [\"read\", \"subscribe\"] subscribe_event_types = [\"*\"]",
+                "read",
+            ),
             ("policy = \"write\"", "create delete list read update"),
             ("policy = \"sudo\"", "create delete list read sudo update"),
             ("policy = \"read\" capabilities = [\"sudo\"]", "list read sudo"),

@@ -1,4 +1,4 @@
-//! Names in which capitals make no difference: those of policies, entities, groups, users and roles. A rule for one holds in
+//! Names in which capitals make no difference: those of policies, entities, groups, users, roles and CRLs. A rule for one holds in
 //! every spelling of it: none is walked round, and none misses whom it means.
 
 use std::borrow::Cow;
@@ -10,9 +10,11 @@ const NAMES: [&str; 4] = [
     "identity/entity/name/",
     "identity/group/name/",
 ];
-/// The same within a way to log in.
-const LOGINS: &str = "auth/";
-const NAMES_OF_LOGINS: [&str; 2] = ["/role/", "/users/"];
+/// The same where any path, such as a mount's, lies between a prefix and the segment that the name follows.
+const NESTED_NAMES: [(&str, &[&str]); 2] = [
+    ("auth/", &["/role/", "/users/", "/certs/", "/crls/"]),
+    ("sys/locked-users/", &["/unlock/"]),
+];
 
 /// Whether a path within a namespace has such a name.
 pub(super) fn has_name(path: &str) -> bool {
@@ -21,10 +23,19 @@ pub(super) fn has_name(path: &str) -> bool {
 
 /// A whole path, its name in small letters. That of a rule may begin with any namespace, and a `+` may stand for anything.
 pub(super) fn folded(path: &str) -> Cow<'_, str> {
-    let parts = path.match_indices('/').map(|(slash, _)| slash + 1);
-    let mut names = [0].into_iter().chain(parts);
-    let name = names.find_map(|at| Some(at + name_at(&path[at..])?));
-    let at = name.into_iter().chain(path.find('+')).min();
+    let segments = || {
+        let after_slashes = path.match_indices('/').map(|(slash, _)| slash + 1);
+        [0].into_iter().chain(after_slashes)
+    };
+    let name = segments().find_map(|at| Some(at + name_at(&path[at..])?));
+    // A `+` before `auth/` stands for a namespace. The mount's path that follows it is case-sensitive.
+    let wildcard = || {
+        let mount = segments()
+            .find(|at| path[*at..].starts_with("auth/"))
+            .unwrap_or(0);
+        Some(mount + path[mount..].find('+')?)
+    };
+    let at = name.or_else(wildcard);
     let (before, name) = path.split_at(at.unwrap_or(path.len()));
     if name.contains(char::is_uppercase) {
         format!("{before}{}", name.to_lowercase()).into()
@@ -34,10 +45,13 @@ pub(super) fn folded(path: &str) -> Cow<'_, str> {
 }
 
 fn name_at(path: &str) -> Option<usize> {
-    if let Some(login) = path.strip_prefix(LOGINS) {
-        let names = NAMES_OF_LOGINS.iter();
-        let at = names.filter_map(|names| Some(login.find(names)? + names.len()));
-        return Some(LOGINS.len() + at.min()?);
+    for (prefix, markers) in NESTED_NAMES {
+        if let Some(rest) = path.strip_prefix(prefix) {
+            let at = markers
+                .iter()
+                .filter_map(|marker| Some(rest.find(*marker)? + marker.len()));
+            return Some(prefix.len() + at.min()?);
+        }
     }
     let names = NAMES.iter().find(|names| path.starts_with(**names));
     names.map(|names| names.len())
@@ -55,6 +69,12 @@ mod tests {
             ("auth/token/roles/CI", "auth/token/roles/CI"),
             ("Team/auth/apps/role/W*", "Team/auth/apps/role/w*"),
             ("auth/+/role/Web", "auth/+/role/web"),
+            ("auth/Apps/+/Web", "auth/Apps/+/web"),
+            ("+/auth/Apps/role/Web", "+/auth/Apps/role/web"),
+            ("+/auth/Apps/+/Web", "+/auth/Apps/+/web"),
+            ("auth/cert/certs/Prod", "auth/cert/certs/prod"),
+            ("auth/cert/crls/Corp", "auth/cert/crls/corp"),
+            ("sys/locked-users/A/unlock/Ada", "sys/locked-users/A/unlock/ada"),
             ("sys/policies/acl/Ops", "sys/policies/acl/ops"),
             ("identity/entity/name/Ada", "identity/entity/name/ada"),
             ("identity/entity/id/A-1", "identity/entity/id/A-1"),

@@ -3,6 +3,8 @@
 
 use super::{
     super::{
+        body::{BodyFormat, BodyLimit},
+        envelope,
         errors::{self, Refusal},
         policy::Operation,
         query,
@@ -37,6 +39,7 @@ pub(in crate::api::vault) const VERSION: &str = "2.6.2";
 const HEALTH: &str = "/sys/health";
 const SEAL_STATUS: &str = "/sys/seal-status";
 const LEADER: &str = "/sys/leader";
+const REPLICATION: &str = "/sys/replication/status";
 const INIT: &str = "/sys/init";
 const UNSEAL: &str = "/sys/unseal";
 
@@ -46,6 +49,7 @@ pub(in crate::api::vault) fn router() -> Router<Arc<Edge>> {
         .route(HEALTH, get(health))
         .route(SEAL_STATUS, get(seal::status))
         .route(LEADER, get(leader))
+        .route(REPLICATION, get(replication_status))
         .route(
             INIT,
             get(seal::init_status)
@@ -62,7 +66,7 @@ pub(in crate::api::vault) fn is_asked(uri: &Uri) -> bool {
     let wants_help = || query::parameter(uri.query(), "help").is_some_and(|help| !help.is_empty());
     matches!(
         uri.path(),
-        HEALTH | SEAL_STATUS | LEADER | INIT | UNSEAL | raft::JOIN
+        HEALTH | SEAL_STATUS | LEADER | REPLICATION | INIT | UNSEAL | raft::JOIN
     ) && !wants_help()
 }
 
@@ -72,8 +76,12 @@ pub(in crate::api) fn asks_for_health(uri: &Uri) -> bool {
 }
 
 /// The same paths for the table, which tells what they are for.
-pub(super) fn routes() -> [(&'static str, At); 5] {
-    let open = |about| At::new(about).on(Terms::LOGIN);
+pub(super) fn routes() -> [(&'static str, At); 6] {
+    let terms = Terms {
+        ignores_field_case: true,
+        ..Terms::LOGIN
+    };
+    let open = |about| At::new(about).on(terms);
     [
         (
             HEALTH,
@@ -87,6 +95,11 @@ pub(super) fn routes() -> [(&'static str, At); 5] {
         (
             LEADER,
             open("Whether the node leads the cluster.").read(Action::Info, leader),
+        ),
+        (
+            REPLICATION,
+            open("The state of replication between clusters, which is not supported.")
+                .read(Action::Info, replication_status),
         ),
         (
             INIT,
@@ -119,6 +132,15 @@ impl FromRequestParts<Arc<Edge>> for Stranger {
             policies: Vec::new(),
             token: None,
         }));
+        let is_initializing = parts.uri.path() == INIT && !Standing::of(edge).is_initialised;
+        let limit = if is_initializing {
+            BodyLimit::Initialization
+        } else {
+            BodyLimit::Unauthenticated
+        };
+        let mut format = BodyFormat::new(parts, limit);
+        format.ignores_case = true;
+        parts.extensions.insert(format);
         Ok(Self(caller))
     }
 }
@@ -263,6 +285,12 @@ async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
         body["raft_applied_index"] = raft.applied_index.into();
     }
     Answer::json(StatusCode::OK, &body)
+}
+
+/// Monitoring tools request this without a token. It is about Vault Enterprise's replication between clusters, not Raft.
+async fn replication_status(State(edge): State<Arc<Edge>>, parts: Parts) -> Result<Answer, Refusal> {
+    let caller = admission::admit_anybody(&edge, &parts, Dialect::Vault, Action::Info)?;
+    Ok(envelope::answer(&caller, &json!({ "mode": "disabled" })))
 }
 
 /// A sealed node does not say to which one it belongs, and only development clusters tell it to anybody.

@@ -54,16 +54,19 @@ const CONFIG: [Field; 3] = [
         "enabled",
         Kind::Flag,
         "Whether keys change by themselves: they do not.",
-    ),
-    field("interval", Kind::Duration, "After how long: never."),
-    field("max_operations", Kind::Integer, "After how many writes: never."),
+    )
+    .rejected_by_handler(),
+    field("interval", Kind::Duration, "After how long: never.").rejected_by_handler(),
+    field("max_operations", Kind::Integer, "After how many writes: never.").rejected_by_handler(),
 ];
 
-/// How often a key was used nobody counts: nonces are long enough for any number.
+/// `encryptions` is always 0. Vault counts them to rotate a key before its nonces may repeat; the 192-bit nonces used here
+/// need no such count.
 async fn status(call: Call) -> Result<Answer, Refusal> {
     let standing = call.edge.operator.seal(&call.caller).await?;
     let told = json!({
         "term": standing.seal.key_term,
+        "encryptions": 0,
         "install_time": times::time_or_nothing(call.edge.sealer.data_key_made_ms()),
     });
     Ok(envelope::answer_on_top(&call.caller, &told))

@@ -22,6 +22,7 @@ pub(super) const TAKES_SHARES: Terms =
 const fn for_share_holders(theirs: &'static [Operation]) -> Terms {
     Terms {
         callers: Callers::ShareHolders(theirs),
+        ignores_field_case: true,
         ..Terms::UNRECORDED
     }
 }

@@ -51,10 +51,11 @@ pub(in crate::api::vault::system) const INIT_FIELDS: [Field; 8] = [
         "recovery_shares",
         Kind::Integer,
         "There are no recovery keys here.",
-    ),
-    field("recovery_threshold", Kind::Integer, "The same."),
-    field("recovery_pgp_keys", Kind::Texts, "The same."),
-    field("stored_shares", Kind::Integer, "It has no effect."),
+    )
+    .rejected_by_handler(),
+    field("recovery_threshold", Kind::Integer, "The same.").rejected_by_handler(),
+    field("recovery_pgp_keys", Kind::Texts, "The same.").rejected_by_handler(),
+    field("stored_shares", Kind::Integer, "It has no effect.").informational(),
 ];
 
 const TOKEN_PGP_KEY: &str = "root_token_pgp_key";
@@ -145,7 +146,7 @@ pub(in crate::api::vault::system) const UNSEAL_FIELDS: [Field; 3] = [
         Kind::Flag,
         "Forgets the shares that were entered from the same address.",
     ),
-    field("migrate", Kind::Flag, "There is no other seal to move from."),
+    field("migrate", Kind::Flag, "There is no other seal to move from.").rejected_by_handler(),
 ];
 
 /// Takes a share, or forgets those that came from the same address.

@@ -46,7 +46,9 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                      `require_verification`.",
                 ),
                 PGP_KEYS,
-                field("backup", Kind::Flag, "Shares are kept nowhere, encrypted ones neither."),
+                field("backup", Kind::Flag, "Shares are kept nowhere, encrypted ones neither.").rejected_by_handler(),
+                field("nonce", Kind::Text, "If given, a deletion cancels only the rekey that has this nonce."),
+                field("stored_shares", Kind::Integer, "It has no effect.").informational(),
             ])
             .on(BEGUN)
             .only_in_root()
@@ -159,7 +161,18 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     told(&holder, Some(&begun))
 }
 
-async fn cancel(holder: ShareHolder) -> Result<Answer, Refusal> {
+async fn cancel(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+    let nonce = Fields::read(&body)?
+        .string("nonce")?
+        .filter(|nonce| !nonce.is_empty());
+    if let (Some(nonce), Some(rekeying)) = (nonce, holder.edge.operator.rekeying())
+        && rekeying.nonce != *nonce
+    {
+        return Err(Refusal::field(
+            "nonce",
+            "the rekey in progress has a different nonce",
+        ));
+    }
     let cancelled = holder.edge.operator.cancel_rekey(&holder.caller).await;
     cancelled.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))

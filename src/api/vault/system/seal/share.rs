@@ -37,8 +37,8 @@ pub(super) fn said(fields: &Fields) -> Result<Share, Refusal> {
 
 /// A share as its holder kept it.
 fn read(text: &str) -> Result<Share, Refusal> {
-    let share =
-        Share::from_text(text).ok_or_else(|| invalid("'key' must be a valid hex or base64 string"))?;
+    let share = Share::from_text(crate::credential::trim(text))
+        .ok_or_else(|| invalid("'key' must be a valid hex or base64 string"))?;
     share.map_err(|error| Refusal::field(KEY.name, error))
 }
 
