@@ -5,7 +5,7 @@
 .DEFAULT_GOAL := help
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
-.PHONY: help dev test clients openbao lint bench bench-hour jepsen soak planted simulate fuzz properties helm-rollout distribution package install needs
+.PHONY: help dev test clients references openbao lint bench bench-hour jepsen soak planted simulate fuzz properties helm-rollout distribution package install needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -36,6 +36,7 @@ help:
 	@echo 'make dev     install what is missing, build, and run three nodes on this machine'
 	@echo 'make test    the same build, and every test'
 	@echo 'make clients  Terraform, External Secrets and Cerbos, built and tried, and a server of Vault (Go, Python)'
+	@echo 'make references  compare with a real Vault 2.0, its Agent, and a Kubernetes API server'
 	@echo 'make openbao OPENBAO=PATH  an import from OpenBao, whose program bao lies there'
 	@echo 'make jepsen  a few minutes of real faults on real nodes, and a verdict (root)'
 	@echo 'make soak HOURS=n  the same with every fault, mixed too, for hours (root)'
@@ -68,6 +69,10 @@ test: needs
 # Larger programs that use the APIs, or that these ask. They are built from their registries, which takes minutes.
 clients: needs
 	@scripts/with-many-files cargo test --release --workspace --test product -- --ignored vault::clients:: scaleway::clients:: crud::decision_point:: import_vault::
+
+# Compared with a real Vault 2.0, Vault Agent and kube-apiserver, from conda-forge.
+references: needs
+	@scripts/with-many-files cargo test --release --workspace --test product -- --ignored vault_reference:: authorization::agent:: providers::kube_apiserver::
 
 # The same import as from the server above.
 openbao: needs
