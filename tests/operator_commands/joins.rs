@@ -33,7 +33,8 @@ async fn join_while_behind(
     tokio::join!(joining, healing).0
 }
 
-#[tokio::test]
+// The network's proxies need a thread of their own while the test waits for the CLI.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_behind_reports_no_conflict() {
     let cluster = TestCluster::builder().nodes(3).with_network().start().await;
     let tailnet = Tailnet::full(&cluster).await;
