@@ -49,7 +49,7 @@ async fn role_ids_are_not_audited() {
     let entity = text(&log_in(&ids[0]).await.expect(200).json()["auth"]["entity_id"]);
     let entity = format!("identity/entity/id/{entity}");
     root.post(&entity, json!({"disabled": true})).await.expect(204);
-    log_in(&ids[0]).await.expect(403);
+    log_in(&ids[0]).await.expect(400);
     log_in(&ids[3]).await.expect(400);
 
     // The role ID is also the name of the entity alias.
