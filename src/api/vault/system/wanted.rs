@@ -76,7 +76,7 @@ impl Wanted {
     pub(super) fn read(body: Fields) -> Result<Self, Refusal> {
         let text =
             |fields: &Fields, name| Ok::<_, Refusal>(fields.string(name)?.map(|text| text.to_string()));
-        let config = body.object("config")?.map(Fields::from);
+        let config = body.nested_ignoring_case("config")?;
         let mut kind = text(&body, "type")?.unwrap_or_default();
         if kind == "plugin" {
             kind = text(&body, PLUGIN_NAME)?.unwrap_or_default();
