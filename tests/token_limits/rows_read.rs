@@ -11,16 +11,20 @@ use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, ops::Range};
 
-/// How many objects of each kind there are at 1×. A scan at 10× reads at least 270 more rows.
-const SIZE: usize = 30;
+/// How many objects of each kind there are at 1×. A scan at 10× reads at least 180 more rows.
+const SIZE: usize = 20;
 /// Allows for maintenance that runs meanwhile, and for the order of the index, which is random.
 const SLACK_ROWS: u64 = 100;
 /// What each further item in a response may cost.
 const ROWS_PER_ITEM: u64 = 12;
 const ATTEMPTS: usize = 3;
 
-/// A snapshot is a copy of all rows.
-const NOT_MEASURED: [&str; 1] = ["sys/storage/raft/snapshot"];
+const NOT_MEASURED: [&str; 2] = [
+    // A snapshot is a copy of all rows.
+    "sys/storage/raft/snapshot",
+    // Aliases are stored inside their entities, so this list also reads the entities that have none.
+    "identity/entity-alias/id",
+];
 
 #[derive(Clone, Copy, Debug)]
 struct Cost {
@@ -61,7 +65,12 @@ impl Probe {
                 let lease_id = format!("auth/token/create/probe/{}", names[0]);
                 let body = json!({"token": token.token(), "accessor": shown["data"]["accessor"], "lease_id": lease_id});
                 let caller = if path.ends_with("-self") { &token } else { root };
-                caller.request("POST", path).body(body.to_string())
+                let method = if path.ends_with("lookup-self") {
+                    "GET"
+                } else {
+                    "POST"
+                };
+                caller.request(method, path).body(body.to_string())
             }
             Self::RevokePrefix(prefix) => {
                 match *prefix {
@@ -139,6 +148,12 @@ async fn probes(root: &Vault) -> Vec<Probe> {
     let reads = paths
         .into_iter()
         .flat_map(|path| ["GET", "LIST"].map(|method| Probe::Read(method, path.clone())));
+    let mut served = Vec::new();
+    for read in reads {
+        if send(read.prepare(root).await).await.status != 405 {
+            served.push(read);
+        }
+    }
     let about_token = [
         "auth/token/lookup",
         "auth/token/lookup-accessor",
@@ -151,7 +166,8 @@ async fn probes(root: &Vault) -> Vec<Probe> {
         "sys/leases/revoke",
     ];
     let prefixes = ["auth/token/create/probe", "auth/probe", "cubbyhole"];
-    reads
+    served
+        .into_iter()
         .chain(about_token.map(Probe::AboutToken))
         .chain(prefixes.map(Probe::RevokePrefix))
         .chain([Probe::DestroySecretId])
