@@ -103,7 +103,8 @@ async fn a_flood_of_oidc_logins_writes_few_entries_and_a_valid_one_succeeds_once
         "oidc_discovery_url": provider.url, "oidc_client_id": "conclave", "oidc_client_secret": "secret",
         "default_role": "people",
     });
-    root.post("auth/oidc/config", config).await.expect(204);
+    // 200, with a warning that the provider has no TLS.
+    root.post("auth/oidc/config", config).await.expect(200);
     let role = json!({"user_claim": "sub", "allowed_redirect_uris": REDIRECT_URI});
     root.post("auth/oidc/role/people", role).await.expect(204);
     let begin = async || {
