@@ -69,14 +69,6 @@ impl<K: Hash + Eq, V: Clone> BoundedCache<K, V> {
         value
     }
 
-    pub(crate) fn remove<Q>(&self, key: &Q) -> Option<V>
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        self.lock().remove(key)
-    }
-
     /// Drops every entry, for example when the node is sealed.
     pub(crate) fn clear(&self) {
         let mut state = self.lock();
@@ -108,11 +100,7 @@ impl<K: Hash + Eq, V> CacheState<K, V> {
         evicted
     }
 
-    fn remove<Q>(&mut self, key: &Q) -> Option<V>
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
+    fn remove(&mut self, key: &K) -> Option<V> {
         let (value, bytes) = self.entries.pop(key)?;
         self.bytes -= bytes;
         Some(value)
@@ -163,12 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn replacing_removing_and_clearing_free_their_bytes() {
+    fn replacing_and_clearing_free_their_bytes() {
         let cache = full_cache();
         cache.insert(2, 21, 100);
         assert_eq!((keys(&cache), cache.get(&2)), (vec![1, 2, 3], Some(21)));
-        assert_eq!(cache.remove(&3), Some(30));
-        assert_eq!(cache.lock().bytes, 2 * (INLINE_BYTES + 100));
+        assert_eq!(cache.lock().bytes, 3 * (INLINE_BYTES + 100));
         cache.clear();
         assert!(keys(&cache).is_empty());
         assert_eq!(cache.lock().bytes, 0);
