@@ -140,7 +140,8 @@ fn without_trust_packets(bytes: &[u8]) -> Vec<u8> {
         let before = rest;
         let packet = PacketParser::new(&mut rest).next();
         let read = &before[..before.len() - rest.len()];
-        if packet.is_none() || read.is_empty() {
+        // Stop at the first error: the input is unauthenticated, and each further byte could be another error.
+        if !matches!(packet, Some(Ok(_))) || read.is_empty() {
             kept.extend_from_slice(before);
             return kept;
         }
