@@ -133,14 +133,13 @@ impl ApiServer {
         let mut server_params = params("kube-apiserver");
         server_params.subject_alt_names = vec![rcgen::SanType::IpAddress(address.ip())];
         let (certificate, key) = issue(&ca, &server_params);
+        let signing_key = KeyPair::generate().expect("a key");
         for (name, content) in [
             ("ca.pem", ca.pem()),
             ("server.pem", certificate.pem()),
             ("server.key", key.serialize_pem()),
-            (
-                "accounts.key",
-                KeyPair::generate().expect("a key").serialize_pem(),
-            ),
+            ("accounts.key", signing_key.serialize_pem()),
+            ("accounts.pub", signing_key.public_key_pem()),
             (
                 "tokens.csv",
                 format!("{ADMIN_TOKEN},admin,admin,system:masters\n"),
@@ -169,7 +168,7 @@ impl ApiServer {
             "--etcd-servers http://{clients} --bind-address {ip} --advertise-address {ip} --secure-port {port} \
              --endpoint-reconciler-type none --service-cluster-ip-range 10.96.0.0/24 --authorization-mode RBAC \
              --token-auth-file tokens.csv --tls-cert-file server.pem --tls-private-key-file server.key \
-             --service-account-issuer {url} --service-account-key-file accounts.key \
+             --service-account-issuer {url} --service-account-key-file accounts.pub \
              --service-account-signing-key-file accounts.key"
         );
         let processes = [

@@ -148,7 +148,7 @@ async fn who_has_a_jwt_that_counts_gets_a_token() {
         refused(&login(&root, "jwt", "app", &jwt).await, 400, words);
     }
     let begun = Instant::now();
-    let large = with("more", "a".repeat(1 << 20).into());
+    let large = with("more", "a".repeat(64 << 10).into());
     refused(
         &login(&root, "jwt", "app", &large).await,
         400,
