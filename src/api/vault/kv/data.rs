@@ -5,7 +5,7 @@ use super::{
         body::Body,
         envelope::{self, AsItIs, VersionMetadata},
         errors::Refusal,
-        fields::Fields,
+        fields::{FieldSource, Fields},
         holder::Holder,
         query::{self, Numbered},
     },
@@ -146,7 +146,7 @@ struct Request {
 }
 
 impl Request {
-    fn read(body: &[u8]) -> Result<Self, Refusal> {
+    fn read(body: &(impl FieldSource + ?Sized)) -> Result<Self, Refusal> {
         let fields = Fields::read(body)?;
         let data = fields.object("data")?.ok_or(Refusal::NoData)?;
         let options = fields.object("options")?;

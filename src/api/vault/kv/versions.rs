@@ -45,7 +45,7 @@ async fn change(
     edge: &Edge,
     caller: &Caller,
     named: &Named,
-    body: &[u8],
+    body: &Body,
     to: impl FnOnce(Vec<Version>) -> Change<'static>,
 ) -> Result<Answer, Refusal> {
     let name = named.secret_to_write()?;
