@@ -94,16 +94,6 @@ impl SecretMetadata {
     /// The key in [`Self::custom`] that names the secret's owner.
     pub const OWNER: &str = "owner";
 
-    /// Resets the creator, creation time and owner to what they were. A policy decision point authorizes by them.
-    pub fn keep_ownership_of(&mut self, before: &Self) {
-        for key in [Self::CREATED_BY, Self::CREATED_AT, Self::OWNER] {
-            match before.custom.get(key) {
-                Some(value) => self.custom.insert(key.to_owned(), value.clone()),
-                None => self.custom.remove(key),
-            };
-        }
-    }
-
     /// Whether nothing is said.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()

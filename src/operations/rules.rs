@@ -28,6 +28,9 @@ pub struct NewVersion<'a> {
     /// Looks at what is said of its secret, of which nothing leaves, and may refuse the write or change it: that is written
     /// in the same command. It is asked again where somebody else changed the secret meanwhile.
     pub about: Option<&'a AboutSecret<'a>>,
+    /// Sets the secret's initial metadata, only if this write creates the secret. An owner is set here, because permission
+    /// to write one field of an existing secret must not be enough to own it and read the rest.
+    pub on_creation: Option<&'a AboutSecret<'a>>,
 }
 
 /// Looks at what is said of a secret, and may change it.
@@ -39,6 +42,7 @@ impl<'a> From<New<'a>> for NewVersion<'a> {
             value,
             metadata: VersionMetadata::default(),
             about: None,
+            on_creation: None,
         }
     }
 }

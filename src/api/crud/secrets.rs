@@ -209,7 +209,7 @@ async fn write_as(
     let rules = Rules::activating(Some(Rules::KEEP_VERSIONS)).following(follows);
     let (caller, name) = (&allowed.caller, &allowed.name);
     let new = NewVersion {
-        about: Some(&stamp),
+        on_creation: Some(&stamp),
         ..NewVersion::from(new)
     };
     Ok(call
@@ -219,7 +219,7 @@ async fn write_as(
         .await?)
 }
 
-/// Sets the creator, creation time and owner. The write applies them only if it creates the secret.
+/// Sets the creator, creation time and owner of a new secret.
 pub(super) fn stamp(
     call: &Call,
 ) -> impl Fn(&mut SecretMetadata) -> Result<(), OperationError> + Send + Sync + use<> {

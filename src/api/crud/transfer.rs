@@ -34,11 +34,11 @@ async fn transfer(call: &Call, fields: &Fields, is_moved: bool) -> Answered {
     });
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let written = operations
-        .transfer(
+        .transfer_with_initial_metadata(
             (&from.caller, &from.name),
             (&to.caller, &to.name),
             transfer,
-            Some(&stamp(call)),
+            &stamp(call),
             deadline,
         )
         .await?;

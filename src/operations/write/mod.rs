@@ -100,6 +100,7 @@ impl Operations {
                 preconditions: follows.into_iter().collect(),
                 metadata: Some(&new.metadata).filter(|metadata| !metadata.is_empty()),
                 about: new.about,
+                on_creation: new.on_creation,
                 ..Terms::default()
             };
             if rules.obeys_store {

@@ -30,6 +30,8 @@ pub(super) struct Terms<'a> {
     pub(super) metadata: Option<&'a VersionMetadata>,
     /// Looks at what is said of the secret, and may change it.
     pub(super) about: Option<&'a AboutSecret<'a>>,
+    /// Sets the metadata of a secret that the put creates.
+    pub(super) on_creation: Option<&'a AboutSecret<'a>>,
     /// What is done before, in the same command.
     pub(super) before: Vec<Step>,
 }
@@ -231,7 +233,9 @@ impl Operations {
         rules: &Rules,
         terms: &Terms<'_>,
     ) -> Result<Option<LookedAt>, OperationError> {
-        if !rules.disable_previous && terms.about.is_none() {
+        let on_creation = terms.on_creation.filter(|_| present.is_none());
+        let has_hooks = on_creation.is_some() || terms.about.is_some();
+        if !rules.disable_previous && !has_hooks {
             return Ok(None);
         }
         let view = self.cluster.view();
@@ -240,16 +244,14 @@ impl Operations {
             Some(present) => view.secret(&present)?,
             None => None,
         };
-        let metadata = match terms.about {
-            None => None,
-            Some(about) => {
+        let metadata = match has_hooks {
+            false => None,
+            true => {
                 let sealed = record.as_ref().and_then(|record| record.metadata.as_ref());
                 let before = call.open_metadata(secret, sealed, index).await??;
                 let mut then = before.clone();
-                about(&mut then)?;
-                if present.is_some() {
-                    // Otherwise permission to write one field would be enough to become the owner and read the rest.
-                    then.keep_ownership_of(&before);
+                for hook in on_creation.into_iter().chain(terms.about) {
+                    hook(&mut then)?;
                 }
                 match then == before {
                     true => None,

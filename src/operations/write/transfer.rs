@@ -30,6 +30,13 @@ pub enum Transfer<'a> {
     Move { deleter: &'a Caller },
 }
 
+/// What a transfer does to the destination's metadata.
+#[derive(Clone, Copy)]
+struct MetadataHooks<'a> {
+    about: Option<&'a AboutSecret<'a>>,
+    on_creation: Option<&'a AboutSecret<'a>>,
+}
+
 impl Operations {
     /// Writes the active version of one secret as a new one of another, which is made where there is none. All of it is one
     /// command: a value that may be disclosed once is used up only if it arrives. Needs `get` for the source, `delete` too if
@@ -47,6 +54,40 @@ impl Operations {
         about: Option<&AboutSecret<'_>>,
         deadline: Instant,
     ) -> Result<Written, OperationError> {
+        let hooks = MetadataHooks {
+            about,
+            on_creation: None,
+        };
+        self.transfer_with(source, destination, transfer, hooks, deadline)
+            .await
+    }
+
+    /// As [`Self::transfer`], and sets the destination's metadata only if the transfer creates it
+    /// ([`crate::operations::NewVersion::on_creation`]).
+    pub async fn transfer_with_initial_metadata(
+        &self,
+        source: (&Caller, &FullName),
+        destination: (&Caller, &FullName),
+        transfer: Transfer<'_>,
+        on_creation: &AboutSecret<'_>,
+        deadline: Instant,
+    ) -> Result<Written, OperationError> {
+        let hooks = MetadataHooks {
+            about: None,
+            on_creation: Some(on_creation),
+        };
+        self.transfer_with(source, destination, transfer, hooks, deadline)
+            .await
+    }
+
+    async fn transfer_with(
+        &self,
+        source: (&Caller, &FullName),
+        destination: (&Caller, &FullName),
+        transfer: Transfer<'_>,
+        hooks: MetadataHooks<'_>,
+        deadline: Instant,
+    ) -> Result<Written, OperationError> {
         if source.1 == destination.1 {
             let same = "the source and the destination are the same secret";
             return Err(OperationError::Invalid(same.to_owned()));
@@ -54,7 +95,7 @@ impl Operations {
         let mut tries = Tries::default();
         loop {
             match self
-                .transfer_once(source, destination, transfer, about, deadline)
+                .transfer_once(source, destination, transfer, hooks, deadline)
                 .await
             {
                 // Somebody else changed the source meanwhile.
@@ -69,7 +110,7 @@ impl Operations {
         (reader, from): (&Caller, &FullName),
         (writer, to): (&Caller, &FullName),
         transfer: Transfer<'_>,
-        about: Option<&AboutSecret<'_>>,
+        hooks: MetadataHooks<'_>,
         deadline: Instant,
     ) -> Result<Written, OperationError> {
         let mut reading = Call::begin(self, reader, Action::Get, Subject::Secret(from), deadline).await?;
@@ -114,7 +155,8 @@ impl Operations {
         });
         let terms = Terms {
             store,
-            about,
+            about: hooks.about,
+            on_creation: hooks.on_creation,
             before: leaving(&reading, deleting.as_ref(), from, present.version),
             ..Terms::default()
         };
