@@ -123,7 +123,7 @@ async fn seal_requests_ignore_the_case_of_field_names() {
     })
     .await;
     // PGP keys can be large, so the body is read and the key itself is rejected.
-    let with_key = json!({"Secret_Shares": 1, "Secret_Threshold": 1, "PGP_Keys": ["AAAA".repeat(100_000)]});
+    let with_key = json!({"Secret_Shares": 1, "Secret_Threshold": 1, "PGP_Keys": ["!".repeat(400_000)]});
     assert_error(
         &anonymous.post("sys/init", with_key).await,
         400,
