@@ -266,7 +266,7 @@ impl Route {
         caller: &Caller,
         address: &Address,
         name: &str,
-        body: &[u8],
+        body: &Body,
     ) -> Result<Answer, Refusal> {
         let mut warnings = Vec::new();
         let name = name_to_write(name, &mut warnings)?;

@@ -153,7 +153,7 @@ async fn patch(
 }
 
 /// What a body says of a namespace.
-fn said(body: &[u8]) -> Result<Option<Pairs>, Refusal> {
+fn said(body: &Body) -> Result<Option<Pairs>, Refusal> {
     let fields = Fields::read(body)?;
     if fields.string(SEAL)?.is_some_and(|seal| !seal.is_empty()) {
         return Err(Refusal::field(SEAL, "all keys are the cluster's"));

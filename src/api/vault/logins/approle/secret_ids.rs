@@ -215,7 +215,7 @@ async fn destroy_by_accessor(call: Call, name: Rest, body: Body) -> Result<Answe
     revoke(&call, &found).await
 }
 
-fn accessor(body: &[u8]) -> Result<Zeroizing<String>, Refusal> {
+fn accessor(body: &Body) -> Result<Zeroizing<String>, Refusal> {
     let accessor = Fields::read(body)?.string("secret_id_accessor")?;
     let accessor = accessor.filter(|accessor| !accessor.is_empty());
     accessor.ok_or_else(|| invalid("missing secret_id_accessor"))

@@ -5,6 +5,7 @@ use crate::{
         Edge,
         vault::{
             address::{Address, Way},
+            body::Body,
             fields::Fields,
             logins::{approle, jwt},
         },
@@ -22,7 +23,7 @@ pub(super) fn are_known(engine: Engine) -> bool {
 }
 
 /// `None`: it says none.
-pub(super) async fn wanted(edge: &Edge, way: &Way, body: &[u8]) -> Result<Option<String>, OperationError> {
+pub(super) async fn wanted(edge: &Edge, way: &Way, body: &Body) -> Result<Option<String>, OperationError> {
     let Some(address) = Address::of(way) else {
         return Ok(None);
     };
