@@ -9,11 +9,18 @@ use crate::{
     seal::Keyring,
 };
 use conclave_cluster::{
+    command::LeaseView,
     model::{self, LeaseId, LeaseRecord},
     state::StateView,
 };
-use serde::Deserialize;
-use std::{collections::HashMap, io};
+use serde::{
+    Deserialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    io,
+};
 
 /// The lifetime of a pending OIDC login, which identifies one where there is no keyring.
 const PENDING_LOGIN_MS: u64 = 10 * 60 * 1000;
@@ -21,10 +28,9 @@ const PENDING_LOGIN_MS: u64 = 10 * 60 * 1000;
 /// The `Kept::KIND` of cubbyhole entries, whose store depends on their token instead of a namespace.
 const CUBBYHOLE_ENTRY: &str = "cubbyhole entry";
 
-/// Every other `Kept::KIND`. These strings are stored, so they never change.
-const KINDS: [(&str, LeaseKind); 14] = [
+/// The `Kept::KIND` of each lease that has one store per namespace. These strings are stored, so they never change.
+const KINDS: [(&str, LeaseKind); 13] = [
     (Token::KIND, LeaseKind::VaultToken),
-    ("secret-id", LeaseKind::SecretId),
     ("wrapped answer", LeaseKind::WrappingToken),
     ("oidc login", LeaseKind::PendingLogin),
     (ApiKey::KIND, LeaseKind::ApiKey),
@@ -111,11 +117,8 @@ impl LeaseKinds {
             };
             after = Some(last.lease);
             for lease in &leases {
-                if let Some(token) = lease.parent
-                    && !stores.contains_key(&lease.store)
-                    && keyring.lease_store_within(CUBBYHOLE_ENTRY, token.0) == lease.store
-                {
-                    stores.insert(lease.store, LeaseKind::Internal);
+                if let Entry::Vacant(unknown) = stores.entry(lease.store) {
+                    unknown.insert(kind_of_own_store(keyring, lease));
                 }
             }
         }
@@ -142,17 +145,44 @@ impl LeaseKinds {
     }
 }
 
+/// Each token has a store for its cubbyhole, and each AppRole role has one for its secret-ids.
+fn kind_of_own_store(keyring: &Keyring, lease: &LeaseView) -> LeaseKind {
+    /// A stored field that only secret-ids have.
+    #[derive(Deserialize)]
+    struct SecretId {
+        #[serde(rename = "tokens_bound_to")]
+        _token_cidrs: IgnoredAny,
+    }
+    let cubbyhole = lease
+        .parent
+        .map(|token| keyring.lease_store_within(CUBBYHOLE_ENTRY, token.0));
+    if cubbyhole == Some(lease.store) {
+        LeaseKind::Internal
+    } else if content_of::<SecretId>(keyring, lease).is_some() {
+        LeaseKind::SecretId
+    } else {
+        LeaseKind::Unidentified
+    }
+}
+
+fn content_of<T: DeserializeOwned>(keyring: &Keyring, lease: &LeaseView) -> Option<T> {
+    #[derive(Deserialize)]
+    struct StoredLease<T> {
+        content: T,
+    }
+    let json = keyring
+        .open_lease(lease.lease.0, lease.store, &lease.content)
+        .ok()?;
+    let stored: StoredLease<T> = serde_json::from_slice(&json).ok()?;
+    Some(stored.content)
+}
+
 /// Decrypts an API key to find which API it is for.
 pub fn kind_of_api_key(view: &StateView, keyring: &Keyring, id: LeaseId) -> io::Result<LeaseKind> {
-    #[derive(Deserialize)]
-    struct StoredKey {
-        content: ApiKey,
-    }
-    let key = view.lease(id, 0)?.and_then(|lease| {
-        let json = keyring.open_lease(id.0, lease.store, &lease.content).ok()?;
-        serde_json::from_slice::<StoredKey>(&json).ok()
-    });
-    Ok(match key.map(|key| key.content.allows) {
+    let key = view
+        .lease(id, 0)?
+        .and_then(|lease| content_of::<ApiKey>(keyring, &lease));
+    Ok(match key.map(|key| key.allows) {
         Some(Allowed::Project(_)) => LeaseKind::ScalewayKey,
         Some(Allowed::Tailnet(_)) => LeaseKind::TailscaleApiKey,
         Some(Allowed::Machines(_)) => LeaseKind::TailscaleAuthKey,
@@ -186,7 +216,8 @@ mod tests {
                 for implementation in source.split("\nimpl Kept for ").skip(1) {
                     let (_, rest) = implementation.split_once("str = \"").unwrap();
                     let (kind, _) = rest.split_once('"').unwrap();
-                    let is_known = kind == CUBBYHOLE_ENTRY || KINDS.iter().any(|(name, _)| *name == kind);
+                    let is_known = [CUBBYHOLE_ENTRY, "secret-id"].contains(&kind)
+                        || KINDS.iter().any(|(name, _)| *name == kind);
                     assert!(is_known, "{}: {kind}", path.display());
                     found += 1;
                 }

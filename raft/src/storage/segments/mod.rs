@@ -6,7 +6,7 @@
 //! - Once a synced write returned, its frame and all before it are on the disk: a segment is closed and synced before
 //!   anything is written to the next one, whose name was synced before. So only the newest segment that has frames can
 //!   be torn, and a closed one without a successor has lost acknowledged entries.
-//! - The first write to a segment returns only after a [marker](started) names that segment. A marked segment without a
+//! - The first synced write to a segment returns only after a [marker](started) names it. A marked segment without a
 //!   frame has lost acknowledged entries; an unmarked one was never used.
 //! - Each frame says how much of its segment was synced when it was written. Where a bad frame was synced by the word
 //!   of a later one, acknowledged entries are damaged, and the log does not open. Otherwise it is the tail that a power

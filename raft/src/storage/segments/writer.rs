@@ -133,12 +133,12 @@ impl Writer {
             self.append(&mut head)?;
         }
         let frame_at = self.append(frame)?;
-        if durability == Durability::Synced || !self.is_marked {
+        if durability == Durability::Synced {
             self.sync()?;
-        }
-        if !self.is_marked {
-            started::mark(&self.directory, self.segment.number)?;
-            self.is_marked = true;
+            if !self.is_marked {
+                started::mark(&self.directory, self.segment.number)?;
+                self.is_marked = true;
+            }
         }
         self.take_in(frame, frame_at)?;
         self.has_failed = false;
