@@ -147,7 +147,7 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
         .await
         .expect(204);
     let second = import(&["--json"]).await;
-    assert_eq!(outcome(&second, "auth/approle/person")["outcome"], "copied");
+    assert_eq!(outcome(&second, "not-user")["outcome"], "copied");
     assert_eq!(outcome(&second, "not-own")["outcome"], "alike");
     let default = there.get("sys/policies/acl/default").await.expect(200).json();
     let default = default["data"]["policy"].as_str().expect("a text");

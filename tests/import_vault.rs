@@ -4,12 +4,12 @@
 use crate::{
     bridges::server::Port,
     support::{
-        Identity, PATIENCE, TestCluster, eventually,
-        loopback::own_address,
-        programs::{outcome, printed, succeeded},
+        Identity, TestCluster,
+        programs::{outcome, printed},
         setec::send,
     },
     vault::caller::Vault,
+    vault_reference::server::RealServer,
 };
 use http_body_util::Full;
 use hyper::{Request, Response, body::Bytes};
@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{
     fs,
-    process::{Command, Output, Stdio},
+    process::{Command, Output},
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -444,13 +444,9 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
 #[tokio::test]
 #[ignore = "it needs a server that others made: make clients, and make openbao"]
 async fn a_real_server_moves() {
-    let installed = Command::new("scripts/install-vault-server")
-        .output()
-        .expect("it runs");
-    let program = succeeded("a server of Vault", &installed);
     let new = TestCluster::builder().nodes(1).start().await;
     let here = Vault::root(&new);
-    let there = RealServer::start(program.trim_end()).await;
+    let there = RealServer::start().await;
     there
         .ask(
             "POST",
@@ -641,64 +637,6 @@ async fn a_real_server_moves() {
         String::from_utf8_lossy(&sealed.stderr).contains("sealed"),
         "{sealed:?}"
     );
-}
-
-/// A server for development, whose root token is `root`. It ends when dropped.
-struct RealServer {
-    address: String,
-    http: reqwest::Client,
-    _process: tokio::process::Child,
-}
-
-impl RealServer {
-    async fn start(program: &str) -> Self {
-        let address = own_address();
-        let process = tokio::process::Command::new(program)
-            .args(["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token"])
-            .arg(format!("-dev-listen-address={address}"))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()
-            .expect("it starts");
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let http = reqwest::Client::builder()
-            .no_proxy()
-            .build()
-            .expect("an HTTP client");
-        let server = Self {
-            address: format!("http://{address}"),
-            http,
-            _process: process,
-        };
-        eventually("the server serves", PATIENCE, async || {
-            let asked = server.http.get(format!("{}/v1/secret/config", server.address));
-            let answer = asked.header("X-Vault-Token", "root").send().await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            answer
-                .error_for_status()
-                .map(drop)
-                .map_err(|error| error.to_string())
-        })
-        .await;
-        server
-    }
-
-    /// Asks as root; it has to succeed.
-    async fn ask(&self, method: &str, path: &str, body: Value) -> Value {
-        let method = reqwest::Method::from_bytes(method.as_bytes()).expect("a method");
-        let request = self.http.request(method, format!("{}/v1/{path}", self.address));
-        let request = request.header("X-Vault-Token", "root");
-        let request = if body.is_null() {
-            request
-        } else {
-            request.body(body.to_string())
-        };
-        let answer = request.send().await.expect("it answers");
-        let (status, text) = (answer.status(), answer.text().await.expect("text"));
-        assert!(status.is_success(), "{path}: {status} {text}");
-        serde_json::from_str(&text).unwrap_or_default()
-    }
 }
 
 /// What a program hears that asks for an import itself, and asks for what cannot be.

@@ -37,6 +37,12 @@ async fn empty_nodes(nodes: usize) -> TestCluster {
         credentials()["shares"].to_string(),
     )
     .expect("the shares are written");
+    // A development node replaces the stored root token if its configuration has another one.
+    fs::write(
+        cluster.path().join("root-token"),
+        string(&credentials()["root_token"]),
+    )
+    .expect("the token is written");
     cluster
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     super::report::{Imported, Outcome, Report},
-    server::{Server, path_of},
+    server::{Server, path_of, warnings_of},
     source::{Rules, Source},
 };
 use crate::{
@@ -139,7 +139,9 @@ impl Here {
         }
         let outcome = if here.are_none() {
             if !is_dry_run {
-                self.server.write(&path, there).await?;
+                for warning in warnings_of(&self.server.write(&path, there).await?) {
+                    report.note(format!("{name}: {warning}"));
+                }
             }
             Outcome::Copied
         } else {

@@ -12,7 +12,7 @@ use super::{
     here::Here,
     identity::{EntityLookup, depends_on_entity, loss_may_grant_more},
     policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier},
-    server::{Server, path_of},
+    server::{Server, path_of, warnings_of},
 };
 use crate::{api::vault::policy::RuleOutline, client::ClientError, command::Failure};
 use serde::{Deserialize, Serialize};
@@ -186,18 +186,11 @@ impl Servers<'_> {
 
     /// Writes an object that does not exist here yet. It differs if the destination ignores a field that has a value.
     pub(super) async fn create(&self, path: &str, body: &Value) -> Result<Outcome, ClientError> {
-        #[derive(Deserialize)]
-        struct Response {
-            warnings: Vec<String>,
-        }
         if self.is_dry_run {
             return Ok(Outcome::Copied);
         }
         let warnings = match self.here.write(path, body).await {
-            Ok(response) => response
-                .read()
-                .map(|Response { warnings }| warnings)
-                .unwrap_or_default(),
+            Ok(response) => warnings_of(&response),
             Err(ClientError::Invalid(reason)) => return Ok(Outcome::Refused(reason)),
             Err(error) => return Err(error),
         };

@@ -151,6 +151,18 @@ impl Page {
     }
 }
 
+/// The warnings in the response to a write, which may have no body.
+pub(super) fn warnings_of(response: &KeyedAnswer) -> Vec<String> {
+    #[derive(Deserialize)]
+    struct Response {
+        warnings: Vec<String>,
+    }
+    response
+        .read()
+        .map(|Response { warnings }| warnings)
+        .unwrap_or_default()
+}
+
 /// What stands in a path as it is.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
