@@ -1,7 +1,7 @@
 //! Memory and work stay proportional to the job as policies, namespaces and mounts are added.
 
 use super::{audit_entries, wait_for_newest_version};
-use crate::{support::TestCluster, vault::caller::Vault};
+use crate::{edge::requests::metric, support::TestCluster, vault::caller::Vault};
 use futures::future::join_all;
 use serde_json::json;
 
@@ -116,20 +116,22 @@ async fn a_namespace_has_an_id_record_by_which_its_tokens_are_found() {
 }
 
 #[tokio::test]
-async fn concurrent_mount_creations_on_one_node_rarely_conflict() {
-    const MOUNTS: usize = 24;
+async fn concurrent_mount_creations_take_few_proposals_each() {
+    const MOUNTS: u32 = 24;
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let create = async |number: usize| {
+    let create = async |number: u32| {
         root.post(&format!("sys/mounts/kv-{number}"), json!({"type": "kv"}))
             .await
             .expect(204);
     };
+    let before = metric(&cluster, 0, "conclave_proposals_total").await;
     join_all((0..MOUNTS).map(create)).await;
-    let entries = audit_entries(&cluster).await;
-    let conflicts = entries
-        .iter()
-        .filter(|entry| entry["outcome"] == "refused")
-        .count();
-    assert!(conflicts < MOUNTS / 2, "{conflicts} conflicts");
+    let proposals = metric(&cluster, 0, "conclave_proposals_total").await - before;
+    // A request that had to wait is authorized again, which can cost a second proposal.
+    let mounts = f64::from(MOUNTS);
+    assert!(
+        (mounts..3.0 * mounts).contains(&proposals),
+        "{proposals} proposals"
+    );
 }
