@@ -36,8 +36,13 @@ proptest! {
             let proposals = (0..looks).map(|_| bench.proposal(&look)).collect();
             let index = bench.index;
             bench.apply(proposals);
+            // One entry prunes one portion. The leader proposes ticks for the rest.
+            while bench.store.view().upkeep_due_ms().unwrap().is_some_and(|due_ms| due_ms <= bench.time_ms) {
+                prop_assert!(bench.index < index + 100, "ticks make no progress");
+                bench.command(&tick());
+            }
             let left = records(&bench);
-            written.extend(left.iter().filter(|(key, _)| key.index == index).cloned());
+            written.extend(left.iter().filter(|(key, _)| key.index >= index).cloned());
             let now_ms = bench.time_ms;
             let oldest = left.iter().find(|(_, record)| record.action != Action::Prune);
             prop_assert!(oldest.is_none_or(|(_, oldest)| oldest.time_ms + keep_ms + HOUR_MS >= now_ms));
