@@ -285,6 +285,8 @@ async fn no_login_outruns_a_revocation(cluster: &TestCluster, root: &Vault, ours
     let racer = Setec::new(cluster, Some(&racer));
     let named = json!({"certificate": ours.pem(), "allowed_common_names": "racer"});
     role(root, "racing", named).await;
+    // On a busy machine the revocation can win every race below.
+    log_in(&racer, Some("racing")).await.expect(200);
     for _ in 0..5 {
         let logins = (0..12).map(|number| {
             let http = racer.at(number % 3);
