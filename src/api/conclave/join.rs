@@ -187,7 +187,7 @@ fn why_unusable(key: &str) -> String {
         return "no machine can join with this key: it is unknown, misspelt, or lives no longer".to_owned();
     };
     format!(
-        "this is {kind}, and joining requires an auth key (tskey-auth-…): create one with `conclave keys create` or \
+        "this is {kind}, and joining requires an auth key: create one with `conclave keys create` or \
          POST /api/v2/tailnet/-/keys"
     )
 }
