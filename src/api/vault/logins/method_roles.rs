@@ -10,6 +10,7 @@ use super::{
         paths::Rest,
         routes::{At, Field, Terms},
     },
+    TokenParameters,
     names::named,
     records,
 };
@@ -55,6 +56,7 @@ async fn read<R: MethodRole>(call: Call, name: Rest) -> Result<Answer, Refusal> 
 
 async fn write<R: MethodRole>(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let (name, fields) = (named(&name)?, Fields::read(&body)?);
+    TokenParameters::require_upgraded_nodes(&call, &fields).await?;
     let told = Mutex::new(Vec::new());
     let made = |present: Option<&R>| {
         let mut role = present.cloned().unwrap_or_default();

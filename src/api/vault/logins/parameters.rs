@@ -2,6 +2,7 @@
 
 use super::{
     super::{
+        call::Call,
         errors::Refusal,
         fields::{
             Field, Fields, Kind, Setting, Table,
@@ -11,6 +12,7 @@ use super::{
     },
     networks,
 };
+use conclave_cluster::apply::CHECKED_RETENTION;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -87,6 +89,7 @@ impl Former {
     }
 }
 
+const ALIAS_METADATA: &str = "alias_metadata";
 const BOUND_CIDRS: &str = "token_bound_cidrs";
 const EXPLICIT_MAX_TTL: &str = "token_explicit_max_ttl";
 const MAX_TTL: &str = "token_max_ttl";
@@ -100,7 +103,7 @@ const TYPE: &str = "token_type";
 
 const SETTINGS: Table<TokenParameters> = Table::new(&[
     setting!(
-        "alias_metadata",
+        ALIAS_METADATA,
         Metadata,
         TokenParameters.alias_metadata,
         "Custom metadata that each login sets on its entity alias, for policy templates."
@@ -182,6 +185,21 @@ impl TokenParameters {
             fields.extend(deprecated);
         }
         fields
+    }
+
+    /// Fails a write that sets `alias_metadata` while nodes of an older release are running. They would log in
+    /// without the metadata, which a deny rule may depend on.
+    pub(super) async fn require_upgraded_nodes(call: &Call, fields: &Fields) -> Result<(), Refusal> {
+        if fields
+            .key_values(ALIAS_METADATA)?
+            .is_some_and(|pairs| !pairs.is_empty())
+        {
+            let operations = &call.edge.operations;
+            operations
+                .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
+                .await?;
+        }
+        Ok(())
     }
 
     /// Stores what the request sets and leaves the rest unchanged.

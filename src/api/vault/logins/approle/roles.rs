@@ -12,6 +12,7 @@ use super::{
             paths::Rest,
             routes::{At, Kind, Terms, field},
         },
+        TokenParameters,
         names::{self, named},
         records, within_change,
     },
@@ -97,6 +98,7 @@ async fn look(call: &Call, name: &Rest) -> Result<Arc<Role>, Refusal> {
 
 async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
+    TokenParameters::require_upgraded_nodes(&call, &fields).await?;
     change(&call, &name, &fields, IfMissing::Make).await?;
     Ok(envelope::done(&call.caller, &fields.warnings(&Role::fields())))
 }

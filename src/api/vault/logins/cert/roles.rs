@@ -12,6 +12,7 @@ use super::{
             paths::Rest,
             routes::{At, Terms},
         },
+        TokenParameters,
         names::{named, record},
         records, within_change,
     },
@@ -60,6 +61,7 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
             .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
             .await?;
     }
+    TokenParameters::require_upgraded_nodes(&call, &fields).await?;
     let record = record(&call.address, &name);
     let change = |draft: &mut Draft<'_>| {
         let (mut role, before) = present(draft, &call, &record)?;

@@ -101,6 +101,7 @@ async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
 async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     TokenParameters::default().update(&fields, &FORMER)?;
+    TokenParameters::require_upgraded_nodes(&call, &fields).await?;
     let password = PasswordHash::given(&call.caller, &fields, call.deadline()).await?;
     let made = |present: Option<&User>| {
         let mut user = match (present, &password) {
