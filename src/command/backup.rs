@@ -31,7 +31,7 @@ use tokio::task::spawn_blocking;
 #[command(subcommand_negates_reqs = true)]
 pub struct Backup {
     /// The file to write; "-" is standard output. An earlier backup of this cluster is replaced once the new one is
-    /// verified. Any other file is first saved as FILE.replaced.
+    /// verified. Any other file is first saved under a name that ends in ".replaced".
     #[arg(required = true)]
     file: Option<PathBuf>,
     #[command(flatten)]

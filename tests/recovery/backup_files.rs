@@ -20,11 +20,15 @@ async fn a_backup_reports_what_it_replaces_and_saves_anything_else() {
 
     // After a disaster, a scheduled job finds an empty cluster.
     let only_backup = fs::read(&backup).expect("the backup");
+    let lost = json_of(&cluster, &["backup", "verify", &backup]);
+    let lost_id = lost["cluster_id"].as_str().expect("an ID");
     lose_node(&mut cluster).await;
     cluster.restart(0).await;
     cluster.wait_until_serving().await;
     assert_eq!(json_of(&cluster, &["backup", &backup])["replaced"], true);
-    assert_eq!(fs::read(&saved).expect("the saved file"), only_backup);
+    let saved_backup = fs::read(format!("{backup}.{lost_id}.replaced"));
+    assert_eq!(saved_backup.expect("the saved backup"), only_backup);
+    assert_eq!(fs::read(&saved).expect("the saved file"), b"a key");
 
     let in_directory = |name: &str| {
         let mut command = cluster.command();

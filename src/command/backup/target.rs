@@ -40,13 +40,18 @@ pub fn prepare_to_replace(file: &Path, new: &Header) -> io::Result<Option<Replac
     if !fs::metadata(file).is_ok_and(|existing| existing.is_file() && existing.len() > 0) {
         return Ok(None);
     }
-    if let Some(earlier) = header_of(file).filter(|earlier| earlier.cluster_id == new.cluster_id) {
-        let time_ms = earlier.time_ms;
-        return Ok(Some(ReplacedFile::EarlierBackup { time_ms }));
-    }
+    let suffix = match header_of(file) {
+        Some(earlier) if earlier.cluster_id == new.cluster_id => {
+            let time_ms = earlier.time_ms;
+            return Ok(Some(ReplacedFile::EarlierBackup { time_ms }));
+        }
+        // One name per cluster, so that a second disaster does not cost the first cluster's backup.
+        Some(other) => format!(".{}.replaced", other.cluster_id),
+        None => ".replaced".to_owned(),
+    };
     let existing = fs::canonicalize(file)?;
     let mut preserved = existing.clone().into_os_string();
-    preserved.push(".replaced");
+    preserved.push(suffix);
     let preserved = PathBuf::from(preserved);
     let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", preserved.display()));
     match fs::remove_file(&preserved) {
