@@ -224,8 +224,9 @@ pub(super) struct Config {
     revision: u64,
 }
 
-/// One of several key sets.
+/// One of several key sets. Unknown keys are rejected: a misspelled `jwks_ca_pem` would trust the system's CAs.
 #[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct JwksPair {
     jwks_url: String,
     #[serde(default)]
@@ -534,6 +535,7 @@ mod tests {
             json!({"jwt_validation_pubkeys": ["no key"]}),
             json!({"jwks_url": issuer, "jwks_pairs": [{"jwks_url": issuer}]}),
             json!({"jwks_pairs": [{"jwks_ca_pem": ""}]}),
+            json!({"jwks_pairs": [{"jwks_url": issuer, "jwks_ca": "misspelled"}]}),
             json!({"jwks_pairs": [{"jwks_url": issuer, "jwks_ca_pem": "no certificate"}]}),
             json!({"jwks_pairs": vec![json!({"jwks_url": issuer}); JWKS_PAIRS_MAX + 1]}),
             json!({"jwks_url": "file:///etc/passwd"}),
