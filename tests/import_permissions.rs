@@ -142,6 +142,25 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
     }
     assert!(may_read(&here, "shop", "app/live").await);
 
+    // A token that cannot look up entities is told so, and a templated deny still keeps its role out.
+    let limited = r#"path "*" { capabilities = ["read", "list"] }"#;
+    there.policy("limited", limited).await;
+    let (limited, _) = there.create(json!({"policies": ["limited"]})).await;
+    let unchecked = run(
+        &new,
+        &administrator,
+        &old.api(0),
+        limited.token(),
+        Some(&old),
+        &["--json", "--dry-run"],
+    )
+    .await;
+    assert!(
+        printed(&unchecked).contains("not checked against their entities"),
+        "{unchecked:?}"
+    );
+    assert_eq!(outcome(&unchecked, "auth/approle/named")["outcome"], "refused");
+
     // The mount that a policy names exists now, and the source's default policy has gained a deny rule.
     here.post("sys/auth/userpass", json!({"type": "userpass"}))
         .await

@@ -60,8 +60,11 @@ impl<'a> EntityLookup<'a> {
         for id in entity.group_ids.into_iter().flatten() {
             if !self.policies_by_group.contains_key(&id) {
                 let path = format!("identity/group/id/{}", path_of(&id).unwrap_or_default());
-                let group: Option<IdentityRecord> = self.server.read(&path).await?;
-                // A group of a parent namespace is not visible from this one.
+                let group: Option<IdentityRecord> = match self.server.read(&path).await {
+                    Err(ClientError::Denied(_)) => None,
+                    group => group?,
+                };
+                // The token may not read it, or it belongs to a parent namespace.
                 let group =
                     group.ok_or_else(|| ClientError::Invalid(format!("its group {id} cannot be read")))?;
                 self.policies_by_group

@@ -336,12 +336,25 @@ impl RoleCopier<'_> {
         own_rules: &[RuleOutline],
         rules: &[RuleOutline],
     ) -> Result<Option<String>, ClientError> {
+        let templated = || {
+            own_rules
+                .iter()
+                .filter(|rule| depends_on_entity(rule, &mount.accessor_there))
+        };
+        let templated_restriction = templated()
+            .find(|rule| loss_may_grant_more(rule, rules))
+            .map(|rule| {
+                format!(
+                    "the rule for {:?} restricts it by its entity, which is not copied",
+                    rule.path
+                )
+            });
         let there = match self.entities_there.find(&mount.accessor_there, role_id).await {
             Ok(Some(entity)) => entity,
             Ok(None) => return Ok(None),
             Err(ClientError::Denied(_) | ClientError::NotFound(_)) => {
                 self.are_entities_unchecked = true;
-                return Ok(None);
+                return Ok(templated_restriction);
             }
             Err(ClientError::Invalid(reason)) => {
                 return Ok(Some(format!("its entity cannot be checked: {reason}")));
@@ -356,7 +369,10 @@ impl RoleCopier<'_> {
         if there.is_disabled && !here.as_ref().is_some_and(|here| here.is_disabled) {
             return Ok(Some(format!("its entity is disabled there; {REMEDY}")));
         }
-        let mut is_reduced = false;
+        if templated_restriction.is_some() {
+            return Ok(templated_restriction);
+        }
+        let mut is_reduced = templated().next().is_some();
         let is_lost = |policy: &&String| {
             *policy != DEFAULT && !here.as_ref().is_some_and(|here| here.policies.contains(*policy))
         };
@@ -365,18 +381,6 @@ impl RoleCopier<'_> {
             if lost.is_none_or(|lost| lost.iter().any(|lost| loss_may_grant_more(lost, rules))) {
                 return Ok(Some(format!(
                     "the policy {policy:?} of its entity or groups restricts it there; {REMEDY}"
-                )));
-            }
-            is_reduced = true;
-        }
-        for rule in own_rules
-            .iter()
-            .filter(|rule| depends_on_entity(rule, &mount.accessor_there))
-        {
-            if loss_may_grant_more(rule, rules) {
-                return Ok(Some(format!(
-                    "the rule for {:?} restricts it by its entity, which is not copied",
-                    rule.path
                 )));
             }
             is_reduced = true;
