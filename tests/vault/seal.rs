@@ -18,7 +18,8 @@ async fn people_open_nodes_with_shares_and_replace_them() {
     let cluster = TestCluster::builder()
         .nodes(3)
         .sealed_by_shares()
-        .setting("limits.unknown_keys_per_s_per_source", "1")
+        // Only the node at which shares are guessed: the others get an expired token many times, which counts too.
+        .environment_of(0, "CONCLAVE_LIMITS__UNKNOWN_KEYS_PER_S_PER_SOURCE", "1")
         .launch();
     // Nobody has a token yet.
     let stranger = Vault::holding(&cluster, "");
