@@ -296,7 +296,7 @@ async fn administrators_say_who_is_who() {
 
     let body = json!({"name": "Ada", "metadata": {"team": "core"}, "policies": ["B", "a", "b"]});
     let ada = made("identity/entity", body.clone()).await;
-    post("identity/entity", body).await.expect(200);
+    post("identity/entity", body).await.expect(204);
     let shown = data(&root.at(1), "identity/entity/name/ADA").await;
     assert_eq!(
         (&shown["id"], &shown["name"], &shown["policies"]),

@@ -45,6 +45,7 @@ LEFT_OUT = {
     "they configure a certificate that is none, which OpenBao finds out at the first login": (
         "TestKubernetes.*(_configure_[01]_|_list_roles_[01]_|_read_config_0_)"
     ),
+    "without kubernetes_ca_cert the system's CAs are used, as in Vault 2.0": "TestKubernetes.*_configure_5_",
     "they want other words of the library that hvac calls": "test_illegal_token",
     "they are for Vault's enterprise edition": "TestRaft|TestNamespace|TestPolicies.*_[re]gp_polic",
     "they want nodes on standby, and here each node serves": "TestHealth.*standby_node",

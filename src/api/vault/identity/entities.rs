@@ -160,15 +160,6 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let (id, name) = (said::text(&fields, "id")?, said::text(&fields, "name")?);
     let created = store(&call, id, name, Rename::Allowed, &fields).await?;
-    if created.is_none() {
-        // On this path Vault 2.0 answers an update with 200 and no data.
-        let warnings = fields.warnings(&request_fields());
-        return Ok(envelope::answer_with_warnings(
-            &call.caller,
-            &Value::Null,
-            &warnings,
-        ));
-    }
     Ok(written(&call, created, &fields))
 }
 
