@@ -232,7 +232,7 @@ async fn templates_take_slashes_and_wildcards_only_if_the_policy_allows_them() {
         ("allow_wildcards_in_identity_templates", "a*", "secret/data/ab"),
     ] {
         let entity = json!({"id": auth["entity_id"], "metadata": {"team": team}});
-        root.post("identity/entity", entity).await.expect(200);
+        root.post("identity/entity", entity).await.expect(204);
         for is_allowed in [false, true] {
             let policy = json!({"policy": rule, setting: is_allowed});
             root.post("sys/policies/acl/team", policy).await.expect(204);
