@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Filters of the log know these lines by this name.
-const LOG: &str = "conclave::server::call";
+const LOG_TARGET: &str = "conclave::server::call";
 
 /// Why a call was refused before its body was read. The messages are what the caller hears.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -205,7 +205,7 @@ fn report_unidentified(arrival: &Arrival, reason: &Unidentified) {
     let (remote, request_id) = (&arrival.connection.remote, &arrival.request_id);
     let what = "refused a caller that could not be identified";
     match REPORTS.count(reason.kind(), Instant::now()) {
-        Some(refused) => tracing::warn!(target: LOG, %remote, %request_id, %reason, refused, "{what}"),
-        None => tracing::debug!(target: LOG, %remote, %request_id, %reason, "{what}"),
+        Some(refused) => tracing::warn!(target: LOG_TARGET, %remote, %request_id, %reason, refused, "{what}"),
+        None => tracing::debug!(target: LOG_TARGET, %remote, %request_id, %reason, "{what}"),
     }
 }

@@ -16,6 +16,8 @@ use std::{convert::Infallible, io, time::Duration};
 use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
 
+const LOG_TARGET: &str = "conclave::api::answer";
+
 /// Headers that an answer has room for from the start.
 const HEADERS: usize = 6;
 
@@ -74,7 +76,7 @@ impl Answer {
             match read.ok()? {
                 (Some(Ok(part)), parts) => Some((part, (parts, open))),
                 (Some(Err(error)), _) => {
-                    tracing::error!(%error, "a backup breaks off: the state cannot be read");
+                    tracing::error!(target: LOG_TARGET, %error, "a backup breaks off: the state cannot be read");
                     None
                 }
                 (None, _) => None,

@@ -13,6 +13,8 @@ use conclave_cluster::model::Action;
 use std::{net::Ipv4Addr, time::Duration};
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::audit::anonymous_budget";
+
 /// A token bucket of audit entries, one per node.
 pub(crate) struct AnonymousBudget {
     burst: u32,
@@ -53,7 +55,7 @@ impl AnonymousBudget {
             return records.count(caller, action, subject, now);
         }
         if !self.share(records, caller, action, subject, now) {
-            tracing::warn!("a rejected request could not be counted: too many callers are being rejected");
+            tracing::warn!(target: LOG_TARGET, "a rejected request could not be counted: too many callers are being rejected");
         }
         Verdict::Counted
     }

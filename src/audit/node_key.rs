@@ -22,6 +22,8 @@ use std::{
 use tlog_tiles::Hash;
 use zeroize::Zeroizing;
 
+const LOG_TARGET: &str = "conclave::audit::node_key";
+
 /// A node's own key.
 pub struct NodeKey {
     data_dir: PathBuf,
@@ -70,7 +72,7 @@ impl NodeKey {
                 // The keyring that has it is on its way.
                 Err(error @ OpenError::UnknownTerm(_)) => return Err(io::Error::other(error)),
                 Err(error) => {
-                    tracing::warn!(path = %path.display(), %error, "this node's audit key is replaced");
+                    tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "this node's audit key is replaced");
                     (None, None)
                 }
             },

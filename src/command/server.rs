@@ -10,6 +10,8 @@ use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use std::{num::NonZero, os::unix::process::CommandExt, thread::available_parallelism, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 
+const LOG_TARGET: &str = "conclave::command::server";
+
 /// Runs a node until it is told to stop (SIGTERM, SIGINT). SIGHUP reads certificates, grants and the
 /// seal key again.
 #[derive(Args, Debug)]
@@ -62,7 +64,7 @@ fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, 
 /// Runs this program again in place of itself, with the same arguments. Returns only what kept it
 /// from doing so.
 fn start_over(reason: &str) -> Failure {
-    tracing::warn!(reason, "starting over as a new incarnation");
+    tracing::warn!(target: LOG_TARGET, reason, "starting over as a new incarnation");
     telemetry::finish();
     let program = match std::env::current_exe() {
         Ok(program) => program,

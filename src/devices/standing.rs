@@ -15,6 +15,8 @@ use std::{
 };
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::devices::standing";
+
 /// By what a device is judged that may do something.
 pub struct Standing {
     /// What is kept of it.
@@ -66,7 +68,7 @@ impl Devices {
         let now_ms = match self.cluster.read_barrier(deadline).await {
             Ok(now) => now.now_ms(),
             Err(error) => {
-                tracing::warn!(%error, "ephemeral devices called, and their time was not renewed yet");
+                tracing::warn!(target: LOG_TARGET, %error, "ephemeral devices called, and their time was not renewed yet");
                 called
                     .iter()
                     .for_each(|(id, lease)| self.contacts.note(id, *lease));
@@ -83,7 +85,7 @@ impl Devices {
 
     async fn renew_one(&self, caller: &Caller, id: String, lease: LeaseId, now_ms: u64, deadline: Instant) {
         if let Err(error) = self.renew_lease(caller, lease, now_ms, deadline).await {
-            tracing::warn!(%error, device = id, "an ephemeral device called, and its time was not renewed yet");
+            tracing::warn!(target: LOG_TARGET, %error, device = id, "an ephemeral device called, and its time was not renewed yet");
             self.contacts.note(&id, lease);
         }
     }

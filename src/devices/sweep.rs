@@ -16,6 +16,8 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
+const LOG_TARGET: &str = "conclave::devices::sweep";
+
 /// Between two looks who called.
 const CONTACTS_PAUSE: Duration = Duration::from_secs(15);
 /// Devices that are removed in one command.
@@ -47,7 +49,7 @@ async fn keep_up(devices: Weak<Devices>, caller: &Caller) {
         }
         swept = Instant::now();
         if let Err(error) = devices.remove_ended(caller).await {
-            tracing::warn!(%error, "what is left of devices that ended is removed later");
+            tracing::warn!(target: LOG_TARGET, %error, "what is left of devices that ended is removed later");
         }
     }
 }

@@ -18,6 +18,8 @@ use std::{
     },
 };
 
+const LOG_TARGET: &str = "conclave::identity::development";
+
 /// Whether callers without a certificate are `dev`.
 pub struct Development {
     allowed: bool,
@@ -38,7 +40,7 @@ impl Development {
         let root_token = root_token.and_then(|path| match RootToken::read(path) {
             Ok(token) => Some(token),
             Err(fault) => {
-                tracing::error!(%fault, "the root token cannot be used");
+                tracing::error!(target: LOG_TARGET, %fault, "the root token cannot be used");
                 None
             }
         });

@@ -37,6 +37,8 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 
+const LOG_TARGET: &str = "conclave::identity::revocations";
+
 /// Revocations of one cluster, as one node knows them.
 pub struct Revocations {
     cluster: Cluster,
@@ -244,6 +246,7 @@ impl Revocations {
         for (fingerprint, shown) in self.certificates.all_shown() {
             if shown.by == ShownBy::Itself && self.certificates.is_revoked(&fingerprint) {
                 tracing::error!(
+                    target: LOG_TARGET,
                     %fingerprint,
                     "this node's own certificate is revoked, and no other node speaks to it; give it a new one \
                      (tls.node_certificate) and send SIGHUP"
@@ -301,12 +304,12 @@ async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver
                     revocations.known.send_replace(known);
                 }
                 Ok(()) => {}
-                Err(error) => tracing::error!(%error, "the revoked certificates cannot be read"),
+                Err(error) => tracing::error!(target: LOG_TARGET, %error, "the revoked certificates cannot be read"),
             }
             unread
         });
         unread = reading.await.unwrap_or_else(|_| {
-            tracing::error!("reading the revoked certificates panicked");
+            tracing::error!(target: LOG_TARGET, "reading the revoked certificates panicked");
             Unread {
                 is_unclear: true,
                 ..Unread::default()

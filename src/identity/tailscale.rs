@@ -25,6 +25,8 @@ use std::{
 };
 use tokio::{net::UnixStream, sync::Mutex, time::timeout};
 
+const LOG_TARGET: &str = "conclave::identity::tailscale";
+
 /// The local daemon.
 pub struct Tailscale {
     socket: PathBuf,
@@ -144,6 +146,7 @@ impl Tailscale {
         if told.is_none_or(|told| told.elapsed() >= TELL_EVERY) {
             *told = Some(Instant::now());
             tracing::warn!(
+                target: LOG_TARGET,
                 rules = unusable.len(),
                 "a tailnet caller's capability {CAPABILITY} has rules that cannot be used, and the others hold: {first}"
             );

@@ -25,6 +25,8 @@ use tokio::sync::broadcast::{
     error::{RecvError, TryRecvError},
 };
 
+const LOG_TARGET: &str = "conclave::index::state";
+
 /// The names of a node, and what has to be read before they are those of its state.
 pub struct State {
     changes: broadcast::Receiver<Change>,
@@ -163,7 +165,7 @@ pub async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Cha
             tokio::task::spawn_blocking(move || index.lock().catch_up(&index.cluster, &index.sealer));
         match caught_up.await {
             Ok(Ok(()) | Err(IndexError::Sealed(_))) => {}
-            Ok(Err(IndexError::State(error))) => tracing::error!(%error, "the index of names cannot be read"),
+            Ok(Err(IndexError::State(error))) => tracing::error!(target: LOG_TARGET, %error, "the index of names cannot be read"),
             Err(_) => return,
         }
     }
@@ -196,7 +198,7 @@ fn read(
             let reason = wrong
                 .err()
                 .map_or("its place is not its own".to_owned(), |error| error.to_string());
-            tracing::warn!(%secret, reason, "a stored name is left out of listings");
+            tracing::warn!(target: LOG_TARGET, %secret, reason, "a stored name is left out of listings");
             return Read {
                 entry: None,
                 is_unopened: true,
@@ -205,7 +207,7 @@ fn read(
     };
     let said = said(keyring, secret, record);
     if let Err(error) = &said {
-        tracing::warn!(%secret, %error, "what is said of a secret is left out of listings");
+        tracing::warn!(target: LOG_TARGET, %secret, %error, "what is said of a secret is left out of listings");
     }
     let is_unopened = said.is_err();
     let store = shared(name.store_path());

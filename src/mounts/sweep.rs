@@ -24,6 +24,8 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
+const LOG_TARGET: &str = "conclave::mounts::sweep";
+
 /// Mounts and namespaces that are looked at together.
 const LOOKED_AT: usize = 64;
 /// Secrets that one command destroys.
@@ -47,7 +49,7 @@ pub async fn sweep(mounts: Weak<Mounts>, cluster_name: String, node_name: String
         }
         let restorable = RESTORABLE + patience(&mounts.cluster);
         if let Err(error) = mounts.destroy_due(&caller, restorable).await {
-            tracing::warn!(%error, "what was stored in removed mounts is destroyed later");
+            tracing::warn!(target: LOG_TARGET, %error, "what was stored in removed mounts is destroyed later");
         }
     }
 }
@@ -183,7 +185,7 @@ impl Mounts {
     async fn empty(&self, caller: &Caller, store: &StorePath) -> Result<(), OperationError> {
         // Whatever a record says: those are not Vault's alone.
         if *store == StorePath::setec() {
-            tracing::error!("setec's secrets are never destroyed with a mount");
+            tracing::error!(target: LOG_TARGET, "setec's secrets are never destroyed with a mount");
             return Ok(());
         }
         let Place { namespace, store, .. } = self.sealer.keyring()?.store_place(store);

@@ -67,7 +67,7 @@ use tokio_util::sync::CancellationToken;
 const LAST_TRY: Duration = Duration::from_secs(1);
 
 /// Filters of the log know these lines by this name.
-const LOG: &str = "conclave::server::node";
+const LOG_TARGET: &str = "conclave::server::node";
 
 /// Where a node's configuration comes from. Read again on SIGHUP.
 #[derive(Clone, Debug)]
@@ -126,20 +126,20 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
     };
     telemetry::install(&config.log).map_err(RunError::Start)?;
     for warning in warnings {
-        tracing::warn!(target: LOG, "{warning}");
+        tracing::warn!(target: LOG_TARGET, "{warning}");
     }
     #[cfg(feature = "planted-faults")]
-    tracing::error!(target: LOG,
+    tracing::error!(target: LOG_TARGET,
         fault = std::env::var(conclave_raft::planted::VARIABLE).unwrap_or_default(),
         "THIS BUILD HAS PLANTED FAULTS and must never hold a secret"
     );
     for warning in hardening::harden() {
-        tracing::warn!(target: LOG, "{warning}");
+        tracing::warn!(target: LOG_TARGET, "{warning}");
     }
     open_files::provide(&config).map_err(RunError::Start)?;
     let mut signals = Signals::register().map_err(|error| RunError::Start(error.to_string()))?;
     if rescan {
-        tracing::info!(target: LOG, "looking through the stored data");
+        tracing::info!(target: LOG_TARGET, "looking through the stored data");
         Cluster::rescan(config.data_dir.clone()).await?;
     }
     let node = Node::start(&raft, source, config).await?;
@@ -347,7 +347,7 @@ impl Node {
         runtime
             .write(&config.data_dir)
             .map_err(start(RuntimeFile::NAME.to_owned()))?;
-        tracing::info!(target: LOG, node = config.node_name, %api, cluster = %config.cluster.listen, metrics = %metrics_address, "listening");
+        tracing::info!(target: LOG_TARGET, node = config.node_name, %api, cluster = %config.cluster.listen, metrics = %metrics_address, "listening");
         Ok(Self {
             config,
             edge,
@@ -387,13 +387,13 @@ impl Node {
     /// nodes' clients ask goes on here until another leads.
     async fn stop(self) {
         let grace = Duration::from_millis(self.config.limits.shutdown_grace_ms);
-        tracing::info!(target: LOG, "stopping");
+        tracing::info!(target: LOG_TARGET, "stopping");
         self.stop.cancel();
         self.listeners.wait().await;
         self.record_last(grace / 4).await;
         self.edge.cluster.shutdown(grace / 2).await;
         RuntimeFile::remove(&self.config.data_dir);
-        tracing::info!(target: LOG, "stopped");
+        tracing::info!(target: LOG_TARGET, "stopped");
     }
 
     /// Writes what is still owed.
@@ -407,7 +407,7 @@ impl Node {
         tokio::select! {
             () = self.edge.operations.shutdown(Instant::now() + patience) => {}
             () = in_vain => tracing::error!(
-                target: LOG,
+                target: LOG_TARGET,
                 "this node stops before its last refusals and looks at the status were recorded: no majority answers"
             ),
         }
@@ -422,7 +422,7 @@ async fn watch_development_mark(cluster: Cluster, mark: Arc<AtomicBool>) {
         .await;
     if marked.is_ok() {
         mark.store(true, Ordering::Release);
-        tracing::warn!(target: LOG,
+        tracing::warn!(target: LOG_TARGET,
             "THIS IS A DEVELOPMENT CLUSTER: whoever reaches its loopback ports without a certificate is \
              `dev` and may do everything. Never keep real secrets in it."
         );
@@ -440,7 +440,7 @@ pub(crate) fn make_data_dir(config: &Config) -> io::Result<()> {
     }
     let mode = fs::metadata(data_dir)?.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
-        tracing::warn!(target: LOG,
+        tracing::warn!(target: LOG_TARGET,
             mode = format!("{mode:o}"),
             "the data directory can be entered by others"
         );

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 /// Filters of the log know these lines by this name.
-const LOG: &str = "conclave::server::reload";
+const LOG_TARGET: &str = "conclave::server::reload";
 
 /// Reads the files of a running node again.
 pub(super) struct Reloader {
@@ -40,7 +40,7 @@ impl Reloader {
     }
 
     pub(super) fn reload(&self) {
-        tracing::info!(target: LOG, "reloading certificates and grants");
+        tracing::info!(target: LOG_TARGET, "reloading certificates and grants");
         let config = self.read_config();
         let mut not_reloaded = Vec::new();
         if let Err(error) = &config {
@@ -49,10 +49,10 @@ impl Reloader {
         not_reloaded.extend(self.reload_certificates());
         let grants = self.reload_grants(&config);
         for error in &not_reloaded {
-            tracing::error!(target: LOG, "{error}");
+            tracing::error!(target: LOG_TARGET, "{error}");
         }
         if let Err(error) = &grants {
-            tracing::error!(target: LOG, error, "the grants are old");
+            tracing::error!(target: LOG_TARGET, error, "the grants are old");
         }
         let succeeded = not_reloaded.is_empty() && grants.is_ok();
         self.edge.not_reloaded.set(not_reloaded);
@@ -82,10 +82,10 @@ impl Reloader {
             let before = self.edge.grants.status().digest;
             match self.reload_grants(&self.read_config()) {
                 Ok(()) if were_missing || self.edge.grants.status().digest != before => {
-                    tracing::info!(target: LOG, "the grants are read now");
+                    tracing::info!(target: LOG_TARGET, "the grants are read now");
                     own_records::record(&self.edge, "read its grants");
                 }
-                Err(error) if !were_missing => tracing::error!(target: LOG, error, "the grants are old"),
+                Err(error) if !were_missing => tracing::error!(target: LOG_TARGET, error, "the grants are old"),
                 _ => {}
             }
         }
@@ -114,7 +114,7 @@ impl Reloader {
         let status = self.edge.grants.reload(table);
         metrics::show_grants(&status);
         if let Some(warning) = &status.warning {
-            tracing::warn!(target: LOG, "{warning}");
+            tracing::warn!(target: LOG_TARGET, "{warning}");
         }
         status.load_error.map_or(Ok(()), Err)
     }
@@ -126,7 +126,7 @@ impl Reloader {
             .iter()
             .filter(|finding| finding.severity == Severity::Warning)
         {
-            tracing::warn!(target: LOG, "{warning}");
+            tracing::warn!(target: LOG_TARGET, "{warning}");
         }
         // Both bundles stay where they would mix; the API's own certificate has nothing to do with it.
         let separate = config::check_authorities(&self.config.tls);

@@ -20,6 +20,8 @@ use conclave_cluster::{
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::operations::call";
+
 /// A call, with keys to serve it.
 pub struct Call<'a> {
     pub operations: &'a Operations,
@@ -202,7 +204,7 @@ impl<'a> Call<'a> {
             let answer = self.propose(refusing).await?;
             // The audit is full: it is recorded with others once there is room again.
             if let Err(refusal) = outcome(answer.outcome)? {
-                tracing::warn!(%refusal, "a refusal could not be recorded yet");
+                tracing::warn!(target: LOG_TARGET, %refusal, "a refusal could not be recorded yet");
                 self.operations
                     .shared
                     .share_refusal(self.caller, self.action, self.subject);

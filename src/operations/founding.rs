@@ -7,6 +7,8 @@ use conclave_cluster::{command::Look, model::Action};
 use std::{sync::Weak, time::Duration};
 use tokio::time::{Instant, sleep};
 
+const LOG_TARGET: &str = "conclave::operations::founding";
+
 /// Between two tries, and for one.
 const PAUSE: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -19,7 +21,7 @@ pub(super) async fn record(operations: Weak<Operations>) {
         };
         match operations.record_founding().await {
             Ok(()) => return,
-            Err(error) => tracing::debug!(%error, "how this cluster was founded is not recorded yet"),
+            Err(error) => tracing::debug!(target: LOG_TARGET, %error, "how this cluster was founded is not recorded yet"),
         }
         drop(operations);
         sleep(PAUSE).await;
@@ -37,6 +39,7 @@ impl Operations {
         let call = Call::begin(self, &caller, Action::Operate, Subject::Other(&note), deadline).await?;
         call.record_look(Look::Other).await?;
         tracing::warn!(
+            target: LOG_TARGET,
             note,
             "this cluster was founded on the state of another, which is recorded now"
         );

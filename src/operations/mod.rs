@@ -81,6 +81,8 @@ use tries::PlaceTurns;
 pub(crate) use turns::{Turn, Turns};
 pub use write::{Imported, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, Transfer};
 
+const LOG_TARGET: &str = "conclave::operations";
+
 /// The operations of one node's edge. Shared by all its listeners.
 pub struct Operations {
     cluster: Cluster,
@@ -191,6 +193,7 @@ impl Operations {
         let dropped = self.shared.attempts();
         if dropped > 0 {
             tracing::error!(
+                target: LOG_TARGET,
                 attempts = dropped,
                 "this node stops before these refusals and looks at the status were recorded"
             );

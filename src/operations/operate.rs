@@ -20,6 +20,8 @@ use conclave_cluster::{
 use std::{io, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
+const LOG_TARGET: &str = "conclave::operations::operate";
+
 /// Whether an operation on the cluster may go on when its record cannot be written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recording {
@@ -218,7 +220,7 @@ impl Operations {
             Err(_) => self.shared.share_look(caller, action, subject),
         };
         if let Err(error) = recorded {
-            tracing::error!(%error, what, "what this node did could not be recorded");
+            tracing::error!(target: LOG_TARGET, %error, what, "what this node did could not be recorded");
         }
     }
 
@@ -243,7 +245,7 @@ impl Operations {
     ) -> Result<(), OperationError> {
         match recording {
             Recording::WhenPossible if caller.grants.allows_cluster(Right::Operate) => {
-                tracing::info!(what, api = %caller.api, "operated while sealed; recorded once unsealed");
+                tracing::info!(target: LOG_TARGET, what, api = %caller.api, "operated while sealed; recorded once unsealed");
                 self.shared
                     .share_look(caller, Action::Operate, Subject::Other(what))
             }
@@ -275,9 +277,9 @@ impl Operations {
             }
             .await;
             if let Err(error) = recorded {
-                tracing::warn!(%error, "a look at the status could not be recorded yet");
+                tracing::warn!(target: LOG_TARGET, %error, "a look at the status could not be recorded yet");
                 if let Err(error) = shared.share_look(&caller, action, subject.subject()) {
-                    tracing::error!(%error, "a look at the status could not be recorded");
+                    tracing::error!(target: LOG_TARGET, %error, "a look at the status could not be recorded");
                 }
             }
         });

@@ -25,6 +25,8 @@ use std::{
 };
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::operations::shared";
+
 /// How often what shares a record is looked through, and how long writing it may take.
 const PAUSE: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -80,7 +82,7 @@ impl Shared {
     /// at once it is only in the node's log.
     pub(super) fn share_refusal(&self, caller: &Caller, action: Action, subject: Subject<'_>) {
         if !self.share(Kind::Refusals, caller, action, subject) {
-            tracing::warn!("a refusal could not be counted: too many callers are refused");
+            tracing::warn!(target: LOG_TARGET, "a refusal could not be counted: too many callers are refused");
         }
     }
 
@@ -189,7 +191,7 @@ impl Operations {
             let taken = take(&mut self.shared.of(kind));
             for shared in taken {
                 if let Err(error) = self.write_one(kind, &shared, deadline).await {
-                    tracing::warn!(%error, ?kind, attempts = shared.attempts, "could not be recorded yet");
+                    tracing::warn!(target: LOG_TARGET, %error, ?kind, attempts = shared.attempts, "could not be recorded yet");
                     self.shared.of(kind).put_back(shared, Instant::now());
                 }
             }
@@ -205,7 +207,7 @@ impl Operations {
         let taken = take(&mut self.shared.equal_looks());
         for look in taken {
             if let Err(error) = self.write_look(&look, deadline).await {
-                tracing::warn!(%error, attempts = look.record.attempts, "looks could not be recorded yet");
+                tracing::warn!(target: LOG_TARGET, %error, attempts = look.record.attempts, "looks could not be recorded yet");
                 self.shared.equal_looks().put_back(look, Instant::now());
             }
         }

@@ -11,6 +11,8 @@ use conclave_cluster::{
 };
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::operations::stream";
+
 /// What a stream tells.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Streamed {
@@ -93,7 +95,7 @@ impl Operations {
             Streamed::Changes => "event stream closed",
         });
         if let Err(error) = self.shared.share_look(caller, streamed.action(), subject) {
-            tracing::warn!(%error, "the end of a stream could not be recorded");
+            tracing::warn!(target: LOG_TARGET, %error, "the end of a stream could not be recorded");
         }
     }
 }

@@ -19,6 +19,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+const LOG_TARGET: &str = "conclave::operations::sweep";
+
 /// Between two looks whether something is due.
 pub const PAUSE: Duration = Duration::from_secs(600);
 /// After what was destroyed together.
@@ -55,7 +57,7 @@ pub(super) async fn sweep(operations: Weak<Operations>) {
         }
         let patience = patience(&operations.cluster);
         if let Err(error) = operations.destroy_overdue(patience).await {
-            tracing::warn!(%error, "what can no longer be restored is destroyed later");
+            tracing::warn!(target: LOG_TARGET, %error, "what can no longer be restored is destroyed later");
         }
     }
 }

@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use std::collections::BTreeMap;
 
 /// Filters of the log know these lines by this name.
-const LOG: &str = "conclave::api::conclave::certificates";
+const LOG_TARGET: &str = "conclave::api::conclave::certificates";
 
 /// Those that this node knows.
 pub struct KnownCertificates {
@@ -84,7 +84,7 @@ impl Operator {
             RevokeError::Refused(refusal) => OperationError::from(refusal).into(),
             RevokeError::TooMany | RevokeError::TooManyStrange => OperatorError::Conflict(error.to_string()),
         })?;
-        tracing::warn!(target: LOG, %fingerprint, "a certificate is revoked");
+        tracing::warn!(target: LOG_TARGET, %fingerprint, "a certificate is revoked");
         Ok((name, !newly))
     }
 }

@@ -29,6 +29,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+const LOG_TARGET: &str = "conclave::proofs::archiver";
+
 /// One node's part in archiving.
 pub struct Archiver {
     cluster: Cluster,
@@ -86,7 +88,7 @@ impl Archiver {
                     }
                     Ok(None) => waiting = None,
                     Err(error) => {
-                        tracing::error!(%error, "it cannot be read how much of the audit is archived")
+                        tracing::error!(target: LOG_TARGET, %error, "it cannot be read how much of the audit is archived")
                     }
                 }
             }
@@ -148,10 +150,10 @@ impl Archiver {
             Ok(Ok(Archived {
                 missing: Some(missing),
                 ..
-            })) => tracing::error!(?missing, "audit records were pruned before they were archived"),
-            Ok(Ok(archived)) => tracing::debug!(records = archived.records, "the audit is archived"),
-            Ok(Err(error)) => tracing::error!(%error, "the audit is not archived; it is tried again"),
-            Err(error) => tracing::error!(%error, "archiving was interrupted; it is tried again"),
+            })) => tracing::error!(target: LOG_TARGET, ?missing, "audit records were pruned before they were archived"),
+            Ok(Ok(archived)) => tracing::debug!(target: LOG_TARGET, records = archived.records, "the audit is archived"),
+            Ok(Err(error)) => tracing::error!(target: LOG_TARGET, %error, "the audit is not archived; it is tried again"),
+            Err(error) => tracing::error!(target: LOG_TARGET, %error, "archiving was interrupted; it is tried again"),
         }
     }
 }

@@ -22,6 +22,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+const LOG_TARGET: &str = "conclave::proofs::cosigner";
+
 /// One node's part in signing checkpoints.
 pub struct Cosigner {
     cluster: Cluster,
@@ -64,7 +66,7 @@ impl Cosigner {
                 match compared {
                     Ok(()) => pending().await,
                     Err(error) => {
-                        tracing::warn!(%error, "the audit's newest checkpoint could not be signed or compared yet");
+                        tracing::warn!(target: LOG_TARGET, %error, "the audit's newest checkpoint could not be signed or compared yet");
                         // Each try is an entry of the log.
                         let is_full = matches!(error, OperationError::AuditFull);
                         sleep(if is_full { PAUSE_WHILE_FULL } else { PATIENCE }).await;
@@ -99,7 +101,7 @@ impl Cosigner {
     fn sign_newest(&self, keyring: &Keyring) -> Result<Option<Command>, OperationError> {
         let mut signed = self.sign_with_key(keyring);
         if let Err(error @ SignError::Forgotten { .. }) = &signed {
-            tracing::warn!(%error, "this node was away for long, and gets a new key for the audit's checkpoints");
+            tracing::warn!(target: LOG_TARGET, %error, "this node was away for long, and gets a new key for the audit's checkpoints");
             NodeKey::discard(&self.data_dir)?;
             signed = self.sign_with_key(keyring);
         }
@@ -108,6 +110,7 @@ impl Cosigner {
             Err(SignError::Unusable(error)) => Err(error.into()),
             Err(error) => {
                 tracing::error!(
+                    target: LOG_TARGET,
                     %error,
                     "this node signs no checkpoint: the audit's history was changed. If that is as it should be, remove \
                      {}: the node gets a new key, and the audit says so",
@@ -177,6 +180,7 @@ impl Cosigner {
         let cosigned = Cosigned::collect(&self.cluster, &keyring, &checkpoint, deadline).await?;
         for node in cosigned.contradicted_by {
             tracing::error!(
+                target: LOG_TARGET,
                 node,
                 entry,
                 "a node signed another history of the audit than this node has"

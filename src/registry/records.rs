@@ -26,6 +26,8 @@ use std::{
     },
 };
 
+const LOG_TARGET: &str = "conclave::registry::records";
+
 /// What decides rights in one namespace. What is [derived](Self::derived) from it lives as long.
 pub struct Records {
     namespace: NamespacePath,
@@ -184,7 +186,7 @@ impl Records {
             .values()
             .filter_map(|at| Some((at.secret, at.opened.as_ref().err()?)))
         {
-            tracing::error!(%secret, %error, "a record that decides rights does not open");
+            tracing::error!(target: LOG_TARGET, %secret, %error, "a record that decides rights does not open");
         }
         Self {
             namespace: namespace.clone(),

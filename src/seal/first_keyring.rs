@@ -16,6 +16,8 @@ use conclave_cluster::{
 };
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::seal::first_keyring";
+
 impl Sealer {
     /// Proposes the first keyring once a majority confirms that there never was one, and reads what
     /// was stored, whoever proposed it.
@@ -96,7 +98,7 @@ impl Sealer {
                 }
                 Err(error) => return Err(SealError::from(error).into()),
             }
-            tracing::info!(sharing = %dealing.sharing(), "the cluster has keys, which shares open");
+            tracing::info!(target: LOG_TARGET, sharing = %dealing.sharing(), "the cluster has keys, which shares open");
             self.unseal().await;
             return Ok(shares);
         }

@@ -8,6 +8,8 @@ use std::{
 };
 use tokio::{task::spawn_blocking, time::timeout};
 
+const LOG_TARGET: &str = "conclave::seal::forgetting";
+
 /// Keeps in memory what it opened.
 pub trait KeepsOpened: Send + Sync {
     /// Keeps it no longer. It may take a while.
@@ -45,7 +47,7 @@ pub async fn run(sealer: Weak<Sealer>) {
             keepers.for_each(|keeper| keeper.forget_opened());
         });
         if let Err(error) = forgetting.await {
-            tracing::error!(%error, "what this node had opened may stay in its memory");
+            tracing::error!(target: LOG_TARGET, %error, "what this node had opened may stay in its memory");
         }
         // Either a change or the time is what it waits for.
         let _ = timeout(PAUSE, status.changed()).await.is_ok();

@@ -29,6 +29,8 @@ use std::{
 };
 use tokio::{sync::broadcast, time::Instant};
 
+const LOG_TARGET: &str = "conclave::seal::keep";
+
 /// Between attempts while there is no keyring, and before the first after an error.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Errors are tried again after pauses that double up to this.
@@ -44,7 +46,7 @@ pub async fn keep_unsealed(sealer: Weak<Sealer>, mut changes: broadcast::Receive
         .await
         .is_err()
     {
-        tracing::error!("following the keyring panicked; it is followed again");
+        tracing::error!(target: LOG_TARGET, "following the keyring panicked; it is followed again");
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -69,7 +71,7 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
                 Some(match put_back(&sealer, since).await {
                     Ok(()) => PAUSE,
                     Err(error) => {
-                        tracing::warn!(%error, "the keyring could not be put back yet");
+                        tracing::warn!(target: LOG_TARGET, %error, "the keyring could not be put back yet");
                         Sealer::PATIENCE
                     }
                 })
@@ -142,11 +144,11 @@ async fn put_back(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError>
     };
     let answer = sealer.cluster.propose(command, deadline).await?;
     match answer.outcome {
-        Outcome::Done(_) => tracing::warn!("the keyring was gone, and this node put it back"),
+        Outcome::Done(_) => tracing::warn!(target: LOG_TARGET, "the keyring was gone, and this node put it back"),
         Outcome::Refused {
             refusal: refusal @ Refusal::Precondition { .. },
             ..
-        } => tracing::info!(%refusal, "the keyring was not put back: another node was faster"),
+        } => tracing::info!(target: LOG_TARGET, %refusal, "the keyring was not put back: another node was faster"),
         Outcome::Refused { refusal, .. } => return Err(SealError::Damaged(refusal.to_string())),
     }
     sealer.cluster.wait_applied(answer.index, deadline).await;

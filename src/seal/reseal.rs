@@ -32,6 +32,8 @@ use conclave_raft::node::Role;
 use std::{io, sync::Weak, time::Duration};
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::seal::reseal";
+
 /// Between two looks whether there is anything to do, and after a pass that failed.
 const PAUSE: Duration = Duration::from_secs(10);
 /// After so long a node that neither leads nor was asked begins as well.
@@ -97,7 +99,7 @@ pub async fn run(sealer: Weak<Sealer>) {
         }
         let found = pass(&sealer, &keyring, newest).await;
         if let Err(error) = &found {
-            tracing::warn!(%error, "re-sealing was interrupted and goes on later");
+            tracing::warn!(target: LOG_TARGET, %error, "re-sealing was interrupted and goes on later");
         }
         let was_finished = schedule.is_finished();
         schedule.passed(found.ok(), Instant::now());
@@ -106,7 +108,7 @@ pub async fn run(sealer: Weak<Sealer>) {
             progress(&sealer, term, |progress| progress.finished = is_finished);
         }
         if is_finished && !was_finished {
-            tracing::info!(key_term = term, "everything is sealed under the newest key term");
+            tracing::info!(target: LOG_TARGET, key_term = term, "everything is sealed under the newest key term");
         }
         pause = Duration::ZERO;
     }
@@ -270,7 +272,7 @@ async fn reseal_secret(
             let operation = match reseal_part(keyring, newest, (secret, sealed_revision), &outdated) {
                 Ok(operation) => operation,
                 Err(error) => {
-                    tracing::error!(%secret, %error, "a stored ciphertext cannot be re-sealed");
+                    tracing::error!(target: LOG_TARGET, %secret, %error, "a stored ciphertext cannot be re-sealed");
                     unopenable.push(outdated.part);
                     found.unopenable += 1;
                     continue;

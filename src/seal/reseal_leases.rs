@@ -9,6 +9,8 @@ use conclave_cluster::command::{LeaseView, Operation, Outcome, Refusal, Step};
 use futures::future::try_join_all;
 use std::io;
 
+const LOG_TARGET: &str = "conclave::seal::reseal_leases";
+
 /// One look at every lease. Those of a page are written at once, each by itself: any of them may end meanwhile.
 pub(super) async fn pass(sealer: &Sealer, keyring: &Keyring, term: u32, found: &mut Found) -> io::Result<()> {
     let mut after = None;
@@ -53,7 +55,7 @@ fn refill(keyring: &Keyring, lease: &LeaseView) -> Option<Operation> {
     let id = lease.lease;
     let content = keyring.open_lease(id.0, lease.store, &lease.content);
     let content =
-        content.inspect_err(|error| tracing::error!(lease = %id, %error, "what a lease holds does not open"));
+        content.inspect_err(|error| tracing::error!(target: LOG_TARGET, lease = %id, %error, "what a lease holds does not open"));
     Some(Operation::Refill {
         lease: id,
         content: keyring.seal_lease(id.0, lease.store, &content.ok()?),

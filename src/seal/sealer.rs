@@ -35,6 +35,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+const LOG_TARGET: &str = "conclave::seal::sealer";
+
 /// How a node gets its keys.
 #[derive(Clone)]
 pub struct SealOptions {
@@ -303,15 +305,15 @@ impl Sealer {
         let (before, after) = (self.keyring().err(), keys.as_ref().err().cloned());
         if before != after {
             match &after {
-                None => tracing::info!("unsealed"),
-                Some(reason) => tracing::warn!(%reason, "sealed"),
+                None => tracing::info!(target: LOG_TARGET, "unsealed"),
+                Some(reason) => tracing::warn!(target: LOG_TARGET, %reason, "sealed"),
             }
         }
         if let Some(warning) = warning
             .as_ref()
             .filter(|warning| self.status.borrow().warning.as_ref() != Some(warning))
         {
-            tracing::warn!(%warning, "the stored keyring does not open");
+            tracing::warn!(target: LOG_TARGET, %warning, "the stored keyring does not open");
         }
         let told = keys.as_ref().ok().map(|Held { keyring, .. }| {
             let id: String = keyring.id().iter().map(|byte| format!("{byte:02x}")).collect();

@@ -37,6 +37,8 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
+const LOG_TARGET: &str = "conclave::server::connection";
+
 /// When a connection has to end.
 pub(super) struct Ending {
     /// It finishes what it carries, and takes nothing more.
@@ -251,8 +253,8 @@ fn refused(remote: SocketAddr, reason: &str) {
     static REPORTS: Reports = Reports::new();
     crate::metric_definitions::count_refused_connection();
     match REPORTS.count(Instant::now()) {
-        Some(refused) => tracing::info!(%remote, reason, refused, "a connection was refused"),
-        None => tracing::debug!(%remote, reason, "a connection was refused"),
+        Some(refused) => tracing::info!(target: LOG_TARGET, %remote, reason, refused, "a connection was refused"),
+        None => tracing::debug!(target: LOG_TARGET, %remote, reason, "a connection was refused"),
     }
 }
 
@@ -260,8 +262,8 @@ fn abandoned(remote: SocketAddr) {
     static REPORTS: Reports = Reports::new();
     let what = "a connection is closed: its peer does not take its answers";
     match REPORTS.count(Instant::now()) {
-        Some(closed) => tracing::info!(%remote, closed, "{what}"),
-        None => tracing::debug!(%remote, "{what}"),
+        Some(closed) => tracing::info!(target: LOG_TARGET, %remote, closed, "{what}"),
+        None => tracing::debug!(target: LOG_TARGET, %remote, "{what}"),
     }
 }
 

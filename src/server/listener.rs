@@ -19,6 +19,8 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+const LOG_TARGET: &str = "conclave::server::listener";
+
 /// Limits of connections.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ListenerLimits {
@@ -94,7 +96,7 @@ impl Listener {
                 Err(error) => {
                     // Out of file descriptors, most likely: let some close.
                     if let Some(times) = failures.count(Instant::now()) {
-                        tracing::warn!(%error, times, "a connection could not be accepted");
+                        tracing::warn!(target: LOG_TARGET, %error, times, "a connection could not be accepted");
                     }
                     sleep(Duration::from_millis(50)).await;
                     continue;
@@ -106,6 +108,7 @@ impl Listener {
                     crate::metric_definitions::count_refused_connection();
                     if let Some(refused) = to_report {
                         tracing::warn!(
+                            target: LOG_TARGET,
                             source = %remote.ip(),
                             refused,
                             "limits.connections_per_source: connections are closed, for their source has {}",
@@ -138,6 +141,7 @@ impl Listener {
         connections.close();
         if timeout(limits.shutdown_grace, connections.wait()).await.is_err() {
             tracing::warn!(
+                target: LOG_TARGET,
                 open = connections.len(),
                 "connections are closed before they ended"
             );

@@ -27,7 +27,7 @@ use tokio::runtime::Handle;
 use tower::Service;
 
 /// Filters of the log know these lines by this name.
-const LOG: &str = "conclave::server::routes";
+const LOG_TARGET: &str = "conclave::server::routes";
 /// Where the answer names its request.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -149,7 +149,7 @@ impl Drop for Answering {
 fn note(response: Option<&Response>, arrival: &Arrival, began: Instant) {
     let (elapsed, request_id) = (began.elapsed(), &arrival.request_id);
     let Some(response) = response else {
-        tracing::error!(target: LOG, %request_id, "a request was not answered");
+        tracing::error!(target: LOG_TARGET, %request_id, "a request was not answered");
         let outcome = metrics::outcome(StatusCode::INTERNAL_SERVER_ERROR);
         let unknown = Asked::UNKNOWN;
         return metrics::count_request(unknown.api, unknown.label(), outcome, elapsed);
@@ -163,7 +163,7 @@ fn note(response: Option<&Response>, arrival: &Arrival, began: Instant) {
     };
     metrics::count_request(api, action, outcome, elapsed);
     tracing::debug!(
-        target: LOG,
+        target: LOG_TARGET,
         api,
         action,
         status = response.status().as_u16(),

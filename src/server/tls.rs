@@ -36,6 +36,8 @@ use std::{
 use tokio_util::sync::CancellationToken;
 use x509_parser::{extensions::GeneralName, prelude::FromDer, prelude::X509Certificate, time::ASN1Time};
 
+const LOG_TARGET: &str = "conclave::server::tls";
+
 /// What new connections use.
 pub(crate) struct Tls {
     files: TlsSection,
@@ -259,7 +261,7 @@ impl Clients {
 
     fn say_remarks(&self) {
         for remark in &self.lists.remarks {
-            tracing::warn!("{remark}");
+            tracing::warn!(target: LOG_TARGET, "{remark}");
         }
         revocation_lists_expire("clients", self.lists.expires);
     }

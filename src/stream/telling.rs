@@ -31,6 +31,8 @@ use std::{
 };
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::stream::telling";
+
 /// A stream that was opened, until dropped; then its end is recorded.
 pub struct Telling {
     streams: Arc<Streams>,
@@ -171,7 +173,7 @@ impl Telling {
         let left = match asked.await {
             Ok(time_ms) => Duration::from_millis(until_ms.saturating_sub(time_ms)),
             Err(error) => {
-                tracing::debug!(%error, "whether a stream is at its end is asked again");
+                tracing::debug!(target: LOG_TARGET, %error, "whether a stream is at its end is asked again");
                 PATIENCE
             }
         };
@@ -381,7 +383,7 @@ fn reason(error: &OperationError) -> ClosingReason {
         OperationError::Sealed { .. } => ClosingReason::Sealed,
         OperationError::Stopping => ClosingReason::Stopping,
         error => {
-            tracing::warn!(%error, "a stream ends: its records cannot be read");
+            tracing::warn!(target: LOG_TARGET, %error, "a stream ends: its records cannot be read");
             ClosingReason::Unavailable
         }
     }

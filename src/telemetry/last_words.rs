@@ -4,12 +4,14 @@
 use super::{finish, say};
 use tracing::Level;
 
+const LOG_TARGET: &str = "conclave::telemetry::last_words";
+
 /// Returns once it is written, or after two seconds: whoever reads may stall.
 pub(super) fn say_last(reason: &str) {
     // Lines that nobody has read yet may leave no room for it.
     finish();
-    if tracing::enabled!(Level::ERROR) {
-        tracing::error!("{reason}");
+    if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
+        tracing::error!(target: LOG_TARGET, "{reason}");
     } else {
         say(reason);
     }

@@ -24,6 +24,8 @@ use std::{
 };
 use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt, util::SubscriberInitExt};
 
+const LOG_TARGET: &str = "conclave::telemetry";
+
 /// What this process logs.
 static LINES: LineQueue = LineQueue::new(WAITING_BYTES);
 static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
@@ -80,6 +82,7 @@ pub fn dropped_lines() -> u64 {
 
 fn tell_of_dropped(dropped_lines: u64) {
     tracing::warn!(
+        target: LOG_TARGET,
         dropped_lines,
         "lines of this log were dropped since the start: nobody took them from standard error"
     );

@@ -7,15 +7,17 @@ use std::{
 };
 use tracing::{Level, field::display};
 
+const LOG_TARGET: &str = "conclave::telemetry::panics";
+
 /// From now on. The process may end with one, so its line is waited for.
 pub(super) fn log_them() {
     panic::set_hook(Box::new(|panicked| {
         let what = panicked.to_string().replace('\n', " ");
-        if tracing::enabled!(Level::ERROR) {
+        if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
             let backtrace = Backtrace::capture();
             let backtrace = (backtrace.status() == BacktraceStatus::Captured).then(|| display(backtrace));
             let current = thread::current();
-            tracing::error!(thread = current.name(), backtrace, "{what}");
+            tracing::error!(target: LOG_TARGET, thread = current.name(), backtrace, "{what}");
         } else {
             say(&what);
         }

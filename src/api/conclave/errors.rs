@@ -12,6 +12,8 @@ use conclave_cluster::node::OperateError;
 use hyper::StatusCode;
 use std::time::Duration;
 
+const LOG_TARGET: &str = "conclave::api::conclave::errors";
+
 /// An answer that is no success.
 #[derive(Debug)]
 pub(super) struct Failure {
@@ -122,7 +124,7 @@ impl From<OperationError> for Failure {
                 };
             }
             OperationError::Damaged(reason) => {
-                tracing::error!(reason, "an operation met damage");
+                tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
                 return Self::new(ErrorCode::Internal, "internal error; the node's log says more");
             }
         };

@@ -18,6 +18,8 @@ use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::api::crud::decide";
+
 /// What was decided about one thing that a call is to do.
 pub(super) struct Foreseen {
     purpose: Purpose,
@@ -307,7 +309,7 @@ impl Call {
 fn report_undecided(error: &Undecided) {
     static REPORTS: Reports = Reports::new();
     if let Some(undecided) = REPORTS.count(Instant::now()) {
-        tracing::warn!(%error, undecided, "nothing is done that was not decided");
+        tracing::warn!(target: LOG_TARGET, %error, undecided, "nothing is done that was not decided");
     }
 }
 

@@ -19,6 +19,8 @@ use hyper::{
 use serde_json::json;
 use std::fmt::Display;
 
+const LOG_TARGET: &str = "conclave::api::crud::errors";
+
 /// Why a request is not answered as asked.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
@@ -292,7 +294,7 @@ fn of_operation(error: &OperationError) -> (StatusCode, &'static str, String) {
         | OperationError::Changing
         | OperationError::JudgedAnew => with(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE),
         OperationError::Damaged(reason) => {
-            tracing::error!(reason, "an operation met damage");
+            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
             let message = "internal error; the node's log says more".to_owned();
             (StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", message)
         }

@@ -11,6 +11,8 @@ use crate::{
 use axum::response::{IntoResponse, Response};
 use hyper::StatusCode;
 
+const LOG_TARGET: &str = "conclave::api::setec::errors";
+
 /// Why a call was not done.
 pub(super) enum Failure {
     Form(WrongForm),
@@ -103,7 +105,7 @@ fn answer(error: &OperationError) -> Answer {
         | OperationError::JudgedAnew
         | OperationError::NeedsUpgrade => with(StatusCode::INTERNAL_SERVER_ERROR).retry_after(retry::SOON),
         OperationError::Damaged(reason) => {
-            tracing::error!(reason, "an operation met damage");
+            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
             Answer::text(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "internal error; the node's log says more",

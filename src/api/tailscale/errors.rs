@@ -17,6 +17,8 @@ use hyper::{
 };
 use serde_json::{Value, json};
 
+const LOG_TARGET: &str = "conclave::api::tailscale::errors";
+
 /// Why a request is not answered as asked. No message repeats what was presented.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
@@ -205,7 +207,7 @@ fn of_operation(error: &OperationError) -> Answer {
             with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::SOON)
         }
         OperationError::Damaged(reason) => {
-            tracing::error!(reason, "an operation met damage");
+            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
             let message = "internal error; the node's log says more";
             told(StatusCode::INTERNAL_SERVER_ERROR, message)
         }

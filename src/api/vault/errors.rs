@@ -16,6 +16,8 @@ use hyper::StatusCode;
 use serde_json::json;
 use std::{fmt::Display, time::Duration};
 
+const LOG_TARGET: &str = "conclave::api::vault::errors";
+
 /// Why a request is not answered as asked.
 #[derive(Debug)]
 pub(super) enum Refusal {
@@ -277,7 +279,7 @@ fn of_operation(error: &OperationError) -> Answer {
             with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::SOON)
         }
         OperationError::Damaged(reason) => {
-            tracing::error!(reason, "an operation met damage");
+            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
             let message = "internal error; the node's log says more";
             refuse(StatusCode::INTERNAL_SERVER_ERROR, message)
         }

@@ -19,6 +19,8 @@ use std::{
 use tokio::time::{Instant, sleep, timeout};
 use zeroize::Zeroizing;
 
+const LOG_TARGET: &str = "conclave::devices::authority::node_keys";
+
 /// Hashes of all that any node has met, the latest last.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct NodeKeys(Vec<KeyHash>);
@@ -86,7 +88,7 @@ pub(in crate::devices) async fn keep_node_keys(devices: Weak<Devices>, caller: &
             }
             let Some(devices) = devices.upgrade() else { return };
             if let Err(error) = devices.keep_met(caller, &now).await {
-                tracing::warn!(%error, "the public keys of nodes are written down later");
+                tracing::warn!(target: LOG_TARGET, %error, "the public keys of nodes are written down later");
                 drop(devices);
                 sleep(PAUSE).await;
                 continue;

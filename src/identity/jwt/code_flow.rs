@@ -17,6 +17,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
+const LOG_TARGET: &str = "conclave::identity::jwt::code_flow";
+
 /// As which client an issuer knows us.
 #[derive(Clone, Copy)]
 pub struct Client<'a> {
@@ -325,7 +327,7 @@ impl Client<'_> {
             request.basic_auth(&*encoded(self.id), Some(&*encoded(self.secret)))
         };
         let answer = providers.calls().ask(site, Method::POST, with, deadline).await;
-        answer.inspect_err(|error| tracing::warn!(%error, "a request to an OIDC provider failed"))
+        answer.inspect_err(|error| tracing::warn!(target: LOG_TARGET, %error, "a request to an OIDC provider failed"))
     }
 
     /// Logs why the issuer rejected a request. Some issuers quote the request, so its secrets are removed.
@@ -350,7 +352,7 @@ impl Client<'_> {
         }
         let description: String = description.chars().take(DESCRIPTION_CHARACTERS_MAX).collect();
         let (host, status) = (site.host(), answer.status.as_u16());
-        tracing::warn!(%host, status, error, ?description, "an OIDC provider rejected a request");
+        tracing::warn!(target: LOG_TARGET, %host, status, error, ?description, "an OIDC provider rejected a request");
     }
 
     /// With basic authentication the form must not name the client: Okta takes that for a second credential.

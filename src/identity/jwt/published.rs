@@ -17,6 +17,8 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
+const LOG_TARGET: &str = "conclave::identity::jwt::published";
+
 /// Whose keys JWTs are checked by.
 pub enum Keys {
     /// These.
@@ -325,7 +327,7 @@ impl Source {
                 Ok(held)
             }
             Err(error) => {
-                tracing::warn!(%error, "the keys of an identity provider could not be read");
+                tracing::warn!(target: LOG_TARGET, %error, "the keys of an identity provider could not be read");
                 asked.failed = Some((Instant::now(), error.clone()));
                 Err(error)
             }

@@ -17,6 +17,8 @@ use conclave_cluster::{
     model::{Action, EndAction, Sealed, SecretId, SecretSettings, Version},
 };
 
+const LOG_TARGET: &str = "conclave::operations::write::storing";
+
 /// How often a put is sealed again because another secret came to lie at its place meanwhile.
 const TRIES: usize = 8;
 
@@ -351,7 +353,7 @@ impl Operations {
                 let version = version.view(put.version, applied.time_ms);
                 let facts = call.version_facts(name, secret, &version, applied).await;
                 facts.unwrap_or_else(|error| {
-                    tracing::warn!(%secret, %error, "a write is answered without what is said of its version");
+                    tracing::warn!(target: LOG_TARGET, %secret, %error, "a write is answered without what is said of its version");
                     VersionFacts::new(&version, VersionMetadata::default(), applied.time_ms)
                 })
             }
@@ -362,7 +364,7 @@ impl Operations {
                 let sealed = record.metadata.as_ref();
                 let metadata = call.shown_metadata(name, secret, sealed, applied.index).await;
                 let metadata = metadata.unwrap_or_else(|error| {
-                    tracing::warn!(%secret, %error, "a write is answered without what is said of its secret");
+                    tracing::warn!(target: LOG_TARGET, %secret, %error, "a write is answered without what is said of its secret");
                     SecretMetadata::default()
                 });
                 SecretFacts::new(name, &record.view(secret, Vec::new()), metadata)

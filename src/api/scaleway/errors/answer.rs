@@ -22,6 +22,8 @@ use crate::{
 };
 use hyper::StatusCode;
 
+const LOG_TARGET: &str = "conclave::api::scaleway::errors::answer";
+
 /// What is said of a request that never came to a route.
 pub(super) fn at_entrance(status: StatusCode, message: &str) -> Answer {
     match status {
@@ -137,7 +139,7 @@ fn of_operation(error: &OperationError, about: &Subject<'_>) -> Answer {
             later().retry_after(retry::SOON)
         }
         OperationError::Damaged(reason) => {
-            tracing::error!(reason, "an operation met damage");
+            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
             internal(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "internal error; the node's log says more",

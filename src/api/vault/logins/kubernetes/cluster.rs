@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::cluster";
+
 /// Whether a JWT is still that of this account, and made out for one of these, if there are any
 /// ([TokenReview](https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/)).
 pub(super) async fn confirms(
@@ -59,6 +61,7 @@ pub(super) async fn labels(
 ) -> Result<Option<BTreeMap<String, String>>, ProviderError> {
     let Some(reviewer) = &asked.reviewer else {
         tracing::warn!(
+            target: LOG_TARGET,
             "a role selects namespaces by labels, and its mount has no token_reviewer_jwt to ask for them"
         );
         return Ok(None);
@@ -98,7 +101,7 @@ pub(super) async fn annotations(
 fn is_refused(answer: &Answered) -> bool {
     let is_refused = matches!(answer.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
     if is_refused {
-        tracing::warn!(status = %answer.status, "a Kubernetes cluster does not let us ask about a service account");
+        tracing::warn!(target: LOG_TARGET, status = %answer.status, "a Kubernetes cluster does not let us ask about a service account");
     }
     is_refused
 }

@@ -30,6 +30,8 @@ use jiff::Timestamp;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::login";
+
 /// Its path.
 pub(super) fn route() -> (&'static str, At) {
     let at = At::new("Gives a token to whoever has the JWT of a service account.")
@@ -234,7 +236,7 @@ fn forbidden(why: &str) -> Refusal {
 }
 
 fn unanswered(error: ProviderError) -> Refusal {
-    tracing::warn!(%error, "a Kubernetes cluster could not be asked about a service account");
+    tracing::warn!(target: LOG_TARGET, %error, "a Kubernetes cluster could not be asked about a service account");
     Refusal::Provider(
         "the Kubernetes cluster cannot be asked now, or gives no answer that can be used".to_owned(),
     )

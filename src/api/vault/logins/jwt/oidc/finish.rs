@@ -31,6 +31,8 @@ use jiff::Timestamp;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave::api::vault::logins::jwt::oidc::finish";
+
 pub(super) async fn callback(
     State(edge): State<Arc<Edge>>,
     Holder(caller): Holder,
@@ -233,7 +235,7 @@ impl Login {
         {
             Ok(Some(more)) => claims.extend(more),
             Ok(None) => {}
-            Err(error) => tracing::warn!(%error, "an issuer says nothing more of a user who logged in"),
+            Err(error) => tracing::warn!(target: LOG_TARGET, %error, "an issuer says nothing more of a user who logged in"),
         }
         let kept = role.oauth2_metadata.iter().map(|name| {
             let token = match name.as_str() {
