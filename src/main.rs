@@ -1,4 +1,4 @@
-//! The one binary: see [`conclave::command`].
+//! The one binary: see [`CommandLine`].
 
 use conclave::command::CommandLine;
 use mimalloc::MiMalloc;

@@ -7,7 +7,7 @@ use crate::support::{
     setec::{Setec, send},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave::api::conclave::messages::AuditListRequest;
+use conclave_proto::messages::AuditListRequest;
 use reqwest::Method;
 use serde_json::Value;
 use std::{fs, path::PathBuf};

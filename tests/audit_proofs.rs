@@ -2,8 +2,8 @@
 //! nothing of ours, and whatever somebody does to it is noticed and named.
 
 use crate::support::{PATIENCE, TestCluster, eventually, go::GoModule, skip};
-use conclave::api::conclave::messages::AuditListRequest;
 use conclave_fault_layer::copy_directory;
+use conclave_proto::messages::AuditListRequest;
 use serde_json::{Value, json};
 use std::{
     fs,

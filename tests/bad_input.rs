@@ -6,10 +6,8 @@ use crate::support::{
     setec::{Answer, Setec, send},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave::{
-    api::conclave::messages::{AuditEntry, AuditListRequest},
-    pki::{Authority, AuthorityKind, ClientName, Issued, Validity},
-};
+use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, Validity};
+use conclave_proto::messages::{AuditEntry, AuditListRequest};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, SanType};
 use rustls_pki_types::ServerName;
 use serde_json::json;

@@ -1,11 +1,9 @@
 //! Which node the client asks next, and what it never sends twice. The nodes are scripts here: each
 //! answers what the test says, over real TLS.
 
-use conclave::{
-    api::conclave::events::StreamRequest,
-    client::{Client, ClientError, Settings},
-    pki::{Authority, AuthorityKind, ClientName, Validity, write_certificate, write_private_key},
-};
+use conclave_client::{Client, ClientError, Settings};
+use conclave_pki::{Authority, AuthorityKind, ClientName, Validity, write_certificate, write_private_key};
+use conclave_proto::events::StreamRequest;
 use rustls::{RootCertStore, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use std::{

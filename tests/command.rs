@@ -1,7 +1,7 @@
 //! The command's contract with people and scripts: bytes in, bytes out, exit codes.
 
 use crate::support::{Identity, PATIENCE, PROGRAM, TestCluster, eventually, setec::Setec};
-use conclave::pki::{Authority, AuthorityKind, ClientName, Validity};
+use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
 use serde_json::{Value, json};
 use std::{
     io::Write,

@@ -1,10 +1,8 @@
 //! `conclave dev` as programs use it: what it prints, what it starts, how it ends.
 
 use crate::support::{PATIENCE, PROGRAM, eventually, turn};
-use conclave::{
-    client::{Client, Settings},
-    dev::{Announcement, PortChoice, Ports},
-};
+use conclave_client::{Client, Settings};
+use conclave_dev::{Announcement, PortChoice, Ports};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::{
     fs,

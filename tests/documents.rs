@@ -2,7 +2,9 @@
 //! commands with their options, settings. Each check is tried on a fault, too.
 
 use clap::{Command, CommandFactory};
-use conclave::{command::CommandLine, config::Config, grants::GrantsTable};
+use conclave_cli::CommandLine;
+use conclave_config::Config;
+use conclave_types::grants::GrantsTable;
 use std::{
     fs,
     path::{Path, PathBuf},

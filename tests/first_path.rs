@@ -1,7 +1,8 @@
 //! The first thing that a user tries: three nodes, a handful of secrets, and the leader killed.
 
 use crate::support::TestCluster;
-use conclave::{api::conclave::messages::AuditListRequest, client::ClientError};
+use conclave_client::ClientError;
+use conclave_proto::messages::AuditListRequest;
 use std::time::Instant;
 
 #[tokio::test]
@@ -93,7 +94,7 @@ async fn secrets_survive_the_leader() {
     assert!(gets >= 4, "each disclosure has a record: {seen:?}");
 }
 
-async fn value(client: &conclave::client::Client, name: &str, version: Option<u32>) -> (Vec<u8>, u32) {
+async fn value(client: &conclave_client::Client, name: &str, version: Option<u32>) -> (Vec<u8>, u32) {
     match client.get(name, version).await {
         Ok(secret) => (secret.value.to_vec(), secret.version),
         Err(error) => panic!("{error}"),

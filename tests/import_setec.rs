@@ -5,7 +5,7 @@ use crate::support::{
     go::GoModule,
     programs::{json_lines, printed},
 };
-use conclave::client::{Client, ClientError, SecretInfo, Settings};
+use conclave_client::{Client, ClientError, SecretInfo, Settings};
 use serde_json::{Value, json};
 use std::{
     path::{Path, PathBuf},

@@ -5,8 +5,8 @@ use crate::{
     edge::requests,
     support::{PATIENCE, PROGRAM, TestCluster, eventually},
 };
-use conclave::pki::NewKeyPair;
 use conclave_fault_layer::FaultLayer;
+use conclave_pki::NewKeyPair;
 use conclave_raft::transport::certificates::Fingerprint;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde_json::{Value, json};

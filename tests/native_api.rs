@@ -5,16 +5,14 @@ use crate::support::{
     PATIENCE, TestCluster, eventually,
     setec::{Setec, send},
 };
-use conclave::{
-    api::conclave::{
-        events::StreamRequest,
-        messages::{
-            AuditEntry, AuditLimit, AuditListRequest, HealthState, MemberEntry, NodeRole, Status,
-            TransferLeadership,
-        },
+use conclave_audit_retention::AtAuditLimit;
+use conclave_client::ClientError;
+use conclave_proto::{
+    events::StreamRequest,
+    messages::{
+        AuditEntry, AuditLimit, AuditListRequest, HealthState, MemberEntry, NodeRole, Status,
+        TransferLeadership,
     },
-    client::ClientError,
-    config::AtAuditLimit,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};

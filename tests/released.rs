@@ -2,7 +2,7 @@
 
 use crate::support::{Builder, PATIENCE, TestCluster, eventually};
 use bytes::Bytes;
-use conclave::client::Client;
+use conclave_client::Client;
 use conclave_cluster::state::Store;
 use conclave_raft::storage::{abandoned_log::AbandonedLog, engine::LogDisk, segments::SegmentDisk};
 use std::{

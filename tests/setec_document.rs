@@ -5,7 +5,7 @@ use crate::support::{
     PATIENCE, TestCluster, eventually,
     setec::{Answer, Setec, send},
 };
-use conclave::api::conclave::messages::AuditListRequest;
+use conclave_proto::messages::AuditListRequest;
 use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 use serde_json::json;
 use std::time::Duration;

@@ -6,7 +6,8 @@ use crate::{
     support::{Identity, PATIENCE, TestCluster, eventually, load::Load, setec::send, skip},
     vault::caller::Vault,
 };
-use conclave::{api::conclave::messages::AuditListRequest, bench::Target};
+use conclave_load::Target;
+use conclave_proto::messages::AuditListRequest;
 use reqwest::{Method, Response};
 use rustix::process::Signal;
 use serde_json::{Value, json};

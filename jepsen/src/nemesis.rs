@@ -8,7 +8,8 @@ use crate::{
     history::{Operation, Recorder},
     schedule::{Direction, FLIPPED_BYTE, Fault, Region, Schedule, Strike, Who, pick},
 };
-use conclave::{api::conclave::messages::TransferLeadership, client::Client};
+use conclave_client::Client;
+use conclave_proto::messages::TransferLeadership;
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -12,10 +12,8 @@ use crate::{
     schedule::{Fault, Schedule},
     workload::{Pool, Shared, Workload},
 };
-use conclave::{
-    api::conclave::messages::{AuditCheckpointRequest, AuditEntry, AuditListRequest},
-    client::{Client, Settings},
-};
+use conclave_client::{Client, Settings};
+use conclave_proto::messages::{AuditCheckpointRequest, AuditEntry, AuditListRequest};
 use std::{
     collections::BTreeMap,
     fs,

@@ -8,7 +8,6 @@
 //! Dependencies point one way: `conclave` (the edge) → `conclave-cluster` → this crate.
 
 pub mod codec;
-pub mod files;
 pub mod formation;
 pub mod identity;
 mod members;
@@ -21,3 +20,6 @@ pub mod state_machine;
 pub mod storage;
 pub mod transport;
 pub mod types;
+
+#[doc(hidden)]
+pub use conclave_files as files;

@@ -1,7 +1,8 @@
 //! Prometheus reads `GET /metrics` here, in plain HTTP, on loopback unless configured otherwise.
 
-use crate::{api::Edge, server::Entrance};
 use bytes::Bytes;
+use conclave_api::Edge;
+use conclave_server::Entrance;
 use http_body_util::Full;
 use hyper::{
     Method, Request, Response, StatusCode, body::Incoming, header, http::request::Parts, service::service_fn,

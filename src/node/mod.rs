@@ -19,30 +19,29 @@ mod signals;
 
 pub use runtime_file::RuntimeFile;
 
-use crate::{
-    api::{self, Edge, Exposition, Guesses, NotReloaded},
-    config::{self, Config, Override},
-    config_check::{self, Finding, Severity},
+use conclave_api::{self as api, Edge, Exposition, Guesses, NotReloaded};
+use conclave_cluster::{
+    command::AuditRetention,
+    node::{Cluster, ClusterOptions, Rejoin, StartError},
+};
+use conclave_config::{self as config, Config, Override, make_data_dir};
+use conclave_config_check::{self as config_check, Finding, Severity};
+use conclave_identity::{CrudSettings, Development, Identifier, Revocations, Tailscale};
+use conclave_process::{hardening, telemetry};
+use conclave_raft::transport::{certificates::Certificates, tls::Revocations as NodeRevocations};
+use conclave_seal::{HeldByPeople, KeyFiles, SealOptions, SealSource, Sealer};
+use conclave_server::{ApiAuthorities, Entrance, Listener, Slots, Tls};
+use conclave_service::{
     devices::{self, DeviceAuthority, DeviceCallers, DeviceSettings, Devices},
-    grants::ConfiguredGrants,
-    hardening,
-    identity::{CrudSettings, Development, Identifier, Revocations, Tailscale},
     leases::Leases,
     metric_definitions as metrics,
     mounts::{Mounts, sweep},
     operations::{OperationLimits, Operations},
     operator::Operator,
     proofs::{Archiver, Cosigner},
-    seal::{HeldByPeople, KeyFiles, SealOptions, SealSource, Sealer},
-    server::{ApiAuthorities, Entrance, Listener, Slots, Tls},
     stream::Streams,
-    telemetry,
 };
-use conclave_cluster::{
-    command::AuditRetention,
-    node::{Cluster, ClusterOptions, Rejoin, StartError},
-};
-use conclave_raft::transport::{certificates::Certificates, tls::Revocations as NodeRevocations};
+use conclave_types::grants::ConfiguredGrants;
 use reload::Reloader;
 use signals::{Signals, Wanted};
 use std::{
@@ -427,25 +426,6 @@ async fn watch_development_mark(cluster: Cluster, mark: Arc<AtomicBool>) {
              `dev` and may do everything. Never keep real secrets in it."
         );
     }
-}
-
-/// The folder is only its owner's.
-pub(crate) fn make_data_dir(config: &Config) -> io::Result<()> {
-    let data_dir = &config.data_dir;
-    if !data_dir.exists() {
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(data_dir)?;
-    }
-    let mode = fs::metadata(data_dir)?.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
-        tracing::warn!(target: LOG_TARGET,
-            mode = format!("{mode:o}"),
-            "the data directory can be entered by others"
-        );
-    }
-    Ok(())
 }
 
 fn entrance(config: &Config) -> Entrance {

@@ -4,7 +4,7 @@
 //! Invariant: as many connections as the configuration allows leave the node the files of its own. So
 //! the limit is raised as far as the system lets it, and a node that it does not suffice does not start.
 
-use crate::config::Config;
+use conclave_config::Config;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The most files that a node has open without its clients: three states (the one in use, one that a

@@ -2,11 +2,12 @@
 //! again, and, while it leads, how the membership changed. Nodes join, vote and leave by themselves. The invariant is that
 //! a change which the leader lived through is recorded once, as soon as the leader has keys.
 
-use crate::{api::Edge, operations::Caller};
+use conclave_api::Edge;
 use conclave_raft::{
     identity::RaftId,
     node::{Member, Role},
 };
+use conclave_service::operations::Caller;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio_util::sync::CancellationToken;
 

@@ -3,13 +3,11 @@
 //! What a start would refuse is refused here as well. It leaves the old in force, and log, `status` and a metric say so.
 
 use super::{ConfigSource, own_records};
-use crate::{
-    api::Edge,
-    config::{self, Config},
-    config_check::{self, Severity},
-    metric_definitions as metrics,
-    server::Tls,
-};
+use conclave_api::Edge;
+use conclave_config::{self as config, Config};
+use conclave_config_check::{self as config_check, Severity};
+use conclave_server::Tls;
+use conclave_service::metric_definitions as metrics;
 use std::{fs, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -85,7 +83,9 @@ impl Reloader {
                     tracing::info!(target: LOG_TARGET, "the grants are read now");
                     own_records::record(&self.edge, "read its grants");
                 }
-                Err(error) if !were_missing => tracing::error!(target: LOG_TARGET, error, "the grants are old"),
+                Err(error) if !were_missing => {
+                    tracing::error!(target: LOG_TARGET, error, "the grants are old")
+                }
                 _ => {}
             }
         }

@@ -5,7 +5,7 @@ use crate::support::{
     PATIENCE, TestCluster, eventually,
     programs::{interop, run},
 };
-use conclave::dev::{PortChoice, Ports};
+use conclave_dev::{PortChoice, Ports};
 use serde_json::json;
 use std::{
     fs,

@@ -4,10 +4,8 @@
 //! programs get of `conclave dev` in `tests/dev_mode.rs`.)
 
 use crate::support::{PATIENCE, PROGRAM, TestCluster, eventually, skip};
-use conclave::{
-    dev::{PortChoice, Ports},
-    node::RuntimeFile,
-};
+use conclave::node::RuntimeFile;
+use conclave_dev::{PortChoice, Ports};
 use rustix::{
     process::{Pid, Signal, kill_process},
     termios::{LocalModes, tcgetattr},

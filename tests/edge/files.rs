@@ -3,10 +3,8 @@
 
 use super::requests;
 use crate::support::{Identity, PATIENCE, PROGRAM, TestCluster, eventually};
-use conclave::{
-    client::Client,
-    pki::{Authority, AuthorityKind, ClientName, NodeName, Validity},
-};
+use conclave_client::Client;
+use conclave_pki::{Authority, AuthorityKind, ClientName, NodeName, Validity};
 use rustix::process::Signal;
 use std::{
     fs,

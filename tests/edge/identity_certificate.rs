@@ -6,11 +6,9 @@ use super::{
     requests,
 };
 use crate::support::{Identity, PATIENCE, TestCluster, eventually};
-use conclave::{
-    api::conclave::events::StreamRequest,
-    client::ClientError,
-    pki::{write_certificate, write_private_key},
-};
+use conclave_client::ClientError;
+use conclave_pki::{write_certificate, write_private_key};
+use conclave_proto::events::StreamRequest;
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, SanType,
 };

@@ -6,14 +6,12 @@ use crate::support::{
     PATIENCE, TestCluster, eventually,
     setec::{Answer, Setec, send},
 };
-use conclave::{
-    api::conclave::messages::{
-        AuditListRequest, CreateApiKey, CreateAuthKey, CreateScalewayKey, ScalewayKey,
-    },
-    client::ClientError,
-    leases::Permission,
-    name::Tags,
+use conclave_client::ClientError;
+use conclave_proto::{
+    Permission,
+    messages::{AuditListRequest, CreateApiKey, CreateAuthKey, CreateScalewayKey, ScalewayKey},
 };
+use conclave_types::name::Tags;
 use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 use std::{fs, path::Path};

@@ -12,10 +12,8 @@ use crate::{
     },
     tailscale::caller::{Machine, Tailnet, secret},
 };
-use conclave::{
-    client::ClientError,
-    pki::{Authority, AuthorityKind, ClientName, DeviceName, RequestedKey, Validity},
-};
+use conclave_client::ClientError;
+use conclave_pki::{Authority, AuthorityKind, ClientName, DeviceName, RequestedKey, Validity};
 use rcgen::{CertificateParams, KeyPair, SanType};
 use serde_json::{Value, json};
 use std::{fs, time::Duration};

@@ -7,7 +7,8 @@ use crate::support::{
     setec::{Answer, Setec},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave::{api::conclave::messages::AuditListRequest, client::Settings};
+use conclave_client::Settings;
+use conclave_proto::messages::AuditListRequest;
 use hyper::Version;
 use rustix::process::Signal;
 use rustls_pki_types::ServerName;

@@ -4,7 +4,8 @@
 
 use super::folders::{self, section};
 use crate::support::{PATIENCE, TestCluster, eventually, raw};
-use conclave::{api::conclave::messages::HealthState, client::Client};
+use conclave_client::Client;
+use conclave_proto::messages::HealthState;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

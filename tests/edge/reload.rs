@@ -3,11 +3,9 @@
 
 use super::requests;
 use crate::support::{Identity, PATIENCE, TestCluster, eventually};
-use conclave::{
-    api::conclave::messages::Status,
-    client::{Client, Settings},
-    pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, Validity},
-};
+use conclave_client::{Client, Settings};
+use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, Validity};
+use conclave_proto::messages::Status;
 use rustix::process::Signal;
 use std::{
     fs,

@@ -1,10 +1,8 @@
 //! Requests as no good client makes them, and what the node's metrics and logs say of them.
 
 use crate::support::{Identity, PATIENCE, TestCluster, eventually};
-use conclave::{
-    api::conclave::messages::{AuditEntry, AuditListRequest},
-    client::Settings,
-};
+use conclave_client::Settings;
+use conclave_proto::messages::{AuditEntry, AuditListRequest};
 use reqwest::{Response, StatusCode};
 use serde_json::Value;
 use std::{net::IpAddr, time::Duration};

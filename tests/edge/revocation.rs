@@ -6,17 +6,15 @@ use super::{
     requests,
 };
 use crate::support::{Identity, PATIENCE, TestCluster, eventually, lone_node};
-use conclave::{
-    api::conclave::messages::{KnownCertificate, Status},
-    identity::Revocations,
-    pki::{Authority, AuthorityKind, ClientName, NodeName, Validity},
-};
 use conclave_cluster::{
     command::{Command, Expected, Operation, Outcome, Step},
     model::{SecretSettings, Token},
     node::Cluster,
     time::{Clocks, SystemClocks},
 };
+use conclave_identity::Revocations;
+use conclave_pki::{Authority, AuthorityKind, ClientName, NodeName, Validity};
+use conclave_proto::messages::{KnownCertificate, Status};
 use conclave_raft::transport::certificates::{Certificates, Fingerprint, ShownBy};
 use rcgen::{
     CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber,

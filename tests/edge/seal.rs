@@ -7,14 +7,12 @@ use super::{
     requests,
 };
 use crate::support::{PATIENCE, TestCluster, eventually};
-use conclave::{
-    api::conclave::messages::{
-        AuditListRequest, Health, HealthState, NodeRole, Rekey, SealStatus, TransferLeadership,
-    },
-    client::{Client, ClientError},
-    seal::{KeyFile, SYSTEM_NAMESPACE},
-};
+use conclave_client::{Client, ClientError};
 use conclave_cluster::state::Store;
+use conclave_proto::messages::{
+    AuditListRequest, Health, HealthState, NodeRole, Rekey, SealStatus, TransferLeadership,
+};
+use conclave_seal::{KeyFile, SYSTEM_NAMESPACE};
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
@@ -469,7 +467,7 @@ fn key_of(cluster: &TestCluster, node: usize) -> PathBuf {
 }
 
 fn id_of(key: &Path) -> String {
-    use conclave::seal::SealProvider;
+    use conclave_seal::SealProvider;
     KeyFile::load(key).expect("a key file").id().to_owned()
 }
 

@@ -3,11 +3,9 @@
 
 use super::requests;
 use crate::support::{PATIENCE, TestCluster, eventually};
-use conclave::{
-    api::conclave::messages::{HealthState, Rekey, SealStatus, Status},
-    client::ClientError,
-    seal::KeyFile,
-};
+use conclave_client::ClientError;
+use conclave_proto::messages::{HealthState, Rekey, SealStatus, Status};
+use conclave_seal::KeyFile;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{fs, time::Duration};

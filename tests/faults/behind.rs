@@ -2,7 +2,7 @@
 //! and what its edge keeps in memory is made anew from that.
 
 use crate::support::{PATIENCE, TestCluster, eventually, turn};
-use conclave::client::Client;
+use conclave_client::Client;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_was_sent_a_snapshot_lists_what_was_put_meanwhile() {

@@ -3,7 +3,7 @@
 //! the state's time, by which everything expires, does not run ahead.
 
 use crate::support::{PATIENCE, TestCluster, eventually, turn};
-use conclave::api::conclave::messages::HealthState;
+use conclave_proto::messages::HealthState;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: i64 = 3_600_000;

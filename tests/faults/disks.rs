@@ -2,8 +2,8 @@
 //! directory is an incarnation; its Raft id is never used again.
 
 use crate::support::{PATIENCE, TestCluster, eventually, load::Load, turn};
-use conclave::api::conclave::messages::{HealthState, NodeRole};
 use conclave_fault_layer::copy_directory;
+use conclave_proto::messages::{HealthState, NodeRole};
 use std::{
     collections::BTreeSet,
     fs,

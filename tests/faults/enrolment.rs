@@ -6,7 +6,7 @@ use crate::{
     support::{Identity, PATIENCE, TestCluster, eventually, setec::Answer, turn},
     tailnet::{Machine, Tailnet, id, refused, secret},
 };
-use conclave::client::Client;
+use conclave_client::Client;
 use futures::future::join_all;
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};

@@ -17,7 +17,7 @@ async fn a_rolling_restart_fails_no_write() {
     for node in 0..cluster.len() {
         // Each of them is stopped while it leads.
         let id = cluster.status(node).await.and_then(|status| status.node_id);
-        let transfer = conclave::api::conclave::messages::TransferLeadership {
+        let transfer = conclave_proto::messages::TransferLeadership {
             to: id,
             timeout_ms: Some(10_000),
         };

@@ -2,7 +2,8 @@
 //! are answered only within the staleness bound, it is replaced, and its return deposes nobody.
 
 use crate::support::{PATIENCE, TestCluster, eventually, turn};
-use conclave::{api::conclave::messages::HealthState, client::Client};
+use conclave_client::Client;
+use conclave_proto::messages::HealthState;
 use std::time::{Duration, Instant};
 
 const NAME: &str = "app/key";

@@ -3,7 +3,8 @@
 //! certificates pass, and the cluster can be emptied, also if an entry was left uncommitted that the full disks refuse.
 
 use crate::support::{PATIENCE, TestCluster, eventually, turn};
-use conclave::{api::conclave::messages::HealthState, client::ClientError};
+use conclave_client::ClientError;
+use conclave_proto::messages::HealthState;
 use std::{fs, path::PathBuf, time::Duration};
 
 /// The variable by which a node believes a file's figure rather than its file system.

@@ -1,14 +1,12 @@
 //! What nodes signed, as the cluster stores it.
 
 use super::fixture::{OneNode, deadline};
-use conclave::{
-    audit::{Checkpoint, CheckpointKey, Cosigned, Log, NodeSignatures},
-    seal::Key,
-};
+use conclave_audit::{Checkpoint, CheckpointKey, Cosigned, Log, NodeSignatures};
 use conclave_cluster::{
     audit::KeptRoots,
     command::{Command, Outcome, Step},
 };
+use conclave_seal::Key;
 use tokio::time::Instant;
 
 /// Nobody signs here but this test, in the place of a node that lies.

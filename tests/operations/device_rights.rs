@@ -4,15 +4,19 @@ use super::{
     devices::{Joins, key_pair, often},
     fixture::{OneNode, caller, deadline, root},
 };
-use conclave::{
-    config::Config,
+use conclave_cluster::command::Which;
+use conclave_config::Config;
+use conclave_identity::{
+    ClientCertificate, ConnectionIdentity, Development, Identifier, Recognised, Unidentified,
+};
+use conclave_service::{
     devices::{DeviceCallers, DeviceSettings},
-    grants::{ConfiguredGrants, GrantsTable},
-    identity::{ClientCertificate, ConnectionIdentity, Development, Identifier, Recognised, Unidentified},
-    name::Tags,
     operations::{Caller, OperationError},
 };
-use conclave_cluster::command::Which;
+use conclave_types::{
+    grants::{ConfiguredGrants, GrantsTable},
+    name::Tags,
+};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde_json::json;
 use std::sync::Arc;

@@ -2,21 +2,22 @@
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, root};
 use crate::support::{PATIENCE, eventually, lone_node};
-use conclave::{
-    audit::{AuditEntry, AuditQuery},
-    devices::{
-        Approval, Device, DeviceAuthority, DeviceCertificate, DeviceSettings, Devices, Joined, Joining,
-        KnownDevice, NotJoined,
-    },
-    leases::{Allowed, ApiKey, EnrolsMachines, KnownKey, Leases},
-    name::Tags,
-    operations::{Caller, OperationError},
-    pki::RequestedKey,
-};
+use conclave_audit::{AuditEntry, AuditQuery};
 use conclave_cluster::{
     model::{Action, OutcomeKind},
     time::{Clocks, SystemClocks},
 };
+use conclave_pki::RequestedKey;
+use conclave_proto::{Approval, tailnet_rights::EnrolsMachines};
+use conclave_service::{
+    devices::{
+        Device, DeviceAuthority, DeviceCertificate, DeviceSettings, Devices, Joined, Joining, KnownDevice,
+        NotJoined,
+    },
+    leases::{Allowed, ApiKey, KnownKey, Leases},
+    operations::{Caller, OperationError},
+};
+use conclave_types::name::Tags;
 use futures::{StreamExt, future::join_all, stream};
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::json;

@@ -1,15 +1,17 @@
 //! A cluster of one node, and edges over it.
 
 use crate::support::lone_node;
-use conclave::{
-    audit::{AuditEntry, AuditQuery},
+use conclave_audit::{AuditEntry, AuditQuery};
+use conclave_cluster::{command::Which, model::Version, node::Cluster};
+use conclave_seal::{KeyFile, KeyFiles, SealError, SealOptions, SealSource, SealStatus, Sealer};
+use conclave_service::operations::{
+    Caller, Dialect, OperationError, OperationLimits, Operations, PutVersion,
+};
+use conclave_types::{
     grants::{Grants, Principal, WrittenGrant},
     name::FullName,
-    operations::{Caller, Dialect, OperationError, OperationLimits, Operations, PutVersion},
     plaintext::Plaintext,
-    seal::{KeyFile, KeyFiles, SealError, SealOptions, SealSource, SealStatus, Sealer},
 };
-use conclave_cluster::{command::Which, model::Version, node::Cluster};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,

@@ -2,15 +2,14 @@
 //! the cluster recorded of her, which he sees in the log.
 
 use super::fixture::{OneNode, audit, caller, deadline, full_name, root};
-use conclave::{
-    audit::{AuditExport, AuditQuery, BundleWriter, Doubt, Fault, bundle::Beginning, verify_bundles},
-    name::FullName,
-};
+use conclave_audit::{AuditExport, AuditQuery, BundleWriter, Doubt, Fault, verify_bundles};
 use conclave_cluster::{
     command::{Command, Expected, Look, Operation, Step, Which},
     model::{Action, AuditKey, AuditRecord, AuditStub},
     state::AuditFilter,
 };
+use conclave_proto::bundle::Beginning;
+use conclave_types::name::FullName;
 use serde_json::json;
 use std::{fs::File, path::Path, process, time::Duration};
 use tokio::time::Instant;

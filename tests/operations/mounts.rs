@@ -1,16 +1,18 @@
 //! What was stored in removed mounts and namespaces comes back, or is destroyed once its time is over; nothing else is.
 
 use super::fixture::{Edge, OneNode, deadline, root};
-use conclave::{
-    identity::KnowsRoles,
+use conclave_catalog::registry::{Draft, Record};
+use conclave_cluster::command::Which;
+use conclave_identity::KnowsRoles;
+use conclave_service::{
     leases::Leases,
     mounts::{Engine, Mount, Mounts, Namespace, RESTORABLE, RoleCertificates},
-    name::{FullName, SecretName},
     operations::{Caller, Change, Configuration, New, OperationError, Rules, SecretFacts},
-    plaintext::Plaintext,
-    registry::{Draft, Record},
 };
-use conclave_cluster::command::Which;
+use conclave_types::{
+    name::{FullName, SecretName},
+    plaintext::Plaintext,
+};
 use rustls_pki_types::CertificateDer;
 use std::{sync::Arc, time::Duration};
 

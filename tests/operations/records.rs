@@ -1,15 +1,13 @@
 //! Nobody fills the audit alone: equal looks share records, and one caller has so many a day.
 
 use super::fixture::{OneNode, audit, caller, deadline, full_name, root, version};
-use conclave::{
-    audit::{AuditQuery, AuditRoom},
-    name::StorePath,
-    operations::{Caller, OperationError, OperationLimits, Polled},
-};
+use conclave_audit::{AuditQuery, AuditRoom};
 use conclave_cluster::{
     command::{AtAuditLimit, Which},
     model::{Action, OutcomeKind},
 };
+use conclave_service::operations::{Caller, OperationError, OperationLimits, Polled};
+use conclave_types::name::StorePath;
 use serde_json::json;
 use tokio::time::Instant;
 

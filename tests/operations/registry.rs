@@ -1,19 +1,21 @@
 //! Records that decide rights: the same on every node, none put back, sealed anew, and calls judged by them.
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
-use conclave::{
-    audit::{AuditEntry, AuditQuery},
-    name::{NamespacePath, StorePath},
-    operations::{Basis, By, Caller, Follows, Judge, Judgement, New, OperationError, Rules, Unjudged},
-    plaintext::Plaintext,
-    registry::{DamagedRecord, Draft, Record, Records, Registry},
-    seal::SYSTEM_NAMESPACE,
-};
+use conclave_audit::{AuditEntry, AuditQuery};
+use conclave_catalog::registry::{DamagedRecord, Draft, Record, Records, Registry};
 use conclave_cluster::{
     command::{Command, Grant, Operation, Outcome, Precondition, SealedPart, Step, Which},
     model::{Action, AuditStub, LeaseId, OutcomeKind, SecretId, Token},
     node::Cluster,
     state::StateView,
+};
+use conclave_seal::SYSTEM_NAMESPACE;
+use conclave_service::operations::{
+    Basis, By, Caller, Follows, Judge, Judgement, New, OperationError, Rules, Unjudged,
+};
+use conclave_types::{
+    name::{NamespacePath, StorePath},
+    plaintext::Plaintext,
 };
 use futures::future::{BoxFuture, join_all};
 use serde_json::json;

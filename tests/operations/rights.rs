@@ -1,16 +1,13 @@
 //! Rights, refusals and records.
 
 use super::fixture::{OneNode, audit, caller, deadline, full_name, root, version};
-use conclave::{
-    audit::AuditQuery,
-    name::StorePath,
-    operations::{Caller, OperationError, OperationLimits, Recording},
-    plaintext::Plaintext,
-};
+use conclave_audit::AuditQuery;
 use conclave_cluster::{
     command::{AtAuditLimit, Which},
     model::{Action, OutcomeKind},
 };
+use conclave_service::operations::{Caller, OperationError, OperationLimits, Recording};
+use conclave_types::{name::StorePath, plaintext::Plaintext};
 use serde_json::json;
 use tokio::time::Instant;
 

@@ -2,11 +2,9 @@
 //! wraps, and does not always answer.
 
 use super::fixture::{Edge, OneNode, deadline, root};
-use conclave::{
-    operations::OperationLimits,
-    seal::{Key, KeyFiles, ProviderError, SealProvider, SealSource, SealedReason},
-};
 use conclave_cluster::command::Which;
+use conclave_seal::{Key, KeyFiles, ProviderError, SealProvider, SealSource, SealedReason};
+use conclave_service::operations::OperationLimits;
 use futures::future::{BoxFuture, FutureExt};
 use std::sync::{
     Arc, Mutex,

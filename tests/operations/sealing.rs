@@ -1,17 +1,15 @@
 //! The seal: wrong, missing and exposed keys, rotation, another wrapping, a keyring that disappears.
 
 use super::fixture::{Edge, OneNode, caller, deadline, full_name, root};
-use conclave::{
-    audit::AuditQuery,
-    operations::{OperationError, Recording},
-    seal::{KeyFile, SYSTEM_NAMESPACE, SealProvider, SealedReason},
-};
+use conclave_audit::AuditQuery;
 use conclave_cluster::{
     command::{
         Activation, Command, Expected, NumberChoice, Operation, Outcome, Put, Refusal, SameValue, Step, Which,
     },
     model::{Action, OutcomeKind, Place, SecretSettings, Version},
 };
+use conclave_seal::{KeyFile, SYSTEM_NAMESPACE, SealProvider, SealedReason};
+use conclave_service::operations::{OperationError, Recording};
 use serde_json::json;
 use std::{fs, os::unix::fs::PermissionsExt, sync::Arc, time::Duration};
 use tokio::time::Instant;

@@ -6,14 +6,12 @@ use super::{
     sealing::{delete_keyring, ended},
 };
 use crate::support::lone_node;
-use conclave::{
-    operations::{OperationError, OperationLimits},
-    seal::{
-        Dealing, Gathering, Given, HeldByPeople, KeyFiles, Keyring, NewRekey, NewRootToken, Rekeyed,
-        Replacing, SealError, SealedReason, Share, ShareError, SharedSeal, Sharing, Verified,
-    },
-};
 use conclave_cluster::command::Which;
+use conclave_seal::{
+    Dealing, Gathering, Given, HeldByPeople, KeyFiles, Keyring, NewRekey, NewRootToken, Rekeyed, Replacing,
+    SealError, SealedReason, Share, ShareError, SharedSeal, Sharing, Verified,
+};
+use conclave_service::operations::{OperationError, OperationLimits};
 use serde_json::json;
 use std::{
     net::{IpAddr, Ipv4Addr},

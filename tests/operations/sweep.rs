@@ -2,12 +2,10 @@
 
 use super::fixture::{Edge, OneNode, deadline, full_name, root};
 use crate::support::lone_node;
-use conclave::{
-    operations::{Change, New, Operations, Rules, sweep::patience},
-    plaintext::Plaintext,
-};
 use conclave_cluster::{model::SecretId, node::Cluster};
 use conclave_raft::node::Role;
+use conclave_service::operations::{Change, New, Operations, Rules, sweep::patience};
+use conclave_types::plaintext::Plaintext;
 use std::time::Duration;
 
 const SECRETS: usize = 100;

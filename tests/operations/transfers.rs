@@ -1,19 +1,16 @@
 //! Values that are copied and moved from one secret to another.
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
-use conclave::{
-    audit::AuditQuery,
-    name::StorePath,
-    operations::{
-        Caller, Change, Configuration, New, NewVersion, OperationError, Rules, SecretMetadata, StoreSettings,
-        Transfer, Versions, Written,
-    },
-    plaintext::Plaintext,
-};
+use conclave_audit::AuditQuery;
 use conclave_cluster::{
     command::Which,
     model::{Action, OutcomeKind, SecretSettings},
 };
+use conclave_service::operations::{
+    Caller, Change, Configuration, New, NewVersion, OperationError, Rules, SecretMetadata, StoreSettings,
+    Transfer, Versions, Written,
+};
+use conclave_types::{name::StorePath, plaintext::Plaintext};
 use serde_json::json;
 
 struct Transfers<'e> {

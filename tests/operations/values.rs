@@ -1,16 +1,13 @@
 //! Values: setec's rules for put, activate and delete; polls; listings.
 
 use super::fixture::{OneNode, caller, deadline, full_name, root, version};
-use conclave::{
-    audit::AuditQuery,
-    name::StorePath,
-    operations::{Caller, OperationError, Polled},
-    plaintext::Plaintext,
-};
+use conclave_audit::AuditQuery;
 use conclave_cluster::{
     command::{Command, Expected, Operation, Outcome, Step, VersionChange, Which},
     model::{Action, AuditStub, OutcomeKind, Place, Sealed, Token},
 };
+use conclave_service::operations::{Caller, OperationError, Polled};
+use conclave_types::{name::StorePath, plaintext::Plaintext};
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::Instant;

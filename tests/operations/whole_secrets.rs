@@ -1,19 +1,22 @@
 //! Secrets that are asked for by id: renamed, deleted, restored, protected, and destroyed once their time is over.
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
-use conclave::{
-    audit::AuditQuery,
-    leases::{Permission, ProjectRights},
-    name::{Folder, NamespacePath, StorePath, Uuid},
+use conclave_audit::AuditQuery;
+use conclave_cluster::{
+    command::{VersionChange, Which},
+    model::{Action, EndAction, SecretId, SecretSettings, VersionState},
+};
+use conclave_proto::Permission;
+use conclave_service::{
+    leases::ProjectRights,
     operations::{
         Caller, Change, Configuration, Fetched, New, NewVersion, OperationError, Rules, SecretFacts, Seen,
         Target, Unavailable, VersionConfiguration, VersionFacts, VersionMetadata, Written,
     },
-    plaintext::Plaintext,
 };
-use conclave_cluster::{
-    command::{VersionChange, Which},
-    model::{Action, EndAction, SecretId, SecretSettings, VersionState},
+use conclave_types::{
+    name::{Folder, NamespacePath, StorePath, Uuid},
+    plaintext::Plaintext,
 };
 use serde_json::json;
 use std::{sync::Arc, time::Duration};

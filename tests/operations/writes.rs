@@ -3,18 +3,18 @@
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
 use crate::support::lone_node;
-use conclave::{
-    audit::AuditQuery,
-    name::{StoreName, StorePath},
-    operations::{
-        Caller, Change, Configuration, Depth, Fetched, Follows, New, OperationError, Rules, SecretFacts,
-        Section, StoreSettings, Versions, Written,
-    },
-    plaintext::Plaintext,
-};
+use conclave_audit::AuditQuery;
 use conclave_cluster::{
     command::Which,
     model::{Action, EndAction, OutcomeKind, Version, VersionState},
+};
+use conclave_service::operations::{
+    Caller, Change, Configuration, Depth, Fetched, Follows, New, OperationError, Rules, SecretFacts, Section,
+    StoreSettings, Versions, Written,
+};
+use conclave_types::{
+    name::{StoreName, StorePath},
+    plaintext::Plaintext,
 };
 use serde_json::json;
 use std::time::Duration;

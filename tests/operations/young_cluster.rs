@@ -2,16 +2,14 @@
 
 use super::fixture::{Edge, OneNode, deadline, full_name, root};
 use crate::support::lone_node::Three;
-use conclave::{
-    operations::{Basis, By, Caller, Judge, Judgement, OperationError, Unjudged},
-    plaintext::Plaintext,
-};
 use conclave_cluster::{
     command::Precondition,
     model::{Place, Token},
     node::{Cluster, ClusterParts},
 };
 use conclave_raft::transport::network::{Network, NetworkFault, Proven};
+use conclave_service::operations::{Basis, By, Caller, Judge, Judgement, OperationError, Unjudged};
+use conclave_types::plaintext::Plaintext;
 use futures::future::{BoxFuture, join_all};
 use std::{
     io,

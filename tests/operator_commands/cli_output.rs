@@ -1,8 +1,8 @@
 //! The CLI reports what happened.
 
 use crate::support::{PATIENCE, TestCluster, eventually};
-use conclave::dev::{PortChoice, Ports};
 use conclave_cluster::apply::NEWEST_RULES;
+use conclave_dev::{PortChoice, Ports};
 use std::fs;
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use crate::{
     },
     vault::caller::Vault,
 };
-use conclave::client::Settings;
+use conclave_client::Settings;
 use rcgen::KeyPair;
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -8,13 +8,11 @@ use crate::{
     support::{TestCluster, setec::send},
     vault::{caller::Vault, signer::Signer},
 };
-use conclave::{
-    api::conclave::messages::RevokeCertificate,
-    client::Client,
-    config::{Config, CrudSection},
-    identity::{CrudSettings, jwt::Providers},
-    pki::{Authority, AuthorityKind, NewKeyPair, RequestedKey, write_private_key},
-};
+use conclave_client::Client;
+use conclave_config::{Config, CrudSection};
+use conclave_identity::{CrudSettings, jwt::Providers};
+use conclave_pki::{Authority, AuthorityKind, NewKeyPair, RequestedKey, write_private_key};
+use conclave_proto::messages::RevokeCertificate;
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, SerialNumber, date_time_ymd};
 use serde_json::json;
 use std::{fs, time::Duration};

@@ -5,7 +5,7 @@ use crate::{
     support::TestCluster,
     vault::{caller::Vault, signer::Signer},
 };
-use conclave::client::{Client, KeyedClient, Settings};
+use conclave_client::{Client, KeyedClient, Settings};
 use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use serde_json::json;
 use std::{fs, time::Duration};

@@ -7,8 +7,8 @@ mod growth;
 mod unauthenticated_routes;
 
 use crate::support::{PATIENCE, TestCluster, eventually};
-use conclave::api::conclave::messages::AuditListRequest;
 use conclave_cluster::apply::NEWEST_RULES;
+use conclave_proto::messages::AuditListRequest;
 use serde_json::Value;
 
 /// Waits until a new cluster has raised its state machine version as far as this build can.

@@ -7,7 +7,7 @@ use crate::support::{
     programs::{interop, run, succeeded},
     skip,
 };
-use conclave::dev::ScalewayAccess;
+use conclave_dev::ScalewayAccess;
 use futures::future::join_all;
 use std::{env, fs, path::PathBuf, process::Command};
 

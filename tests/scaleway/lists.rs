@@ -5,7 +5,7 @@ use super::{
     document::says,
 };
 use crate::support::{TestCluster, setec::Setec};
-use conclave::{api::conclave::messages::CreateScalewayKey, leases::Permission};
+use conclave_proto::{Permission, messages::CreateScalewayKey};
 use serde_json::{Value, json};
 
 /// Secrets as they are made, each with what is said of it. Names are sorted without their folders.

@@ -1,7 +1,7 @@
 //! Writers that keep a cluster busy, and the ledger of what it acknowledged to them.
 
 use super::{PATIENCE, TestCluster, eventually};
-use conclave::client::{Client, ClientError};
+use conclave_client::{Client, ClientError};
 use std::{
     collections::BTreeMap,
     sync::{

@@ -1,11 +1,11 @@
 //! A cluster of one node in this process, or of a few, without an edge.
 
 use super::loopback::own_address;
-use conclave::pki::{Authority, AuthorityKind, NodeName, Validity, write_private_key};
 use conclave_cluster::{
     command::{AtAuditLimit, AuditRetention},
     node::{Cluster, ClusterOptions, ClusterParts, Rejoin},
 };
+use conclave_pki::{Authority, AuthorityKind, NodeName, Validity, write_private_key};
 use futures::future::join_all;
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
 

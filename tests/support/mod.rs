@@ -23,16 +23,14 @@ pub mod programs;
 pub mod raw;
 pub mod setec;
 
-use conclave::{
-    api::conclave::messages::Status,
-    client::{Client, Settings},
-    dev::{
-        Folder, Layout, LayoutOptions, NodeLayout, NodeProcess, PortChoice, Ports, ScalewayAccess, Seal,
-        open_with_shares, wait_until_serving,
-    },
-    pki::{Authority, AuthorityKind, ClientName, Validity},
+use conclave_client::{Client, Settings};
+use conclave_dev::{
+    Folder, Layout, LayoutOptions, NodeLayout, NodeProcess, PortChoice, Ports, ScalewayAccess, Seal,
+    open_with_shares, wait_until_serving,
 };
 use conclave_fault_layer::{FaultLayer, Lost};
+use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
+use conclave_proto::messages::Status;
 use network::Network;
 use rustix::process::Signal;
 use std::{

@@ -4,7 +4,7 @@
 //! A cut is silent, as in a real network: connections stay, new ones are taken, and nothing gets
 //! through. What was under way arrives when the cut is healed, late, as TCP delivers it.
 
-use conclave::dev::Layout;
+use conclave_dev::Layout;
 use std::{
     fs, io,
     net::{Ipv4Addr, SocketAddr, TcpListener as BlockingListener},

@@ -10,7 +10,7 @@ use crate::{
     },
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave::api::conclave::messages::AuditEntry;
+use conclave_proto::messages::AuditEntry;
 use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};

@@ -5,7 +5,7 @@ use super::{
     callers::TAG,
 };
 use crate::{edge::requests, support::TestCluster};
-use conclave::client::Client;
+use conclave_client::Client;
 use serde_json::{Value, json};
 
 /// One that joined.

@@ -5,7 +5,7 @@ use crate::support::{
     Identity, PATIENCE, TestCluster, eventually,
     setec::{Answer, Setec, send},
 };
-use conclave::client::ClientError;
+use conclave_client::ClientError;
 use futures::future::join_all;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DistinguishedName,

@@ -26,7 +26,7 @@ mod userpass;
 mod wrapping;
 mod wrong_types;
 
-#[path = "../../src/identity/jwt/signer.rs"]
+#[path = "../../crates/identity/src/jwt/signer.rs"]
 pub mod signer;
-#[path = "../../src/identity/jwt/stand_in.rs"]
+#[path = "../../crates/identity/src/jwt/stand_in.rs"]
 pub mod stand_in;

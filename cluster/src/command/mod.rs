@@ -1,5 +1,6 @@
 //! What can be asked of the machine, how it travels in the log, and what it answers.
 
+mod audit_retention;
 mod entry;
 mod operation;
 mod outcome;

@@ -6,9 +6,12 @@
 //!
 //! Every error names the directory and the column family; RocksDB's own message names the file.
 
-use super::{background_writes::write_in_background, rows::Row, table::Table};
+use super::{rows::Row, table::Table};
 use crate::metric_definitions::STATE_ROWS_READ;
-use conclave_raft::{codec, storage::database_figures::DatabaseFigures};
+use conclave_raft::{
+    codec,
+    storage::{background_writes::write_in_background, database_figures::DatabaseFigures},
+};
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRawIterator,
     FlushOptions, Options, ReadOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint,

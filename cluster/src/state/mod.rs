@@ -18,10 +18,8 @@
 //! | `generation`      | which directory is in use, replaced atomically                  |
 //! | `filling`         | a state made from its pairs, as a backup holds them             |
 //! | `database`        | RocksDB, its options and errors                                 |
-//! | `background_writes` | how fast it writes and merges its tables                      |
 
 mod active_versions;
-mod background_writes;
 mod database;
 mod digest;
 mod filling;

@@ -178,7 +178,7 @@ impl Store {
             let tree: AuditTreeMeta = transaction.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default();
             let foundings: Option<Vec<FoundedOn>> = transaction.get(Table::Meta, FOUNDINGS_KEY)?;
             let mut foundings = foundings.unwrap_or_default();
-            // Above every number that was given out (see `conclave::stream`), though the clock went back.
+            // Above every number that was given out (see `conclave_service::stream`), though the clock went back.
             let last_number = foundings
                 .last()
                 .map_or(tree.size, |last| last.time_us + (tree.size - last.records));

@@ -5,7 +5,7 @@
 
 use super::{Check, Finding, looks::Looks};
 use crate::history::{Answer, Call, KeyCall, Operation};
-use conclave::api::conclave::messages::AuditEntry;
+use conclave_proto::messages::AuditEntry;
 use std::collections::HashMap;
 
 /// Looks up every answer. `denied_principals` have no right to what they asked for.

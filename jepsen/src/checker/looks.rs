@@ -7,7 +7,7 @@
 
 use super::Finding;
 use crate::history::{Answer, Operation};
-use conclave::api::conclave::messages::AuditEntry;
+use conclave_proto::messages::AuditEntry;
 use std::collections::{BTreeMap, HashSet};
 
 /// Equal looks that have a record each, in each life of a node at least.

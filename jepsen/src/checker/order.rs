@@ -4,7 +4,7 @@
 
 use super::{Check, Finding, looks::Looks};
 use crate::history::{Answer, Operation};
-use conclave::api::conclave::messages::AuditEntry;
+use conclave_proto::messages::AuditEntry;
 use std::collections::HashMap;
 
 /// Where a record lies: index, position, step.

@@ -4,7 +4,7 @@
 
 use super::{Check, Finding};
 use crate::history::{Answer, Call, Operation, ToldRecord};
-use conclave::api::conclave::messages::AuditEntry;
+use conclave_proto::messages::AuditEntry;
 use std::collections::BTreeMap;
 
 /// What one reader has seen so far.

@@ -1,7 +1,7 @@
 //! Reads the audit's stream (server-sent events), with nothing of the product's own reader.
 
 use crate::history::{Answer, ToldRecord};
-use conclave::api::conclave::messages::AuditEntry;
+use conclave_proto::messages::AuditEntry;
 use reqwest::Response;
 use serde::Deserialize;
 use serde_json::Value;

@@ -7,7 +7,8 @@ use crate::{
     history::{Answer, KeyCall, Outcome},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave::{api::conclave::messages::CreateScalewayKey, client::Client, leases::Permission};
+use conclave_client::Client;
+use conclave_proto::{Permission, messages::CreateScalewayKey};
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};

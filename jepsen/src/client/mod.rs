@@ -17,7 +17,7 @@ use crate::{
     history::{Answer, Call, Invocation, Listed, Outcome, Recorder},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave::client::{Client, Settings};
+use conclave_client::{Client, Settings};
 use reqwest::{
     StatusCode,
     header::{CONTENT_TYPE, RETRY_AFTER},

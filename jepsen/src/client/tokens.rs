@@ -6,7 +6,7 @@ use crate::{
     HarnessError,
     history::{Answer, Call, Outcome},
 };
-use conclave::client::Client;
+use conclave_client::Client;
 use reqwest::{RequestBuilder, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};

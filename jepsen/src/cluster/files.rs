@@ -13,11 +13,9 @@
 //! ```
 
 use crate::HarnessError;
-use conclave::{
-    dev::{NodeLayout, NodePorts},
-    pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, Validity},
-    seal::KeyFile,
-};
+use conclave_dev::generate_seal_key;
+use conclave_dev::{NodeLayout, NodePorts};
+use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, Validity};
 use std::{
     fmt::Write,
     fs,
@@ -135,7 +133,7 @@ impl ClusterFiles {
         }
         fs::write(folder.join("grants.toml"), grants)?;
         let seal_key = folder.join("seal.key");
-        KeyFile::generate(&seal_key)?;
+        generate_seal_key(&seal_key)?;
         for (node, address) in addresses.iter().enumerate() {
             let own = self.own_folder(node);
             fs::create_dir_all(&own)?;
@@ -234,7 +232,7 @@ fn layout(folder: &Path, node: usize) -> NodeLayout {
     }
 }
 
-fn write(issued: &Issued, folder: &Path, name: &str) -> Result<(), conclave::pki::PkiError> {
+fn write(issued: &Issued, folder: &Path, name: &str) -> Result<(), conclave_pki::PkiError> {
     issued.write(
         &folder.join(format!("{name}.pem")),
         &folder.join(format!("{name}.key")),
@@ -251,7 +249,7 @@ fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave::config_check;
+    use conclave_config_check as config_check;
 
     #[test]
     fn every_node_gets_a_configuration_that_can_be_used() {

@@ -15,12 +15,10 @@ pub use network::{Links, Network, sweep_all, watch_and_sweep};
 pub use slow::{Pace, SlowLink, slow_links};
 
 use crate::{HarnessError, schedule::Region};
-use conclave::{
-    api::conclave::messages::{AddMember, ClusterMembers, MemberId, Status},
-    client::{Client, Settings},
-    dev::NodeProcess,
-};
+use conclave_client::{Client, Settings};
+use conclave_dev::NodeProcess;
 use conclave_fault_layer::{FaultLayer, copy_directory};
+use conclave_proto::messages::{AddMember, ClusterMembers, MemberId, Status};
 use disk::Disk;
 use rustix::process::Signal;
 use std::{

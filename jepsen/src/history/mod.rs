@@ -9,7 +9,7 @@ mod recorder;
 pub use edn::write_edn;
 pub use recorder::{Invocation, OperationId, Recorder};
 
-use conclave::api::conclave::messages::AuditEntry;
+use conclave_proto::messages::AuditEntry;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Write};
 

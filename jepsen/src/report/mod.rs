@@ -20,7 +20,7 @@ use crate::{
     nemesis::Done,
     schedule::Schedule,
 };
-use conclave::api::conclave::messages::AuditEntry;
+use conclave_proto::messages::AuditEntry;
 use serde::Serialize;
 use std::{
     fs::File,

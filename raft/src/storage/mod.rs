@@ -4,6 +4,7 @@
 //! machine's own, written without a sync; the log is its durable copy until it is flushed).
 
 pub mod abandoned_log;
+pub mod background_writes;
 pub mod database_figures;
 pub mod directory_lock;
 pub mod durable_directory;

@@ -16,7 +16,6 @@
 pub(crate) mod acknowledged;
 pub(crate) mod appending;
 mod asking;
-pub mod certificate_flaws;
 pub mod certificates;
 pub(crate) mod connection;
 pub(crate) mod endpoint;
@@ -38,6 +37,9 @@ pub(crate) mod snapshots_sent;
 pub mod strangers;
 pub mod tls;
 pub mod tls_network;
+
+#[doc(hidden)]
+pub use conclave_files::certificate_flaws;
 
 #[cfg(test)]
 mod fuzz;

@@ -5,7 +5,7 @@
 //! said: a list that is out of date holds on, and an authority without one counts as having revoked
 //! nothing, for a job that fails at night must not take a cluster down.
 
-use crate::files::pem;
+use conclave_files::pem;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use std::{
     collections::BTreeSet,

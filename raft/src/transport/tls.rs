@@ -7,14 +7,15 @@
 //! configured now. A node refuses to take up a certificate that its peers would refuse.
 
 use super::{
-    certificate_flaws::{CertificateFlaw, explained, tls_error_in_words},
     certificates::{Certificates, Fingerprint, InUse, ShownBy},
     in_force::InForce,
     revocation_lists::RevocationLists,
 };
-use crate::{
-    files::{FileFault, pem},
-    metric_definitions,
+use crate::metric_definitions;
+use conclave_files::{
+    FileFault,
+    certificate_flaws::{CertificateFlaw, explained, tls_error_in_words},
+    pem,
 };
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error as TlsError, OtherError,

@@ -1,10 +1,10 @@
 //! The network of production: mutual TLS 1.3 over TCP.
 
 use super::{
-    certificate_flaws::error_in_words,
     network::{Incoming, Listener, Network, NetworkFault, Proven},
     tls::{Configurations, NodeTls, unnamed_server},
 };
+use conclave_files::certificate_flaws::error_in_words;
 use futures::{FutureExt, future::BoxFuture};
 use rustls_pki_types::CertificateDer;
 use std::{

@@ -1,7 +1,7 @@
 //! `make bench`: Conclave beside etcd and a bare handler, in turns on one machine, and the figures written
 //! into `docs/benchmarks.md`.
 //!
-//! One generator drives all of them: `conclave bench`'s own (`conclave::bench`), with a driver for each
+//! One generator drives all of them: `conclave bench`'s own (`conclave_load`), with a driver for each
 //! program. The invariant: whatever is compared had the same number of clients and connections, the same
 //! sizes, certificates, fill and disk, and its rounds lie between those of what it is compared with.
 //!

@@ -3,7 +3,7 @@
 use super::{VALUE, requests};
 use crate::support::TestCluster;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave::{api::conclave::messages::CreateScalewayKey, leases::Permission};
+use conclave_proto::{Permission, messages::CreateScalewayKey};
 use serde_json::{Value, json};
 
 /// The id of the project that the root namespace is.

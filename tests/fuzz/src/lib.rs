@@ -5,6 +5,7 @@
 //! Built by `scripts/fuzz`, it is explored by libFuzzer, guided by what of the code each input reaches.
 //! With [`PLANTING`] set it writes its seeds, which are valid examples, into its corpus, and ends.
 
+use http::{HeaderName, HeaderValue};
 use std::{
     fs,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -157,4 +158,11 @@ mod tests {
         let folder = folder_of(&manifest, file!());
         assert!(folder.join("lib.rs").exists());
     }
+}
+
+/// Parses an HTTP header written as `name:value`.
+pub fn header(line: &[u8]) -> Option<(HeaderName, HeaderValue)> {
+    let colon = line.iter().position(|byte| *byte == b':')?;
+    let name = HeaderName::from_bytes(&line[..colon]).ok()?;
+    Some((name, HeaderValue::from_bytes(&line[colon + 1..]).ok()?))
 }

@@ -2,7 +2,7 @@
 //! only the events' numbers are looked at, so that reading takes little from the nodes beside it.
 
 use crate::Failure;
-use conclave::bench::{Measured, Target};
+use conclave_load::{Measured, Target};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -1,6 +1,6 @@
 //! When operations succeeded: the longest pause, and the rate over any while.
 
-use conclave::bench::Driver;
+use conclave_load::Driver;
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,

@@ -6,7 +6,7 @@ use crate::{
     peers::{Cluster, run_number},
     progress::say,
 };
-use conclave::bench::{Drawing, Driver, Measured, Pace, Plan, Progress, Secrets, run};
+use conclave_load::{Drawing, Driver, Measured, Pace, Plan, Progress, Secrets, run};
 use std::time::Duration;
 
 /// Before what is counted.

@@ -7,7 +7,7 @@ use crate::{
     peers::{Cluster, Conclave},
     report::Table,
 };
-use conclave::bench::Secrets;
+use conclave_load::Secrets;
 
 /// Sums over rounds of one kind of work.
 #[derive(Default)]

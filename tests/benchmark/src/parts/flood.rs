@@ -12,11 +12,9 @@ use crate::{
     progress::say,
     report::{Section, Table},
 };
-use ::conclave::{
-    bench::{Connection, Driver, Target},
-    client::Settings,
-};
 use bytes::Bytes;
+use conclave_client::Settings;
+use conclave_load::{Connection, Driver, Target};
 use hyper::Request;
 use std::{
     sync::{

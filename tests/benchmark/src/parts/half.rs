@@ -11,7 +11,7 @@ use crate::{
     report::{Section, Table},
     summary::{About, Line},
 };
-use conclave::bench::Kind;
+use conclave_load::Kind;
 
 /// To find the highest rate.
 const HIGHEST_SECONDS: u32 = 5;

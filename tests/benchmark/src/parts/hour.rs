@@ -11,7 +11,7 @@ use crate::{
     peers::Cluster,
     report::{Section, Table},
 };
-use conclave::bench::Kind;
+use conclave_load::Kind;
 
 /// Beside the first minute's.
 const ROWS: u32 = 3;

@@ -13,7 +13,7 @@ use crate::{
     peers::{Application, ServesVault, VaultClient, VaultWork},
     report::{Section, Table},
 };
-use ::conclave::bench::Kind;
+use conclave_load::Kind;
 
 pub async fn run(options: &Options) -> Result<Section, Failure> {
     let cluster = conclave(&options.setup, "conclave-kv").await?;

@@ -11,7 +11,7 @@ use crate::{
     progress::say,
     report::{Section, Table},
 };
-use conclave::bench::{Kind, Pace, Plan, Progress, Secrets, run as drive};
+use conclave_load::{Kind, Pace, Plan, Progress, Secrets, run as drive};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

@@ -9,7 +9,7 @@ use crate::{
     peers::{Cluster, Conclave, ScalewayLister, ServesVault, VaultClient},
     report::{Section, Table},
 };
-use conclave::bench::{Kind, Plan, Progress, Secrets, Target, run as drive};
+use conclave_load::{Kind, Plan, Progress, Secrets, Target, run as drive};
 use tokio::time::Instant;
 
 /// Listings of each kind in a round.

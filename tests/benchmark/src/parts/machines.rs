@@ -13,7 +13,7 @@ use crate::{
     progress::say,
     report::{Section, Table},
 };
-use conclave::bench::{Connection, Plan, Progress, Target, run as drive};
+use conclave_load::{Connection, Plan, Progress, Target, run as drive};
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 use tokio::{

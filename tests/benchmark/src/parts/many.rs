@@ -13,7 +13,7 @@ use crate::{
     report::{Section, Table},
     summary::{About, Line},
 };
-use conclave::bench::{Kind, Plan, Progress, Secrets, run as drive};
+use conclave_load::{Kind, Plan, Progress, Secrets, run as drive};
 use std::{fs, time::Duration};
 use tokio::time::{Instant, sleep};
 

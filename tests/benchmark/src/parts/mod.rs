@@ -46,7 +46,7 @@ use crate::{
     peers::{Conclave, Etcd},
     report::Report,
 };
-use ::conclave::bench::Secrets;
+use conclave_load::Secrets;
 
 /// Every section that is ever written.
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::{
     report::{Section, Table},
     summary::{About, Line},
 };
-use ::conclave::bench::{Plan, Progress, Secrets, run as drive};
+use conclave_load::{Plan, Progress, Secrets, run as drive};
 use std::path::Path;
 
 /// How much faster than OpenBao Conclave is meant to be, and where that is said.

@@ -15,7 +15,7 @@ use crate::{
     report::{Report, Section, Table},
     summary::{About, Line},
 };
-use conclave::bench::{Kind, Secrets};
+use conclave_load::{Kind, Secrets};
 
 /// The programs, filled alike.
 pub(super) struct Peers {

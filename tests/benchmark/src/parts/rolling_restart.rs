@@ -10,10 +10,8 @@ use crate::{
     progress::say,
     report::{Section, Table},
 };
-use conclave::{
-    bench::{Driver, Pace, Plan, Progress, Secrets, run as drive},
-    client::Client,
-};
+use conclave_client::Client;
+use conclave_load::{Driver, Pace, Plan, Progress, Secrets, run as drive};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

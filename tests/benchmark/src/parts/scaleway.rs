@@ -14,7 +14,7 @@ use crate::{
     progress::say,
     report::{Section, Table},
 };
-use ::conclave::bench::Kind;
+use conclave_load::Kind;
 
 pub async fn run(options: &Options) -> Result<Section, Failure> {
     let cluster = conclave(&options.setup, "conclave-scaleway").await?;

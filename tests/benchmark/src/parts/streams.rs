@@ -13,11 +13,9 @@ use crate::{
     progress::say,
     report::{Section, Table},
 };
-use conclave::{
-    api::conclave::events::StreamRequest,
-    bench::{Kind, Measured, Secrets},
-    client::Client,
-};
+use conclave_client::Client;
+use conclave_load::{Kind, Measured, Secrets};
+use conclave_proto::events::StreamRequest;
 use std::time::Duration;
 use tokio::time::sleep;
 

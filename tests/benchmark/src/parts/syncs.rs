@@ -12,7 +12,7 @@ use crate::{
     peers::{Cluster, Conclave, Etcd, counting_syncs, syncs},
     report::{Section, Table},
 };
-use conclave::bench::Kind;
+use conclave_load::Kind;
 use std::path::{Path, PathBuf};
 
 const SECONDS: u32 = 5;

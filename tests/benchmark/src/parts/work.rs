@@ -6,7 +6,7 @@ use crate::{
     peers::{Cluster, spread_over},
     progress::say,
 };
-use conclave::bench::{Kind, Secrets};
+use conclave_load::{Kind, Secrets};
 
 /// Which nodes the clients are connected to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,7 +10,7 @@ use crate::{
     progress::say,
     report::{Section, Table},
 };
-use conclave::bench::{Kind, Plan, Progress, run as drive};
+use conclave_load::{Kind, Plan, Progress, run as drive};
 use std::fs;
 use tokio::time::Instant;
 

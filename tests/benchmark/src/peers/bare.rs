@@ -5,7 +5,7 @@ use super::{process::Process, site::Site};
 use crate::Failure;
 use axum::{Json, Router, routing::post};
 use clap::Args;
-use conclave::bench::{Caller, Kind, Secrets, Target};
+use conclave_load::{Caller, Kind, Secrets, Target};
 use hyper::{StatusCode, server::conn::http1};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},

@@ -3,12 +3,10 @@
 
 use super::{Cluster, NODES, PATIENCE, ServesVault, eventually, run_number, site::Site};
 use crate::Failure;
-use conclave::{
-    api::conclave::messages::AuditCheckpointRequest,
-    bench::{Caller, Kind, Secrets, Target},
-    client::{Client, Settings},
-    dev::{NodeProcess, wait_until_serving},
-};
+use conclave_client::{Client, Settings};
+use conclave_dev::{NodeProcess, wait_until_serving};
+use conclave_load::{Caller, Kind, Secrets, Target};
+use conclave_proto::messages::AuditCheckpointRequest;
 use rustix::process::Signal;
 use std::path::{Path, PathBuf};
 use tokio::process::Command;

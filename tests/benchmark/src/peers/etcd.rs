@@ -7,7 +7,7 @@ use super::{
     Cluster, NODES, eventually, grpc::GrpcConnection, process::Process, protobuf, run_number, site::Site,
 };
 use crate::Failure;
-use conclave::bench::{Driver, Kind, Secrets, Target};
+use conclave_load::{Driver, Kind, Secrets, Target};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use std::{
     ffi::OsString,

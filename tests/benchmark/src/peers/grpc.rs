@@ -3,7 +3,7 @@
 //! generator's other connections.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use conclave::bench::Target;
+use conclave_load::Target;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     HeaderMap, Request, StatusCode,

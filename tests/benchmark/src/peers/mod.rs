@@ -38,7 +38,7 @@ pub use tailnet::{Joiner, Machine, TAG as MACHINES_TAG, Tailnet};
 pub use vault::{Application, ServesVault, VaultClient, VaultWork};
 
 use crate::Failure;
-use ::conclave::bench::{Driver, Kind, Secrets};
+use conclave_load::{Driver, Kind, Secrets};
 use std::{
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},

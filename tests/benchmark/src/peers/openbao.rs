@@ -7,7 +7,7 @@ use super::{
     vault::{ServesVault, VaultClient},
 };
 use crate::Failure;
-use conclave::bench::Target;
+use conclave_load::Target;
 use serde::Deserialize;
 use std::{
     ffi::OsString,

@@ -3,7 +3,7 @@
 use super::Conclave;
 use crate::Failure;
 use bytes::Bytes;
-use conclave::bench::{Connection, Driver, Secrets, Target};
+use conclave_load::{Connection, Driver, Secrets, Target};
 use hyper::Request;
 use serde::Deserialize;
 use serde_json::Value;

@@ -2,11 +2,9 @@
 //! serve the other programs as well.
 
 use crate::Failure;
-use conclave::{
-    bench::Target,
-    client::Settings,
-    dev::{Folder, Layout, LayoutOptions, NodeLayout, PortChoice, Ports, Seal},
-};
+use conclave_client::Settings;
+use conclave_dev::{Folder, Layout, LayoutOptions, NodeLayout, PortChoice, Ports, Seal};
+use conclave_load::Target;
 use std::{
     path::{Path, PathBuf},
     time::Duration,

@@ -3,10 +3,8 @@
 use super::{Conclave, ServesVault, run_number};
 use crate::Failure;
 use bytes::Bytes;
-use conclave::{
-    bench::{Connection, Driver, Target},
-    client::Settings,
-};
+use conclave_client::Settings;
+use conclave_load::{Connection, Driver, Target};
 use hyper::{Method, Request, StatusCode};
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};

@@ -1,0 +1,65 @@
+//! What happens, for whoever develops against this API: a stream of changes, and the last records of the audit. Elsewhere
+//! there are no such paths; the audit has its own.
+
+use super::{Answered, caller::Call, errors::Refusal, fields::Query, secrets::ok, uri::SecretUri};
+use axum::Extension;
+use conclave_api::Answer;
+use conclave_audit::AuditQuery;
+use conclave_proto::audit_entry::AuditEntry;
+use conclave_server::Arrival;
+use conclave_service::{
+    operations::Streamed,
+    stream::{Beginning, Filter, Telling},
+};
+use serde_json::json;
+use std::sync::Arc;
+
+/// As much as is shown of the audit.
+const RECORDS: usize = AuditQuery::LIMIT;
+/// What the stream of changes is about, for whoever decides.
+const EVERYTHING: &str = "openbao+kv2://secret";
+
+pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Arrival>>) -> Answered {
+    let call = for_development(call)?;
+    let (caller, _) = call.allow_listing(&SecretUri::parse(EVERYTHING)?).await?;
+    let (edge, deadline) = (&call.edge, call.edge.deadline());
+    let open = edge.streams.open(&caller.principal);
+    let open = open.map_err(|refusal| Refusal::Busy(refusal.to_string()))?;
+    edge.operations
+        .open_stream(&caller, Streamed::Changes, deadline)
+        .await?;
+    let position = edge.streams.position(Beginning::Now)?;
+    let expires_s = call
+        .claims
+        .as_ref()
+        .and_then(|claims| claims.named("exp")?.as_f64());
+    let filter = Filter {
+        until_ms: expires_s.map(|expires_s| (expires_s * 1_000.0) as u64),
+        ..Filter::of(Streamed::Changes)
+    };
+    let connection = arrival.connection.clone();
+    let telling = Telling::new(&edge.streams, connection, caller, filter, position, open)?;
+    Ok(Answer::events(telling.parts()))
+}
+
+pub(super) async fn audit(call: Call, query: Query) -> Answered {
+    let call = for_development(call)?;
+    let limit = query.number("limit")?.map_or(RECORDS, |limit| limit as usize);
+    let wanted = AuditQuery {
+        limit: limit.clamp(1, RECORDS),
+        newest_first: true,
+        ..AuditQuery::default()
+    };
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let page = operations.audit_list(&call.caller, &wanted, deadline).await?;
+    let records: Vec<AuditEntry> = page.entries.iter().map(AuditEntry::from).collect();
+    ok(json!({ "records": records }))
+}
+
+fn for_development(call: Call) -> Result<Call, Refusal> {
+    if call.edge.crud.is_for_development {
+        Ok(call)
+    } else {
+        Err(Refusal::NoSuchRoute)
+    }
+}

@@ -1,0 +1,362 @@
+//! Each refusal's status, code and words: `{"error": {"code", "message"}}`. None repeats a value or a token.
+
+use super::uri::{UriCode, UriError};
+use axum::response::{IntoResponse, Response};
+use conclave_api::{
+    Answer,
+    admission::NotAdmitted,
+    retry,
+    routes::{About, Refuse, tell_later},
+};
+use conclave_server::BodyError;
+use conclave_service::operations::{Dialect, OperationError};
+use conclave_types::object::ObjectError;
+use hyper::{
+    StatusCode,
+    header::{HeaderValue, WWW_AUTHENTICATE},
+};
+use serde_json::json;
+use std::fmt::Display;
+
+const LOG_TARGET: &str = "conclave::api::crud::errors";
+
+/// Why a request is not answered as asked.
+#[derive(Clone, Debug)]
+pub(super) enum Refusal {
+    /// The URI keeps not the rules, or leads nowhere here.
+    Uri(UriError),
+    /// A token is needed, and none was presented.
+    TokenMissing,
+    /// The token that was presented proves nothing.
+    TokenInvalid(String),
+    /// The identity provider does not answer.
+    ProviderUnavailable,
+    /// The token lacks this scope.
+    ScopeMissing(&'static str),
+    /// Whoever decides about it said no.
+    Denied,
+    /// Nobody could decide.
+    Undecided,
+    /// Not recognised, or over a limit.
+    NotAdmitted(NotAdmitted),
+    /// The body was not read.
+    Body(BodyError),
+    /// The body is no JSON object.
+    Json(ObjectError),
+    /// A field or a parameter is wrong.
+    Field { name: &'static str, reason: String },
+    /// The secret has no such field.
+    NoSuchField,
+    /// What is asked is not served for this kind of URI.
+    NotServed(&'static str),
+    /// Writing there is for development alone.
+    ReadOnly,
+    /// Too many do it already.
+    Busy(String),
+    /// No such path.
+    NoSuchRoute,
+    /// No such method here.
+    NoSuchMethod { allowed: String },
+    /// The operation was refused.
+    Operation(OperationError),
+}
+
+impl Refusal {
+    /// A field or a parameter is wrong, for this reason.
+    pub(super) fn field(name: &'static str, reason: impl Display) -> Self {
+        let reason = reason.to_string();
+        Self::Field { name, reason }
+    }
+}
+
+impl From<UriError> for Refusal {
+    fn from(error: UriError) -> Self {
+        Self::Uri(error)
+    }
+}
+
+impl From<NotAdmitted> for Refusal {
+    fn from(refusal: NotAdmitted) -> Self {
+        Self::NotAdmitted(refusal)
+    }
+}
+
+impl From<BodyError> for Refusal {
+    fn from(error: BodyError) -> Self {
+        Self::Body(error)
+    }
+}
+
+impl From<ObjectError> for Refusal {
+    fn from(error: ObjectError) -> Self {
+        Self::Json(error)
+    }
+}
+
+impl From<OperationError> for Refusal {
+    fn from(error: OperationError) -> Self {
+        Self::Operation(error)
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        tell_later(self)
+    }
+}
+
+impl Refuse for Refusal {
+    const API: Dialect = Dialect::Crud;
+
+    fn at_entrance(status: StatusCode, message: &str) -> Answer {
+        let code = match status {
+            StatusCode::SERVICE_UNAVAILABLE => UNAVAILABLE,
+            StatusCode::FORBIDDEN => "FORBIDDEN",
+            _ => INVALID,
+        };
+        refused(status, code, message)
+    }
+
+    fn no_such_path() -> Self {
+        Self::NoSuchRoute
+    }
+
+    fn no_such_method(allowed: &str) -> Self {
+        let allowed = allowed.to_owned();
+        Self::NoSuchMethod { allowed }
+    }
+
+    fn answer(&self, _: &About) -> Answer {
+        answer(self)
+    }
+}
+
+fn refused(status: StatusCode, code: &str, message: &str) -> Answer {
+    Answer::json(status, &json!({ "error": { "code": code, "message": message } }))
+}
+
+const INVALID: &str = "INVALID_REQUEST";
+const UNAVAILABLE: &str = "UNAVAILABLE";
+const NOT_FOUND: &str = "SECRET_NOT_FOUND";
+const NOT_SERVED: &str = "NOT_IMPLEMENTED";
+
+/// The answer to a refused request; in `bulk` its status and body stand among others.
+pub(super) fn answer(refusal: &Refusal) -> Answer {
+    let (status, code, message) = told(refusal);
+    let answer = refused(status, code, &message);
+    match refusal {
+        Refusal::TokenMissing
+        | Refusal::NotAdmitted(NotAdmitted::Unidentified | NotAdmitted::UnknownDevice) => {
+            answer.with_header(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
+        }
+        Refusal::TokenInvalid(_) | Refusal::NotAdmitted(NotAdmitted::UnknownKey) => {
+            let invalid = HeaderValue::from_static("Bearer error=\"invalid_token\"");
+            answer.with_header(WWW_AUTHENTICATE, invalid)
+        }
+        Refusal::ScopeMissing(scope) => {
+            let wanted = format!("Bearer error=\"insufficient_scope\", scope=\"{scope}\"");
+            let wanted = HeaderValue::from_str(&wanted).expect("names of scopes are plain");
+            answer.with_header(WWW_AUTHENTICATE, wanted)
+        }
+        Refusal::Undecided
+        | Refusal::ProviderUnavailable
+        | Refusal::Busy(_)
+        | Refusal::NotAdmitted(NotAdmitted::Busy) => answer.retry_after(retry::SOON),
+        Refusal::NotAdmitted(NotAdmitted::Limited(error)) | Refusal::Operation(error) => match error {
+            OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
+                answer.retry_after(*retry_after)
+            }
+            error if status == StatusCode::SERVICE_UNAVAILABLE => answer.outage(retry::after_outage(error)),
+            _ => answer,
+        },
+        _ => answer,
+    }
+}
+
+/// Status, code and words of a refusal.
+pub(super) fn told(refusal: &Refusal) -> (StatusCode, &'static str, String) {
+    let bad = |code, message: String| (StatusCode::BAD_REQUEST, code, message);
+    match refusal {
+        Refusal::Uri(UriError { code, reason }) => {
+            let status = match code {
+                UriCode::NotServed => StatusCode::NOT_IMPLEMENTED,
+                _ => StatusCode::BAD_REQUEST,
+            };
+            (status, code.as_str(), reason.clone())
+        }
+        Refusal::TokenMissing => {
+            let message = "a token of the identity provider is needed: Authorization: Bearer …";
+            (StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message.to_owned())
+        }
+        Refusal::TokenInvalid(reason) => (StatusCode::UNAUTHORIZED, "INVALID_TOKEN", reason.clone()),
+        Refusal::ProviderUnavailable => {
+            let message = "the identity provider cannot be asked now; the node's log says more";
+            (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "IDP_UNAVAILABLE",
+                message.to_owned(),
+            )
+        }
+        Refusal::ScopeMissing(scope) => {
+            let message = format!("the token lacks the scope {scope}");
+            (StatusCode::FORBIDDEN, "INSUFFICIENT_SCOPE", message)
+        }
+        Refusal::Denied => {
+            let message = "the caller may not do this to this secret";
+            (StatusCode::FORBIDDEN, "SECRET_AUTHZ_FAILED", message.to_owned())
+        }
+        Refusal::Undecided => {
+            let message = "the policy decision point gives no decision now; nothing was done";
+            (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "PDP_UNAVAILABLE",
+                message.to_owned(),
+            )
+        }
+        Refusal::NotAdmitted(refusal) => match refusal {
+            NotAdmitted::Unidentified | NotAdmitted::UnknownDevice => told(&Refusal::TokenMissing),
+            NotAdmitted::UnknownKey => told(&Refusal::TokenInvalid(refusal.to_string())),
+            NotAdmitted::KeyWithoutSecrets => {
+                (StatusCode::FORBIDDEN, "INSUFFICIENT_SCOPE", refusal.to_string())
+            }
+            NotAdmitted::Limited(error) => of_operation(error),
+            NotAdmitted::Busy => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, refusal.to_string()),
+        },
+        Refusal::Body(error) => {
+            let status = match error {
+                BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+                BodyError::TooSlow { .. } => StatusCode::REQUEST_TIMEOUT,
+                BodyError::Broken => StatusCode::BAD_REQUEST,
+            };
+            (status, INVALID, error.to_string())
+        }
+        Refusal::Json(error) => bad(INVALID, format!("the body has to be a JSON object, and {error}")),
+        Refusal::Field { name, reason } => bad(INVALID, format!("{name}: {reason}")),
+        Refusal::NoSuchField => {
+            let message = "the secret has no such field (the URI's fragment)";
+            (StatusCode::NOT_FOUND, NOT_FOUND, message.to_owned())
+        }
+        Refusal::NotServed(what) => (StatusCode::NOT_IMPLEMENTED, NOT_SERVED, (*what).to_owned()),
+        Refusal::ReadOnly => {
+            let message = "yaml:// is written only where the environment is dev or test";
+            (StatusCode::FORBIDDEN, "READ_ONLY", message.to_owned())
+        }
+        Refusal::Busy(reason) => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, reason.clone()),
+        Refusal::NoSuchRoute => (
+            StatusCode::NOT_FOUND,
+            "NOT_FOUND",
+            "there is no such path".to_owned(),
+        ),
+        Refusal::NoSuchMethod { allowed } => {
+            let message = format!("the path has these methods: {allowed}");
+            (StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", message)
+        }
+        Refusal::Operation(error) => of_operation(error),
+    }
+}
+
+fn of_operation(error: &OperationError) -> (StatusCode, &'static str, String) {
+    let with = |status, code| (status, code, error.to_string());
+    match error {
+        OperationError::NotFound => with(StatusCode::NOT_FOUND, NOT_FOUND),
+        OperationError::VersionNotFound => with(StatusCode::NOT_FOUND, "SECRET_VERSION_NOT_FOUND"),
+        OperationError::NotAvailable | OperationError::Deleted => {
+            with(StatusCode::NOT_FOUND, "SECRET_VERSION_DELETED")
+        }
+        OperationError::Denied => told(&Refusal::Denied),
+        OperationError::Invalid(_) | OperationError::MetadataTooLarge { .. } => {
+            with(StatusCode::BAD_REQUEST, INVALID)
+        }
+        OperationError::TooLarge { .. } => with(StatusCode::PAYLOAD_TOO_LARGE, "SECRET_TOO_LARGE"),
+        OperationError::Protected
+        | OperationError::ActiveVersion
+        | OperationError::VersionUsed
+        | OperationError::NumbersExhausted
+        | OperationError::NumbersOverlap
+        | OperationError::AlreadyExists
+        | OperationError::NotDeleted
+        | OperationError::NotRestorable
+        | OperationError::CheckAndSet
+        | OperationError::CheckAndSetRequired
+        | OperationError::PreconditionFailed(_) => with(StatusCode::CONFLICT, "CONFLICT"),
+        OperationError::RateLimited { .. } | OperationError::TooManyRecords { .. } => {
+            with(StatusCode::TOO_MANY_REQUESTS, "RATE_LIMITED")
+        }
+        OperationError::Sealed { .. }
+        | OperationError::NoMajority
+        | OperationError::OutcomeUnknown
+        | OperationError::Overloaded
+        | OperationError::Stopping
+        | OperationError::NoSpace
+        | OperationError::AuditFull
+        | OperationError::NeedsUpgrade
+        | OperationError::Changing
+        | OperationError::JudgedAnew => with(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE),
+        OperationError::Damaged(reason) => {
+            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
+            let message = "internal error; the node's log says more".to_owned();
+            (StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", message)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_seal::SealedReason;
+    use hyper::header::RETRY_AFTER;
+    use std::time::Duration;
+
+    #[test]
+    fn refusals_have_one_shape() {
+        let sealed = OperationError::Sealed {
+            reason: SealedReason::NoKeyConfigured,
+        };
+        let limited = OperationError::RateLimited {
+            retry_after: Duration::from_secs(7),
+        };
+        for (refusal, status, code) in [
+            (
+                UriCode::InvalidWildcard.because("why").into(),
+                400,
+                "INVALID_WILDCARD",
+            ),
+            (UriCode::NotServed.because("why").into(), 501, "NOT_IMPLEMENTED"),
+            (Refusal::TokenMissing, 401, "UNAUTHENTICATED"),
+            (Refusal::TokenInvalid("why".to_owned()), 401, "INVALID_TOKEN"),
+            (Refusal::ScopeMissing("secrets.read"), 403, "INSUFFICIENT_SCOPE"),
+            (Refusal::Denied, 403, "SECRET_AUTHZ_FAILED"),
+            (OperationError::Denied.into(), 403, "SECRET_AUTHZ_FAILED"),
+            (OperationError::NotFound.into(), 404, "SECRET_NOT_FOUND"),
+            (OperationError::CheckAndSet.into(), 409, "CONFLICT"),
+            (limited.into(), 429, "RATE_LIMITED"),
+            (Refusal::Undecided, 503, "PDP_UNAVAILABLE"),
+            (sealed.into(), 503, "UNAVAILABLE"),
+            (
+                OperationError::Damaged("the path".to_owned()).into(),
+                500,
+                "INTERNAL",
+            ),
+        ] {
+            let answer = answer(&refusal);
+            assert_eq!(answer.status().as_u16(), status, "{refusal:?}");
+            let body: serde_json::Value = serde_json::from_slice(answer.body()).expect("it is JSON");
+            assert_eq!(body["error"]["code"], code);
+            assert!(
+                body["error"]["message"]
+                    .as_str()
+                    .is_some_and(|words| !words.contains("the path"))
+            );
+            let headers = answer.headers();
+            assert_eq!(
+                headers.contains_key(WWW_AUTHENTICATE),
+                status == 401 || code == "INSUFFICIENT_SCOPE"
+            );
+            assert_eq!(
+                headers.contains_key(RETRY_AFTER),
+                matches!(status, 429 | 503),
+                "{refusal:?}"
+            );
+        }
+    }
+}

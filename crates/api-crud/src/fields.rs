@@ -1,0 +1,244 @@
+//! What a request says, in its body and its query.
+
+use super::{errors::Refusal, uri::SecretUri};
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use conclave_api::{Edge, body};
+use conclave_cluster::model::Version;
+use conclave_server::Arrival;
+use conclave_types::object::{self, Object};
+use hyper::http::request::Parts;
+use std::{convert::Infallible, sync::Arc};
+use zeroize::Zeroizing;
+
+/// The fields of a body, in memory that is wiped. A handler's last argument.
+pub(super) struct Fields(Object);
+
+impl FromRequest<Arc<Edge>> for Fields {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+        let body = body::read(edge, Arrival::of(request.extensions())).await?;
+        Ok(Self(Object::parse(&body)?))
+    }
+}
+
+impl From<Object> for Fields {
+    fn from(object: Object) -> Self {
+        Self(object)
+    }
+}
+
+impl Fields {
+    /// The JSON text of a field. `null` is none.
+    pub(super) fn json(&self, name: &str) -> Option<&str> {
+        self.0.field(name).filter(|value| *value != "null")
+    }
+
+    /// A field that has to be a text.
+    pub(super) fn text(&self, name: &'static str) -> Result<Zeroizing<String>, Refusal> {
+        let json = self
+            .json(name)
+            .ok_or_else(|| Refusal::field(name, "is required"))?;
+        object::text_of(json).ok_or_else(|| Refusal::field(name, "has to be a text"))
+    }
+
+    /// A field that has to be a URI. It names no version: what is written is always the newest.
+    pub(super) fn uri(&self, name: &'static str) -> Result<SecretUri, Refusal> {
+        unversioned(name, SecretUri::parse(&self.text(name)?)?)
+    }
+
+    /// A field that has to be the URI of a whole secret.
+    pub(super) fn whole_uri(&self, name: &'static str) -> Result<SecretUri, Refusal> {
+        whole(name, self.uri(name)?)
+    }
+
+    /// The versions that a body names: one at least.
+    pub(super) fn versions(&self) -> Result<Vec<Version>, Refusal> {
+        let wrong = || Refusal::field(VERSIONS, "has to be a list of numbers from 1 to 4294967295");
+        let json = self
+            .json(VERSIONS)
+            .ok_or_else(|| Refusal::field(VERSIONS, "is required"))?;
+        let numbers: Vec<u32> = serde_json::from_str(json).map_err(|_| wrong())?;
+        if numbers.is_empty() {
+            return Err(Refusal::field(VERSIONS, "names no version"));
+        }
+        let versions: Option<Vec<Version>> = numbers.into_iter().map(Version::new).collect();
+        versions.ok_or_else(wrong)
+    }
+
+    /// The objects of a list.
+    pub(super) fn objects(&self, name: &'static str) -> Result<Vec<Self>, Refusal> {
+        let wrong = || Refusal::field(name, "has to be a list of objects");
+        let json = self
+            .json(name)
+            .ok_or_else(|| Refusal::field(name, "is required"))?;
+        let each: Vec<&serde_json::value::RawValue> = serde_json::from_str(json).map_err(|_| wrong())?;
+        let objects = each
+            .iter()
+            .map(|one| Object::parse(one.get().as_bytes()).map(Self));
+        objects.collect::<Result<_, _>>().map_err(|_| wrong())
+    }
+}
+
+const VERSIONS: &str = "versions";
+
+/// A request's query, each parameter once.
+pub(super) struct Query(Vec<(String, String)>);
+
+impl<S: Sync> FromRequestParts<S> for Query {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self::of(parts.uri.query().unwrap_or_default()))
+    }
+}
+
+impl Query {
+    fn of(query: &str) -> Self {
+        Self(form_urlencoded::parse(query.as_bytes()).into_owned().collect())
+    }
+
+    /// A parameter. Nobody is guessed to mean one of two.
+    pub(super) fn text(&self, name: &'static str) -> Result<Option<&str>, Refusal> {
+        let mut said = self.0.iter().filter(|(known, _)| known == name);
+        let first = said.next();
+        if said.next().is_some() {
+            return Err(Refusal::field(name, "stands twice in the query"));
+        }
+        Ok(first.map(|(_, value)| value.as_str()))
+    }
+
+    /// The URI of what is to be read, with the version that it or a parameter of its own names.
+    pub(super) fn uri_to_read(&self) -> Result<SecretUri, Refusal> {
+        let text = self
+            .text(URI)?
+            .ok_or_else(|| Refusal::field(URI, "is required"))?;
+        let mut uri = SecretUri::parse(text)?;
+        if let Some(version) = self.number(VERSION)? {
+            let version = Version::new(version).ok_or_else(|| Refusal::field(VERSION, "begins with 1"))?;
+            if uri.version.is_some_and(|other| other != version) {
+                return Err(Refusal::field(VERSION, "is another one than the URI's"));
+            }
+            uri.version = Some(version);
+        }
+        Ok(uri)
+    }
+
+    /// The URI of what is to be changed.
+    pub(super) fn uri(&self) -> Result<SecretUri, Refusal> {
+        let text = self
+            .text(URI)?
+            .ok_or_else(|| Refusal::field(URI, "is required"))?;
+        unversioned(URI, SecretUri::parse(text)?)
+    }
+
+    /// The URI of a whole secret.
+    pub(super) fn whole_uri(&self) -> Result<SecretUri, Refusal> {
+        whole(URI, self.uri()?)
+    }
+
+    /// A whole number.
+    pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, Refusal> {
+        let wrong = |_| Refusal::field(name, "has to be a whole number");
+        self.text(name)?
+            .map(|text| text.parse().map_err(wrong))
+            .transpose()
+    }
+
+    /// Yes or no; where nothing is said no.
+    pub(super) fn flag(&self, name: &'static str) -> Result<bool, Refusal> {
+        match self.text(name)?.map(str::to_ascii_lowercase).as_deref() {
+            None | Some("" | "false" | "0") => Ok(false),
+            Some("true" | "1") => Ok(true),
+            Some(_) => Err(Refusal::field(name, "has to be true or false")),
+        }
+    }
+}
+
+const URI: &str = "uri";
+const VERSION: &str = "version";
+
+fn unversioned(name: &'static str, uri: SecretUri) -> Result<SecretUri, Refusal> {
+    match uri.version {
+        None => Ok(uri),
+        Some(_) => Err(Refusal::field(name, "names a version, which only reads do")),
+    }
+}
+
+fn whole(name: &'static str, uri: SecretUri) -> Result<SecretUri, Refusal> {
+    match uri.fragment {
+        None => Ok(uri),
+        Some(_) => Err(Refusal::field(
+            name,
+            "names a field (#…), and this is about whole secrets",
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fields(body: &str) -> Fields {
+        Fields(Object::parse(body.as_bytes()).expect("it is an object"))
+    }
+
+    fn wrong<T>(read: Result<T, Refusal>) -> Option<&'static str> {
+        match read {
+            Err(Refusal::Field { name, .. }) => Some(name),
+            _ => None,
+        }
+    }
+
+    #[test]
+    fn versions_are_named() {
+        let versions = |json: &str| fields(&format!(r#"{{"versions":{json}}}"#)).versions();
+        assert_eq!(versions("[1,3]").expect("they are named").len(), 2);
+        for none in [
+            "[]",
+            "null",
+            "[0]",
+            "[-1]",
+            "[1.5]",
+            r#"["1"]"#,
+            "1",
+            "[4294967296]",
+        ] {
+            assert_eq!(wrong(versions(none)), Some(VERSIONS), "{none}");
+        }
+    }
+
+    #[test]
+    fn uris_are_whole_where_they_have_to_be() {
+        let uri = |uri: &str| fields(&format!(r#"{{"uri":"{uri}"}}"#));
+        assert!(uri("openbao+kv2://secret/a#b").uri(URI).is_ok());
+        assert_eq!(wrong(uri("openbao+kv2://secret/a#b").whole_uri(URI)), Some(URI));
+        assert_eq!(wrong(uri("openbao+kv2://secret/a?version=1").uri(URI)), Some(URI));
+        for none in ["{}", r#"{"uri":null}"#, r#"{"uri":1}"#] {
+            assert_eq!(wrong(fields(none).uri(URI)), Some(URI), "{none}");
+        }
+    }
+
+    #[test]
+    fn a_query_says_each_thing_once() {
+        let read = |query: &str| Query::of(query).uri_to_read();
+        let uri = "uri=openbao%2Bkv2%3A%2F%2Fsecret%2Fa%23b";
+        assert_eq!(
+            read(&format!("{uri}&version=3")).expect("it is right").version,
+            Version::new(3)
+        );
+        // A `+` that was not encoded arrives as a space.
+        assert!(read("uri=openbao+kv2://secret/a").is_ok());
+        for (query, name) in [
+            ("", URI),
+            ("uri=openbao://secret/a&uri=openbao://secret/b", URI),
+            ("uri=openbao://secret/a&version=0", VERSION),
+            ("uri=openbao://secret/a&version=x", VERSION),
+            ("uri=openbao://secret/a%3Fversion=1&version=2", VERSION),
+        ] {
+            assert_eq!(wrong(read(query)), Some(name), "{query}");
+        }
+        assert!(Query::of("destroy=True").flag("destroy").expect("it is a flag"));
+        assert!(Query::of("destroy=perhaps").flag("destroy").is_err());
+    }
+}

@@ -1,0 +1,118 @@
+//! Names: those below a prefix, and those that have something in them.
+
+use super::{
+    Answered,
+    caller::Call,
+    errors::Refusal,
+    fields::Query,
+    place::name_in_store,
+    secrets::ok,
+    uri::{Provider, SecretUri},
+};
+use conclave_service::operations::Search;
+use serde_json::json;
+
+pub(super) async fn list(call: Call, query: Query) -> Answered {
+    names(&call, &query, String::new()).await
+}
+
+pub(super) async fn search(call: Call, query: Query) -> Answered {
+    let piece = query.text("q")?.filter(|piece| !piece.is_empty());
+    let piece = piece.ok_or_else(|| Refusal::field("q", "is required"))?;
+    names(&call, &query, piece.to_owned()).await
+}
+
+/// Answers by URIs. `after` is the last one of the page before.
+async fn names(call: &Call, query: &Query, piece: String) -> Answered {
+    let (uri, prefix) = below(query.text(PREFIX)?.unwrap_or_default())?;
+    let most = call.edge.crud.list_limit;
+    let limit = query.number("limit")?.unwrap_or(most);
+    if limit == 0 || limit > most {
+        return Err(Refusal::field("limit", format!("has to be from 1 to {most}")));
+    }
+    let after = match query.text("after")? {
+        None | Some("") => String::new(),
+        Some(after) => name_in_store(&SecretUri::parse(after)?),
+    };
+    let (caller, store) = call.allow_listing(&uri).await?;
+    // A decision covers this directory only: neither names that merely start like it, nor its subdirectories.
+    let is_folder = prefix.is_empty() || prefix.ends_with('/');
+    let prefix = match call.edge.crud.decision_point {
+        Some(_) if !is_folder => prefix + "/",
+        _ => prefix,
+    };
+    let search = Search {
+        prefix,
+        piece,
+        after,
+        limit: limit as usize,
+    };
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let page = match call.edge.crud.decision_point {
+        Some(_) => {
+            operations
+                .search_folder(&caller, &store, search, deadline)
+                .await?
+        }
+        None => operations.search(&caller, &store, search, deadline).await?,
+    };
+    let named = |name: &String| match uri.provider {
+        Provider::Yaml => format!("yaml://{name}"),
+        Provider::Objects { .. } => uri.beside(name).to_string(),
+    };
+    let uris: Vec<String> = page.entries.iter().map(named).collect();
+    ok(json!({ "uris": uris, "has_more": page.has_more }))
+}
+
+const PREFIX: &str = "prefix";
+/// Where is looked if nobody says it.
+const EVERYWHERE: &str = "openbao+kv2://secret/";
+const YAML: &str = "yaml://";
+
+/// What is looked through, and how names begin there. A prefix may end within a part of a path.
+fn below(said: &str) -> Result<(SecretUri, String), Refusal> {
+    let whole = if said.contains("://") {
+        said.to_owned()
+    } else {
+        format!("{EVERYWHERE}{}", said.trim_start_matches('/'))
+    };
+    if whole == YAML {
+        return Ok((SecretUri::of_all_yaml(), String::new()));
+    }
+    let uri = SecretUri::parse(&whole)?;
+    if uri.fragment.is_some() || uri.version.is_some() {
+        let reason = "is how URIs begin: it names neither a field nor a version";
+        return Err(Refusal::field(PREFIX, reason));
+    }
+    let mut prefix = name_in_store(&uri);
+    if whole.ends_with('/') && !prefix.is_empty() {
+        prefix.push('/');
+    }
+    Ok((uri, prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_is_a_path_or_a_uri() {
+        let read = |said: &str| {
+            let (uri, prefix) = below(said).unwrap_or_else(|refusal| panic!("{said}: {refusal:?}"));
+            (uri.to_string(), prefix)
+        };
+        for (said, uri, prefix) in [
+            ("", "openbao+kv2://secret", ""),
+            ("app/", "openbao+kv2://secret/app", "app/"),
+            ("/app/ap", "openbao+kv2://secret/app/ap", "app/ap"),
+            ("hashicorp://kv/a", "hashicorp://kv/a", "a"),
+            ("yaml://", "yaml://", ""),
+            ("yaml://app/", "yaml://app", "app/"),
+        ] {
+            assert_eq!(read(said), (uri.to_owned(), prefix.to_owned()), "{said}");
+        }
+        for climbing in ["../", "app/../..", "a%2fb", "a//", "openbao://secret/a#b", "a*"] {
+            assert!(below(climbing).is_err(), "{climbing}");
+        }
+    }
+}

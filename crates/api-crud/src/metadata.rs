@@ -1,0 +1,137 @@
+//! What is said of secrets, and which versions they have: never a value.
+
+use super::{
+    Answered,
+    caller::Call,
+    decide::OWNER,
+    errors::Refusal,
+    fields::{Fields, Query},
+    purpose::Purpose,
+    secrets::{allow_writing, ok},
+    uri::Provider,
+};
+use conclave_api::state_time::timestamp;
+use conclave_cluster::{
+    command::{VersionChange, Which},
+    model::VersionState,
+};
+use conclave_service::operations::{
+    Change, Configuration, OperationError, SecretFacts, UNDELETE, VersionFacts,
+};
+use conclave_types::object::Object;
+use serde_json::{Value, json};
+
+pub(super) async fn detail(call: Call, query: Query) -> Answered {
+    let uri = query.whole_uri()?;
+    let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let seen = operations.look(&allowed.caller, &allowed.name, deadline).await?;
+    ok(json!({
+        "uri": uri.to_string(),
+        "current_version": seen.secret.active.map(|version| version.get()),
+        "created_time": timestamp(seen.secret.made_ms).to_string(),
+        "updated_time": timestamp(seen.secret.changed_ms).to_string(),
+        "custom_metadata": seen.secret.metadata.custom,
+    }))
+}
+
+pub(super) async fn versions(call: Call, query: Query) -> Answered {
+    let uri = query.whole_uri()?;
+    let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let seen = operations.look(&allowed.caller, &allowed.name, deadline).await?;
+    let versions: Vec<Value> = seen.versions.iter().map(version).collect();
+    ok(json!({
+        "uri": uri.to_string(),
+        "current_version": seen.secret.active.map(|version| version.get()),
+        "versions": versions,
+    }))
+}
+
+/// The names of a secret's fields, where they can be told without giving out its value.
+pub(super) async fn keys(call: Call, query: Query) -> Answered {
+    let uri = query.whole_uri()?;
+    if uri.provider != Provider::Yaml {
+        let reason = "names of fields are a part of the value: they are told of yaml:// alone";
+        return Err(Refusal::NotServed(reason));
+    }
+    let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let fetched = operations
+        .fetch(&allowed.caller, &allowed.name, Which::Active, deadline)
+        .await?;
+    let value = fetched.value.ok_or(OperationError::NotAvailable)?;
+    let object = Object::of_value(&value);
+    let keys: Vec<String> = object.fields().map(|(key, _)| key.to_string()).collect();
+    ok(json!({ "uri": uri.to_string(), "keys": keys }))
+}
+
+pub(super) async fn undelete(call: Call, fields: Fields) -> Answered {
+    ok(change_versions(&call, Purpose::Undelete, &fields).await?)
+}
+
+pub(super) async fn destroy_versions(call: Call, fields: Fields) -> Answered {
+    ok(change_versions(&call, Purpose::DestroyVersions, &fields).await?)
+}
+
+/// Undeletes or destroys the versions that a body names.
+pub(super) async fn change_versions(
+    call: &Call,
+    purpose: Purpose,
+    fields: &Fields,
+) -> Result<Value, Refusal> {
+    let (uri, versions) = (fields.whole_uri("uri")?, fields.versions()?);
+    let allowed = allow_writing(call, purpose, &uri).await?;
+    let numbers: Vec<u32> = versions.iter().map(|version| version.get()).collect();
+    let change = match purpose {
+        Purpose::Undelete => UNDELETE,
+        _ => VersionChange::Destroy,
+    };
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    operations
+        .change(
+            &allowed.caller,
+            &allowed.name,
+            Change::All(versions, change),
+            deadline,
+        )
+        .await?;
+    Ok(json!({ "uri": uri.to_string(), "versions": numbers }))
+}
+
+pub(super) async fn set_owner(call: Call, fields: Fields) -> Answered {
+    let (uri, owner) = (fields.whole_uri("uri")?, fields.text(OWNER)?);
+    if owner.trim().is_empty() {
+        return Err(Refusal::field(OWNER, "is empty"));
+    }
+    let allowed = allow_writing(&call, Purpose::OwnerUpdate, &uri).await?;
+    let configure = |present: Option<&SecretFacts>| {
+        let mut configuration = Configuration::of(present.ok_or(OperationError::NotFound)?);
+        configuration
+            .metadata
+            .custom
+            .insert(OWNER.to_owned(), owner.to_string());
+        Ok(configuration)
+    };
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let change = Change::Configure(&configure);
+    operations
+        .change(&allowed.caller, &allowed.name, change, deadline)
+        .await?;
+    ok(json!({ "uri": uri.to_string(), "owner": *owner }))
+}
+
+fn version(facts: &VersionFacts) -> Value {
+    let state = match facts.state {
+        VersionState::Enabled => "active",
+        VersionState::Disabled => "disabled",
+        VersionState::Deleted { .. } | VersionState::DeletedDisabled { .. } => "deleted",
+        VersionState::Destroyed => "destroyed",
+    };
+    json!({
+        "version": facts.version.get(),
+        "state": state,
+        "created_time": timestamp(facts.made_ms).to_string(),
+        "deletion_time": facts.hidden_ms.map(|ms| timestamp(ms).to_string()),
+    })
+}

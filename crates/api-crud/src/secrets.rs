@@ -1,0 +1,252 @@
+//! Values: written whole or a field at a time, read, rotated and deleted.
+
+use super::{
+    Answered,
+    caller::Call,
+    decide::{Allowed, CREATED_AT, CREATED_BY, OWNER},
+    errors::Refusal,
+    fields::{Fields, Query},
+    purpose::Purpose,
+    uri::{Provider, SecretUri},
+};
+use conclave_api::Answer;
+use conclave_cluster::{apply::CHANGED_VERSIONS_MAX, command::Which, model::Version};
+use conclave_service::operations::{
+    Change, Follows, New, NewVersion, OperationError, Rules, SecretMetadata, Versions, Written,
+};
+use conclave_types::{object::Object, plaintext::Plaintext};
+use hyper::StatusCode;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+pub(super) async fn write(call: Call, fields: Fields) -> Answered {
+    ok(put(&call, Purpose::Write, &fields).await?)
+}
+
+pub(super) async fn rotate(call: Call, fields: Fields) -> Answered {
+    ok(put(&call, Purpose::Rotate, &fields).await?)
+}
+
+/// Where values lie that are read as a whole: in the store for development.
+pub(super) async fn read_yaml(call: Call, query: Query) -> Answered {
+    let uri = query.uri_to_read()?;
+    if uri.provider != Provider::Yaml {
+        return Err(Refusal::NotServed(
+            "this reads yaml:// alone; GET /api/secrets/value reads every store",
+        ));
+    }
+    let (value, _) = read_value(&call, &uri).await?;
+    Ok(match uri.fragment {
+        Some(_) => json_around(&[b"{\"value\":", &value, b"}"]),
+        None => json_around(&[&value]),
+    })
+}
+
+pub(super) async fn read(call: Call, query: Query) -> Answered {
+    let (value, version) = read_value(&call, &query.uri_to_read()?).await?;
+    let version = format!(",\"version\":{version}}}");
+    Ok(json_around(&[b"{\"value\":", &value, version.as_bytes()]))
+}
+
+pub(super) async fn delete(call: Call, query: Query) -> Answered {
+    let uri = query.uri()?;
+    ok(remove(&call, &uri, query.flag("destroy")?).await?)
+}
+
+pub(super) fn ok(answer: Value) -> Answered {
+    Ok(Answer::json(StatusCode::OK, &answer))
+}
+
+/// Writes what a body says: a whole secret, or one field of it.
+pub(super) async fn put(call: &Call, purpose: Purpose, fields: &Fields) -> Result<Value, Refusal> {
+    let uri = fields.uri("uri")?;
+    let value = fields
+        .json("value")
+        .ok_or_else(|| Refusal::field("value", "is required"))?;
+    let allowed = allow_writing(call, purpose, &uri).await?;
+    let written = match &uri.fragment {
+        Some(key) => put_field(call, &allowed, key, value).await?,
+        None => {
+            write_as(
+                call,
+                &allowed,
+                New::Value(whole(value)?.into_value()),
+                Follows::Anything,
+            )
+            .await?
+        }
+    };
+    Ok(json!({ "uri": uri.to_string(), "version": written.version.version.get() }))
+}
+
+/// Deletes the current version recoverably, destroys all of them, or writes one without a field.
+pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Result<Value, Refusal> {
+    let purpose = if destroy {
+        Purpose::DestroyVersions
+    } else {
+        Purpose::Delete
+    };
+    if destroy && uri.fragment.is_some() {
+        let reason = "is for whole secrets: of a field no version can be destroyed alone";
+        return Err(Refusal::field("destroy", reason));
+    }
+    let allowed = allow_writing(call, purpose, uri).await?;
+    if let Some(key) = &uri.fragment {
+        let without = |present: Plaintext| {
+            let object = Object::of_value(&present);
+            // Somebody else may have taken it away just now: then there is nothing to do but to say so.
+            let without = object.without(key).ok_or(OperationError::NotFound)?;
+            Ok(without.into_value())
+        };
+        let written = write_as(call, &allowed, New::Of(&without), Follows::Anything).await?;
+        return Ok(json!({ "uri": uri.to_string(), "version": written.version.version.get() }));
+    }
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let mut changes = vec![Change::Delete(Versions::Active)];
+    if destroy {
+        let versions = operations.versions_of(&allowed.name, deadline).await?.with_value;
+        let parts = versions.chunks(CHANGED_VERSIONS_MAX);
+        changes = parts.map(|part| Change::Destroy(part.to_vec())).collect();
+        if changes.is_empty() {
+            // Whether there is such a secret, this tells, and it is recorded.
+            changes.push(Change::Destroy(Vec::new()));
+        }
+    }
+    for change in changes {
+        operations
+            .change(&allowed.caller, &allowed.name, change, deadline)
+            .await?;
+    }
+    Ok(json!({ "uri": uri.to_string() }))
+}
+
+/// Lets a call write where a URI says.
+pub(super) async fn allow_writing(
+    call: &Call,
+    purpose: Purpose,
+    uri: &SecretUri,
+) -> Result<Allowed, Refusal> {
+    if uri.provider == Provider::Yaml && !call.edge.crud.is_for_development {
+        return Err(Refusal::ReadOnly);
+    }
+    call.allow(purpose, uri).await
+}
+
+async fn read_value(call: &Call, uri: &SecretUri) -> Result<(Zeroizing<Vec<u8>>, Version), Refusal> {
+    let allowed = call.allow(Purpose::Read, uri).await?;
+    let which = uri.version.map_or(Which::Active, Which::Number);
+    let fetched = call
+        .edge
+        .operations
+        .fetch(&allowed.caller, &allowed.name, which, call.edge.deadline())
+        .await?;
+    let value = fetched.value.ok_or(OperationError::NotAvailable)?;
+    let object = Object::of_value(&value);
+    let shown = match &uri.fragment {
+        Some(key) => object.field(key).ok_or(Refusal::NoSuchField)?,
+        None => object.as_str(),
+    };
+    Ok((Zeroizing::new(shown.as_bytes().to_vec()), fetched.version.version))
+}
+
+/// What a body's value stores: an object as it is, anything else as an object with the one field `value`.
+fn whole(value: &str) -> Result<Object, Refusal> {
+    if value.starts_with('{') {
+        return Ok(Object::parse(value.as_bytes())?);
+    }
+    if value.starts_with('[') {
+        return Err(Refusal::field(
+            "value",
+            "is a list: a secret is an object, a text, a number, or true or false",
+        ));
+    }
+    Ok(Object::parse(b"{}")?.with("value", value))
+}
+
+/// How often a field is written anew because the secret came or went meanwhile.
+const TRIES: usize = 4;
+
+/// Puts a field into what is there, or makes a secret of it alone where there is nothing to read.
+async fn put_field(call: &Call, allowed: &Allowed, key: &str, value: &str) -> Result<Written, Refusal> {
+    let with = |present: Plaintext| Ok(Object::of_value(&present).with(key, value).into_value());
+    for _ in 0..TRIES {
+        let written = write_as(call, allowed, New::Of(&with), Follows::Anything).await;
+        let missing = match written {
+            Err(Refusal::Operation(error)) => error,
+            written => return written,
+        };
+        let follows = match missing {
+            OperationError::NotFound | OperationError::VersionNotFound => Follows::Nothing,
+            // Deleted or ended: what follows has nothing of it.
+            OperationError::NotAvailable => {
+                let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+                let active = operations.versions_of(&allowed.name, deadline).await?.active;
+                active.map_or(Follows::Nothing, Follows::Version)
+            }
+            error => return Err(error.into()),
+        };
+        let alone = Object::parse(b"{}")?.with(key, value).into_value();
+        match write_as(call, allowed, New::Value(alone), follows).await {
+            Err(Refusal::Operation(OperationError::CheckAndSet)) => {}
+            written => return written,
+        }
+    }
+    Err(OperationError::Overloaded.into())
+}
+
+/// Writes a version. If that creates the secret, the caller becomes its owner.
+async fn write_as(
+    call: &Call,
+    allowed: &Allowed,
+    new: New<'_>,
+    follows: Follows,
+) -> Result<Written, Refusal> {
+    let stamp = stamp(call);
+    let rules = Rules::activating(Some(Rules::KEEP_VERSIONS)).following(follows);
+    let (caller, name) = (&allowed.caller, &allowed.name);
+    let new = NewVersion {
+        on_creation: Some(&stamp),
+        ..NewVersion::from(new)
+    };
+    Ok(call
+        .edge
+        .operations
+        .write(caller, name, new, &rules, call.edge.deadline())
+        .await?)
+}
+
+/// Sets the creator, creation time and owner of a new secret.
+pub(super) fn stamp(
+    call: &Call,
+) -> impl Fn(&mut SecretMetadata) -> Result<(), OperationError> + Send + Sync + use<> {
+    let (subject, now) = (call.subject(), format!("{:.0}", Timestamp::now()));
+    move |said| {
+        for (name, value) in [(CREATED_BY, &subject), (CREATED_AT, &now), (OWNER, &subject)] {
+            said.custom.insert(name.to_owned(), value.clone());
+        }
+        Ok(())
+    }
+}
+
+/// JSON of pieces that have that form already, in a buffer that never moves.
+fn json_around(pieces: &[&[u8]]) -> Answer {
+    let length = pieces.iter().map(|piece| piece.len()).sum();
+    let mut body = Zeroizing::new(Vec::with_capacity(length));
+    pieces.iter().for_each(|piece| body.extend_from_slice(piece));
+    Answer::json_bytes(StatusCode::OK, body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scalar_is_an_object_with_one_field() {
+        let stored = |value: &str| whole(value).map(|object| object.as_str().to_owned()).ok();
+        assert_eq!(stored(r#"{"a":1}"#).as_deref(), Some(r#"{"a":1}"#));
+        assert_eq!(stored(r#""x""#).as_deref(), Some(r#"{"value":"x"}"#));
+        assert_eq!(stored("1.50").as_deref(), Some(r#"{"value":1.50}"#));
+        assert_eq!(stored("[1]"), None);
+    }
+}

@@ -1,0 +1,50 @@
+//! Copying and moving secrets: the value is given to nobody, and recorded as if it were.
+
+use super::{
+    Answered,
+    caller::Call,
+    fields::Fields,
+    purpose::Purpose,
+    secrets::{allow_writing, ok, stamp},
+};
+use conclave_service::operations::Transfer;
+use serde_json::json;
+
+pub(super) async fn copy(call: Call, fields: Fields) -> Answered {
+    transfer(&call, &fields, false).await
+}
+
+/// The source can be brought back: its current version is only deleted.
+pub(super) async fn relocate(call: Call, fields: Fields) -> Answered {
+    transfer(&call, &fields, true).await
+}
+
+async fn transfer(call: &Call, fields: &Fields, is_moved: bool) -> Answered {
+    let (source, destination) = (fields.whole_uri("source")?, fields.whole_uri("destination")?);
+    let from = call.allow(Purpose::Read, &source).await?;
+    let leaving = if is_moved {
+        Some(allow_writing(call, Purpose::MoveAway, &source).await?)
+    } else {
+        None
+    };
+    let to = allow_writing(call, Purpose::Write, &destination).await?;
+    let to = to.beside(call, &from);
+    let transfer = leaving.as_ref().map_or(Transfer::Copy, |leaving| Transfer::Move {
+        deleter: &leaving.caller,
+    });
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let written = operations
+        .transfer_with_initial_metadata(
+            (&from.caller, &from.name),
+            (&to.caller, &to.name),
+            transfer,
+            &stamp(call),
+            deadline,
+        )
+        .await?;
+    ok(json!({
+        "source": source.to_string(),
+        "destination": destination.to_string(),
+        "version": written.version.version.get(),
+    }))
+}

@@ -1,0 +1,241 @@
+//! The audit log, in pages, and its limit. Reading needs `audit`, changing the limit `operate`; the
+//! operations check that, and record it.
+
+use super::{
+    call::{Call, Json},
+    errors::Failure,
+};
+use conclave_audit::{
+    AccessFilter, AuditQuery, action_named,
+    entry_id::{read, written},
+    outcome_named,
+};
+use conclave_cluster::model::AuditKey;
+use conclave_identity::Effect;
+use conclave_proto::messages::{AuditEntry, AuditLimit, AuditList, AuditListRequest, ErrorCode};
+use conclave_service::mounts::{Engine, Namespace};
+use conclave_types::name::{FullName, SecretName, StorePath};
+use std::collections::BTreeMap;
+
+/// Records in a page unless the request says how many.
+const DEFAULT_LIMIT: usize = 100;
+
+pub(super) async fn list(call: Call) -> Result<Json<AuditList>, Failure> {
+    let query = query(&call.message()?)?;
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let page = operations.audit_list(&call.caller, &query, deadline).await?;
+    let mounts = mounts_by_store(&call).await?;
+    let mount_of = |store: &StorePath| mounts.get(store).cloned();
+    let records = page.entries.iter();
+    Ok(Json(AuditList {
+        records: records
+            .map(|entry| AuditEntry::with_access(entry, mount_of))
+            .collect(),
+        next: page.next.map(|key| written(&key)),
+    }))
+}
+
+/// The mounts that canonical URIs name, each by its store: those of objects with versions, in the root namespace, whose path
+/// is one word.
+async fn mounts_by_store(call: &Call) -> Result<BTreeMap<StorePath, String>, Failure> {
+    let (root, deadline) = (Namespace::root(), call.edge.deadline());
+    let all = call.edge.mounts.all(&root, deadline).await?;
+    let named = all.iter().filter_map(|mounted| {
+        let path = mounted.path.strip_suffix('/')?;
+        let is_named = mounted.mount.engine == Engine::KvV2 && !path.contains('/');
+        is_named.then(|| (mounted.store(), path.to_owned()))
+    });
+    Ok(named.collect())
+}
+
+pub(super) async fn limit(call: Call) -> Result<Json<AuditLimit>, Failure> {
+    let AuditLimit {
+        limit_bytes,
+        at_limit,
+        keep_days,
+    } = call.message()?;
+    let operations = &call.edge.operations;
+    let (now, days) = operations
+        .set_audit_limit(
+            &call.caller,
+            limit_bytes,
+            at_limit.map(Into::into),
+            keep_days,
+            call.edge.deadline(),
+        )
+        .await?;
+    Ok(Json(AuditLimit {
+        limit_bytes: Some(now.limit_bytes),
+        at_limit: Some(now.at_limit.into()),
+        keep_days: Some(days),
+    }))
+}
+
+pub(super) fn query(request: &AuditListRequest) -> Result<AuditQuery, Failure> {
+    let limit = request.limit.unwrap_or(DEFAULT_LIMIT);
+    if !(1..=AuditQuery::LIMIT).contains(&limit) {
+        return Err(invalid("limit", &format!("must be 1 to {}", AuditQuery::LIMIT)));
+    }
+    let principal = request
+        .principal
+        .as_ref()
+        .map(|principal| principal.parse())
+        .transpose();
+    let action = request
+        .action
+        .as_deref()
+        .map(|word| action_named(word).ok_or_else(|| invalid("action", "is not one that is recorded")));
+    let outcome = request
+        .outcome
+        .as_deref()
+        .map(|word| outcome_named(word).ok_or_else(|| invalid("outcome", "is not one that is recorded")));
+    Ok(AuditQuery {
+        since_ms: request.since_ms,
+        until_ms: request.until_ms,
+        name: match &request.store {
+            None => secret_named(request.secret.as_deref())?,
+            Some(store) => Some(secret_in(store, request.secret.as_deref())?),
+        },
+        principal: principal.map_err(|error: conclave_types::grants::PrincipalError| {
+            invalid("principal", &error.to_string())
+        })?,
+        actions: action.transpose()?.into_iter().collect(),
+        outcome: outcome.transpose()?,
+        access: access(&request.subject, &request.purpose, request.effect.as_deref())?,
+        limit,
+        cursor: cursor(request.cursor.as_deref())?,
+        newest_first: request.newest_first,
+    })
+}
+
+/// Which accesses are wanted, in the words of policies.
+pub(super) fn access(
+    subject: &Option<String>,
+    purpose: &Option<String>,
+    effect: Option<&str>,
+) -> Result<AccessFilter, Failure> {
+    let named =
+        |word| Effect::named(word).ok_or_else(|| invalid("effect", "is permit, deny or indeterminate"));
+    Ok(AccessFilter {
+        subject: subject.clone(),
+        purpose: purpose.clone(),
+        effect: effect.map(named).transpose()?,
+    })
+}
+
+/// A secret that is not setec's.
+fn secret_in(store: &str, name: Option<&str>) -> Result<FullName, Failure> {
+    let store = StorePath::of_told(store).map_err(|error| invalid("store", &error.to_string()))?;
+    let name = name.ok_or_else(|| invalid("store", "goes with `secret`"))?;
+    let name = SecretName::new(name).map_err(|error| invalid("secret", &error.to_string()))?;
+    Ok(store.secret(name))
+}
+
+pub(super) fn secret_named(name: Option<&str>) -> Result<Option<FullName>, Failure> {
+    let name = name.map(FullName::setec).transpose();
+    name.map_err(|error| invalid("secret", &error.to_string()))
+}
+
+pub(super) fn cursor(text: Option<&str>) -> Result<Option<AuditKey>, Failure> {
+    let key = text.map(|text| read(text).ok_or_else(|| invalid("cursor", "is not the `next` of a page")));
+    key.transpose()
+}
+
+pub(super) fn invalid(field: &str, reason: &str) -> Failure {
+    let message = format!("invalid request: {field}: {reason}");
+    Failure::new(ErrorCode::InvalidRequest, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_cluster::model::{Action, OutcomeKind};
+
+    #[test]
+    fn filters_are_read_strictly() {
+        let request = AuditListRequest {
+            secret: Some("a/b".into()),
+            principal: Some("cn:app".into()),
+            action: Some("create-version".into()),
+            outcome: Some("not-found".into()),
+            cursor: Some("7-0-1".into()),
+            limit: Some(1000),
+            ..AuditListRequest::default()
+        };
+        let query = query(&request).unwrap();
+        assert_eq!(query.actions, [Action::CreateVersion]);
+        assert_eq!(query.outcome, Some(OutcomeKind::NotFound));
+        assert_eq!(
+            query.cursor,
+            Some(AuditKey {
+                index: 7,
+                position: 0,
+                step: 1
+            })
+        );
+
+        let base = AuditListRequest::default;
+        for (field, request) in [
+            (
+                "limit",
+                AuditListRequest {
+                    limit: Some(0),
+                    ..base()
+                },
+            ),
+            (
+                "limit",
+                AuditListRequest {
+                    limit: Some(1001),
+                    ..base()
+                },
+            ),
+            (
+                "secret",
+                AuditListRequest {
+                    secret: Some(String::new()),
+                    ..base()
+                },
+            ),
+            (
+                "store",
+                AuditListRequest {
+                    store: Some("kv".into()),
+                    ..base()
+                },
+            ),
+            (
+                "principal",
+                AuditListRequest {
+                    principal: Some("app".into()),
+                    ..base()
+                },
+            ),
+            (
+                "action",
+                AuditListRequest {
+                    action: Some("fetch".into()),
+                    ..base()
+                },
+            ),
+            (
+                "outcome",
+                AuditListRequest {
+                    outcome: Some("Done".into()),
+                    ..base()
+                },
+            ),
+            (
+                "cursor",
+                AuditListRequest {
+                    cursor: Some("1-2".into()),
+                    ..base()
+                },
+            ),
+        ] {
+            let failure = super::query(&request).unwrap_err().answer();
+            assert_eq!(failure.status(), 400);
+            assert!(String::from_utf8_lossy(failure.body()).contains(field), "{field}");
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The whole state as a file, made while it is sent. Needs `operate` and is recorded.
+
+use super::{call::Call, errors::Failure};
+use conclave_api::Answer;
+
+pub(super) async fn take(call: Call) -> Result<Answer, Failure> {
+    let edge = &call.edge;
+    let open = edge.streams.open(&call.caller.principal)?;
+    let backup = edge.operations.backup(&call.caller, edge.deadline()).await?;
+    Ok(Answer::file(backup, open))
+}

@@ -1,0 +1,187 @@
+//! A call whose caller is known and within its limits, and whose body was read, in this order. The right to what it asks
+//! for is checked after that, where its use is recorded.
+
+use super::errors::Failure;
+use axum::{
+    extract::{FromRequest, Request},
+    response::{IntoResponse, Response},
+};
+use conclave_api::{Answer, Edge, admission, body};
+use conclave_cluster::model::Action;
+use conclave_proto::messages::ErrorCode;
+use conclave_server::Arrival;
+use conclave_service::operations::{Caller, Dialect};
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use std::{sync::Arc, time::Duration};
+use zeroize::Zeroizing;
+
+/// The call.
+pub(super) struct Call {
+    pub(super) edge: Arc<Edge>,
+    pub(super) caller: Caller,
+    pub(super) arrival: Arc<Arrival>,
+    body: Zeroizing<Vec<u8>>,
+}
+
+/// One that is served also while this node may not know of revocations.
+pub(super) struct ThoughCutOff(pub(super) Call);
+
+/// A message as an answer.
+pub(super) struct Json<T>(pub(super) T);
+
+/// The longest time that an operation of the cluster may be waited for.
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+impl FromRequest<Arc<Edge>> for Call {
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+        let (parts, _) = request.into_parts();
+        let arrival = Arrival::of(&parts.extensions);
+        let caller = admission::admit(edge, &parts, Dialect::Conclave, action(arrival)).await?;
+        Self::of(edge, caller, arrival).await
+    }
+}
+
+impl FromRequest<Arc<Edge>> for ThoughCutOff {
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+        let (parts, _) = request.into_parts();
+        let arrival = Arrival::of(&parts.extensions);
+        let api = Dialect::Conclave;
+        let caller = admission::admit_though_cut_off(edge, &parts, api, action(arrival)).await?;
+        Ok(Self(Call::of(edge, caller, arrival).await?))
+    }
+}
+
+impl<T: Serialize> IntoResponse for Json<T> {
+    fn into_response(self) -> Response {
+        Answer::json(StatusCode::OK, &self.0).into_response()
+    }
+}
+
+impl Call {
+    pub(super) async fn of(
+        edge: &Arc<Edge>,
+        caller: Caller,
+        arrival: &Arc<Arrival>,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            body: body::read(edge, arrival).await?,
+            edge: edge.clone(),
+            caller,
+            arrival: arrival.clone(),
+        })
+    }
+
+    /// Reads the body.
+    pub(super) fn message<'m, T: Deserialize<'m>>(&'m self) -> Result<T, Failure> {
+        read_message(&self.body)
+    }
+}
+
+/// How long an operation of the cluster may take.
+pub(super) fn patience(timeout_ms: Option<u64>, default: Duration) -> Duration {
+    timeout_ms
+        .map_or(default, Duration::from_millis)
+        .min(LONGEST_TIMEOUT)
+}
+
+fn action(arrival: &Arrival) -> Action {
+    let action = arrival.asked().action;
+    action.expect("only how the node stands is told to whoever asks")
+}
+
+/// Reads a message. An empty body is an empty object.
+pub(super) fn read_message<'m, T: Deserialize<'m>>(body: &'m [u8]) -> Result<T, Failure> {
+    let body = match body.trim_ascii_start().first() {
+        None => b"{}",
+        Some(b'{') => body,
+        // serde would take an array for an object without its names.
+        Some(_) => {
+            let message = "invalid request: the body must be a JSON object";
+            return Err(Failure::new(ErrorCode::InvalidRequest, message));
+        }
+    };
+    serde_json::from_slice(body).map_err(|error| {
+        // The name of an unknown field may be long.
+        let reason = without_value(&error.to_string());
+        let message: String = format!("invalid request: {reason}").chars().take(300).collect();
+        Failure::new(ErrorCode::InvalidRequest, message)
+    })
+}
+
+/// A message of serde without the value that it quotes, which may be a secret in the wrong field.
+fn without_value(message: &str) -> String {
+    let quotes_value = ["invalid type: ", "invalid value: ", "unknown variant "];
+    if !quotes_value.iter().any(|start| message.starts_with(start)) {
+        return message.to_owned();
+    }
+    let (found, expected) = message
+        .rsplit_once(", expected ")
+        .unwrap_or((message, "another value"));
+    let kind = found.split(['"', '`']).next().unwrap_or_default().trim_end();
+    format!("{kind}, expected {expected}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_proto::messages::{AuditListRequest, MemberId};
+    use proptest::prelude::*;
+
+    #[test]
+    fn messages_are_read_strictly() {
+        assert_eq!(
+            read_message::<AuditListRequest>(b"").unwrap(),
+            AuditListRequest::default()
+        );
+        assert_eq!(
+            read_message::<MemberId>(b"{\"id\":3}").unwrap(),
+            MemberId {
+                id: 3,
+                timeout_ms: None
+            }
+        );
+        for body in [
+            &b"{\"id\":-1}"[..],
+            b"{}",
+            b"{\"id\":3,\"x\":1}",
+            b"[",
+            b"[3]",
+            b"null",
+        ] {
+            assert_eq!(
+                read_message::<MemberId>(body).unwrap_err().code,
+                ErrorCode::InvalidRequest
+            );
+        }
+    }
+
+    #[test]
+    fn a_wrong_value_is_not_echoed() {
+        for (body, reason) in [
+            (r#"{"limit": "hunter2"}"#, "invalid type: string, expected"),
+            (
+                r#"{"limit": "a\", expected hunter2"}"#,
+                "invalid type: string, expected",
+            ),
+            (r#"{"secret": 31337}"#, "invalid type: integer, expected"),
+            (r#"{"limits": "hunter2"}"#, "unknown field `limits`"),
+        ] {
+            let failure = read_message::<AuditListRequest>(body.as_bytes()).unwrap_err();
+            let shown = format!("{failure:?}");
+            assert!(shown.contains(reason), "{shown}");
+            assert!(!shown.contains("hunter2") && !shown.contains("31337"), "{shown}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn garbage_never_panics(body: Vec<u8>) {
+            let _ = read_message::<AuditListRequest>(&body);
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Certificates: which are revoked, which callers and nodes showed, revoking one, and who signs those of machines.
+
+use super::{
+    call::{Call, Json, ThoughCutOff},
+    errors::Failure,
+};
+use conclave_files::pem;
+use conclave_identity::{ClientCertificate, Revoked};
+use conclave_proto::messages::{
+    AuthorityRotated, CertificateList, CertificateRevoked, ErrorCode, KnownCertificate, RevokeCertificate,
+    RotateAuthority,
+};
+use conclave_raft::transport::{
+    certificates::{Fingerprint, ShownBy, ShownCertificate},
+    tls::certified_name,
+};
+use conclave_service::{devices::Replaced, operator::Revoking};
+use rustls_pki_types::CertificateDer;
+use std::{
+    collections::BTreeMap,
+    time::{SystemTime, UNIX_EPOCH},
+};
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+pub(super) async fn list(ThoughCutOff(call): ThoughCutOff) -> Result<Json<CertificateList>, Failure> {
+    let found = call.edge.operator.certificates(&call.caller).await?;
+    Ok(Json(CertificateList {
+        certificates: known(&found.revoked, &found.shown),
+    }))
+}
+
+pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, Failure> {
+    let request: RevokeCertificate = call.message()?;
+    let Meant {
+        fingerprint,
+        name,
+        chain,
+    } = Meant::read(&request)?;
+    let own = call.arrival.connection.certificate.as_ref();
+    let revoking = Revoking {
+        fingerprint,
+        name,
+        chain,
+        own: own.map(|own| &own.fingerprint),
+        although_in_use: request.although_in_use,
+    };
+    let (name, was_revoked) = call.edge.operator.revoke(&call.caller, revoking).await?;
+    Ok(Json(CertificateRevoked {
+        fingerprint: fingerprint.to_string(),
+        name,
+        was_revoked,
+    }))
+}
+
+pub(super) async fn rotate(call: Call) -> Result<Json<AuthorityRotated>, Failure> {
+    let request: RotateAuthority = call.message()?;
+    let replaced = match request.after_leak {
+        true => Replaced::IsDistrusted,
+        false => Replaced::StaysTrusted,
+    };
+    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let rotated = devices.rotate_authority(&call.caller, replaced, deadline).await?;
+    Ok(Json(AuthorityRotated {
+        earlier_until_ms: rotated.earlier_until_ms,
+    }))
+}
+
+/// The certificate that a request is about.
+struct Meant {
+    fingerprint: Fingerprint,
+    /// Whom it names, where it was given.
+    name: Option<String>,
+    /// The certificate with what else the file holds, where it was given.
+    chain: Vec<CertificateDer<'static>>,
+}
+
+impl Meant {
+    fn read(request: &RevokeCertificate) -> Result<Self, Failure> {
+        let invalid =
+            |reason: &str| Failure::new(ErrorCode::InvalidRequest, format!("invalid request: {reason}"));
+        match (&request.certificate, &request.fingerprint) {
+            (Some(text), None) => {
+                let chain = pem::parse_certificates(text)
+                    .map_err(|fault| invalid(&format!("certificate: {fault}")))?;
+                let leaf = chain[0].clone();
+                let (_, parsed) = X509Certificate::from_der(&leaf)
+                    .map_err(|_| invalid("certificate: it cannot be parsed"))?;
+                if parsed.is_ca() {
+                    return Err(invalid(
+                        "certificate: it is a CA's; take it out of tls.client_authority or tls.node_authority instead, \
+                         and send SIGHUP",
+                    ));
+                }
+                let node = certified_name(&leaf).map(|name| name.to_string());
+                let client = || ClientCertificate::of(&leaf).map(|client| client.principal.to_string());
+                Ok(Self {
+                    fingerprint: Fingerprint::of(&leaf),
+                    name: node.ok().or_else(|| client().ok()),
+                    chain,
+                })
+            }
+            (None, Some(fingerprint)) => Ok(Self {
+                fingerprint: fingerprint
+                    .parse()
+                    .map_err(|error| invalid(&format!("fingerprint: {error}")))?,
+                name: None,
+                chain: Vec::new(),
+            }),
+            _ => Err(invalid("either a certificate or a fingerprint")),
+        }
+    }
+}
+
+/// What is revoked and what was shown, each certificate once.
+fn known(revoked: &[Revoked], shown: &BTreeMap<Fingerprint, ShownCertificate>) -> Vec<KnownCertificate> {
+    let by_start: BTreeMap<_, _> = shown
+        .iter()
+        .map(|(fingerprint, shown)| (fingerprint.start(), (fingerprint, shown)))
+        .collect();
+    let mut all = BTreeMap::new();
+    for revoked in revoked {
+        let found = by_start.get(&revoked.start);
+        let fingerprint = revoked
+            .fingerprint
+            .or(found.map(|(fingerprint, _)| **fingerprint));
+        let fingerprint = fingerprint.map_or_else(
+            || revoked.start.iter().map(|byte| format!("{byte:02x}")).collect(),
+            |fingerprint| fingerprint.to_string(),
+        );
+        let certificate = KnownCertificate {
+            revoked: true,
+            revoked_ms: revoked.revoked_ms,
+            ..described(fingerprint, found.map(|(_, shown)| *shown))
+        };
+        all.insert(revoked.start, certificate);
+    }
+    for (start, (fingerprint, shown)) in by_start {
+        all.entry(start)
+            .or_insert_with(|| described(fingerprint.to_string(), Some(shown)));
+    }
+    all.into_values().collect()
+}
+
+fn described(fingerprint: String, shown: Option<&ShownCertificate>) -> KnownCertificate {
+    KnownCertificate {
+        fingerprint,
+        revoked: false,
+        revoked_ms: None,
+        name: shown.map(|shown| shown.name.clone()),
+        expires_ms: shown.map(|shown| since_1970_ms(shown.expires)),
+        last_shown_ms: shown.map(|shown| since_1970_ms(shown.last_shown)),
+        shown_from: shown.and_then(|shown| match &shown.by {
+            ShownBy::Client(address) | ShownBy::Node(address) => Some(address.clone()),
+            ShownBy::Itself => None,
+        }),
+        open_connections: shown.map_or(0, |shown| shown.open),
+    }
+}
+
+fn since_1970_ms(time: SystemTime) -> u64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_pki::{Authority, AuthorityKind, ClientName, NodeName, Validity};
+    use rustls_pki_types::pem::PemObject;
+
+    #[test]
+    fn the_first_certificate_of_a_file_is_meant_and_never_an_authority() {
+        let make = |kind| Authority::generate(kind, "test", Validity::days(2)).unwrap();
+        let (clients, nodes) = (make(AuthorityKind::Clients), make(AuthorityKind::Nodes));
+        let client = clients
+            .issue_client(&ClientName::parse("cn:a").unwrap(), Validity::days(1))
+            .unwrap();
+        let node = nodes
+            .issue_node(&NodeName::new("test", "a").unwrap(), Validity::days(1))
+            .unwrap();
+        let meant = |certificate: &str| {
+            Meant::read(&RevokeCertificate {
+                certificate: Some(certificate.to_owned()),
+                ..RevokeCertificate::default()
+            })
+        };
+        let chain = format!(
+            "subject=CN = a\n{}{}{}",
+            client.certificate_pem,
+            clients.certificate_pem(),
+            *client.private_key_pem
+        );
+        let found = meant(&chain).unwrap();
+        let leaf = CertificateDer::from_pem_slice(client.certificate_pem.as_bytes()).unwrap();
+        assert_eq!(found.fingerprint, Fingerprint::of(&leaf));
+        assert_eq!(found.name.as_deref(), Some("cn:a"));
+        assert_eq!(
+            meant(&node.certificate_pem).unwrap().name.as_deref(),
+            Some("conclave://test/a")
+        );
+        for wrong in [clients.certificate_pem(), &client.private_key_pem, ""] {
+            assert!(meant(wrong).is_err());
+        }
+        let both = RevokeCertificate {
+            certificate: Some(client.certificate_pem.clone()),
+            fingerprint: Some(found.fingerprint.to_string()),
+            although_in_use: false,
+        };
+        assert!(Meant::read(&both).is_err() && Meant::read(&RevokeCertificate::default()).is_err());
+    }
+}

@@ -1,0 +1,192 @@
+//! Members and their changes, leadership, verification. Each needs `operate` and is recorded.
+
+use super::{
+    call::{Call, Json, ThoughCutOff, patience},
+    errors::Failure,
+    status::hexadecimal,
+};
+use conclave_cluster::node;
+use conclave_proto::messages::{
+    AddMember, ClusterMembers, ClusterVersions, ErrorCode, MemberChanged, MemberEntry, MemberId,
+    MemberVersion, NodeVerification, TransferLeadership, Verification, Verify,
+};
+use conclave_raft::identity::RaftId;
+use conclave_service::operator::Members;
+use std::time::Duration;
+
+/// How long changes are waited for unless the request says.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a verification is waited for unless the request says.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+type Changed = Result<Json<MemberChanged>, Failure>;
+
+pub(super) async fn members(ThoughCutOff(call): ThoughCutOff) -> Result<Json<ClusterMembers>, Failure> {
+    let Members {
+        raft,
+        are_confirmed,
+        snapshots,
+        disks,
+    } = call.edge.operator.members(&call.caller).await?;
+    let shown = |(id, member): (&RaftId, &conclave_raft::node::Member)| MemberEntry {
+        snapshot_sent_bytes: snapshots.get(id).map(|progress| progress.sent_bytes),
+        snapshot_total_bytes: snapshots.get(id).map(|progress| progress.total_bytes),
+        id: id.0,
+        name: member.record.name.clone(),
+        address: member.record.address.clone(),
+        voter: member.voter,
+        matched_index: member.matched_index,
+        last_acknowledged_ms: member.last_acknowledged_ms,
+        behind_bytes: disks.get(id).and_then(|disk| disk.behind_bytes),
+        disk_below_reserve: disks.get(id).and_then(|disk| disk.below_reserve),
+    };
+    Ok(Json(ClusterMembers {
+        cluster_id: raft.cluster_id.map(|id| id.to_string()),
+        leader_id: raft.leader.map(|id| id.0),
+        term: raft.term,
+        joint: raft.joint(),
+        unconfirmed: !are_confirmed,
+        members: raft.members.iter().map(shown).collect(),
+    }))
+}
+
+pub(super) async fn versions(ThoughCutOff(call): ThoughCutOff) -> Result<Json<ClusterVersions>, Failure> {
+    Ok(Json(ask_versions(&call).await?))
+}
+
+/// Asks every member which state machine version it supports.
+pub(super) async fn ask_versions(call: &Call) -> Result<ClusterVersions, Failure> {
+    let members = call.edge.operator.supported_versions(&call.caller).await?;
+    let shown = |(name, supported_rules_version)| MemberVersion {
+        name,
+        supported_rules_version,
+    };
+    Ok(ClusterVersions {
+        rules_version: call.edge.cluster.rules_in_force(),
+        members: members.into_iter().map(shown).collect(),
+    })
+}
+
+pub(super) async fn add(call: Call) -> Changed {
+    let AddMember { name, timeout_ms } = call.message()?;
+    if !conclave_pki::is_name(&name) {
+        return Err(Failure::new(
+            ErrorCode::InvalidRequest,
+            "invalid request: name: is not a node name",
+        ));
+    }
+    let patience = patience(timeout_ms, CHANGE_TIMEOUT);
+    let added = call.edge.operator.add_member(&call.caller, &name, patience);
+    Ok(changed(added.await?))
+}
+
+pub(super) async fn promote(call: Call) -> Changed {
+    let (id, patience) = member(&call)?;
+    let promoted = call.edge.operator.promote_member(&call.caller, id, patience);
+    promoted.await?;
+    Ok(changed(id))
+}
+
+pub(super) async fn remove(call: Call) -> Changed {
+    let (id, patience) = member(&call)?;
+    let removed = call.edge.operator.remove_member(&call.caller, id, patience);
+    removed.await?;
+    Ok(changed(id))
+}
+
+pub(super) async fn replace(call: Call) -> Changed {
+    let (id, patience) = member(&call)?;
+    let replaced = call.edge.operator.replace_member(&call.caller, id, patience);
+    Ok(changed(replaced.await?))
+}
+
+pub(super) async fn transfer(call: Call) -> Changed {
+    let TransferLeadership { to, timeout_ms } = call.message()?;
+    let patience = patience(timeout_ms, CHANGE_TIMEOUT);
+    let operator = &call.edge.operator;
+    let transferred = operator.transfer_leadership(&call.caller, to.map(RaftId), patience);
+    Ok(changed(transferred.await?))
+}
+
+pub(super) async fn verify(call: Call) -> Result<Json<Verification>, Failure> {
+    let Verify { timeout_ms } = call.message()?;
+    let patience = patience(timeout_ms, VERIFY_TIMEOUT);
+    let verification = call.edge.operator.verify(&call.caller, patience).await?;
+    Ok(Json(verdict(verification)))
+}
+
+fn member(call: &Call) -> Result<(RaftId, Duration), Failure> {
+    let MemberId { id, timeout_ms } = call.message()?;
+    Ok((RaftId(id), patience(timeout_ms, CHANGE_TIMEOUT)))
+}
+
+fn changed(id: RaftId) -> Json<MemberChanged> {
+    Json(MemberChanged { id: id.0 })
+}
+
+/// Nodes scan at indexes of their own, so that running digests cannot be compared across nodes
+/// here; that the nodes' running digests agree at common indexes is compared all the time, and a
+/// node that differs halts. What is proven here is that each node's disk holds what it applied.
+fn verdict(verification: node::Verification) -> Verification {
+    let nodes: Vec<NodeVerification> = verification
+        .nodes
+        .into_iter()
+        .map(|node| {
+            let (digest, error) = match node.result {
+                Ok(digest) => (Some(digest), None),
+                Err(error) => (None, Some(error)),
+            };
+            NodeVerification {
+                id: node.raft_id.0,
+                name: node.name,
+                index: digest.map(|digest| digest.index),
+                scanned: digest.map(|digest| hexadecimal(&digest.scanned)),
+                running: digest.map(|digest| hexadecimal(&digest.running)),
+                error,
+            }
+        })
+        .collect();
+    let is_whole = |node: &NodeVerification| node.error.is_none() && node.scanned == node.running;
+    let agree_at_common_indexes = nodes.iter().all(|node| {
+        nodes
+            .iter()
+            .all(|other| node.index != other.index || node.scanned == other.scanned)
+    });
+    Verification {
+        agreed: nodes.iter().all(is_whole) && agree_at_common_indexes,
+        nodes,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_cluster::node::ScannedDigest;
+
+    fn node(id: u64, result: Result<(u64, u8, u8), &str>) -> node::NodeVerification {
+        node::NodeVerification {
+            raft_id: RaftId(id),
+            name: format!("node-{id}"),
+            result: result
+                .map(|(index, scanned, running)| ScannedDigest {
+                    index,
+                    scanned: [scanned; 32],
+                    running: [running; 32],
+                })
+                .map_err(str::to_owned),
+        }
+    }
+
+    #[test]
+    fn nodes_agree_when_each_disk_holds_what_was_applied() {
+        let agreed = |nodes: Vec<node::NodeVerification>| verdict(node::Verification { nodes }).agreed;
+        assert!(agreed(vec![
+            node(1, Ok((7, 1, 1))),
+            node(2, Ok((7, 1, 1))),
+            node(3, Ok((8, 2, 2)))
+        ]));
+        assert!(!agreed(vec![node(1, Ok((7, 1, 1))), node(2, Ok((7, 3, 1)))]));
+        assert!(!agreed(vec![node(1, Ok((7, 1, 1))), node(2, Ok((7, 3, 3)))]));
+        assert!(!agreed(vec![node(1, Ok((7, 1, 1))), node(2, Err("unreachable"))]));
+    }
+}

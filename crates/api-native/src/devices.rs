@@ -1,0 +1,84 @@
+//! Machines that joined, for those who operate the cluster.
+
+use super::{
+    call::{Call, Json},
+    errors::Failure,
+};
+use conclave_proto::messages::{
+    ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ErrorCode, ListDevices,
+};
+use conclave_service::{
+    devices::{Device, Devices, KnownDevice},
+    operations::OperationError,
+};
+use tokio::time::Instant;
+
+/// So many are listed at once.
+const LISTED_MAX: usize = 1_000;
+
+pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, Failure> {
+    let request: ListDevices = call.message()?;
+    let limit = request.limit.unwrap_or(LISTED_MAX);
+    if !(1..=LISTED_MAX).contains(&limit) {
+        let message = format!("limit: 1 to {LISTED_MAX} machines");
+        return Err(Failure::new(ErrorCode::InvalidRequest, message));
+    }
+    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let _turn = devices.begin_listing(&call.caller, deadline).await?;
+    let all = |_: &str, _: &Device| true;
+    let page = devices
+        .some(request.after.as_deref(), limit, all, deadline)
+        .await?;
+    Ok(Json(DeviceList {
+        devices: page.devices.iter().map(entry).collect(),
+        has_more: page.has_more,
+    }))
+}
+
+pub(super) async fn approve(call: Call) -> Result<Json<DeviceEntry>, Failure> {
+    let request: ApproveDevice = call.message()?;
+    changed(&call, &request.device, async |devices, id, deadline| {
+        devices
+            .approve(&call.caller, id, request.approved, deadline)
+            .await
+    })
+    .await
+}
+
+pub(super) async fn delete(call: Call) -> Result<Json<DeviceEntry>, Failure> {
+    let request: DeleteDevice = call.message()?;
+    changed(&call, &request.device, async |devices, id, deadline| {
+        devices.delete(&call.caller, id, deadline).await
+    })
+    .await
+}
+
+/// The machine of this id or name, once something was done with it.
+async fn changed(
+    call: &Call,
+    id_or_name: &str,
+    change: impl AsyncFnOnce(&Devices, &str, Instant) -> Result<KnownDevice, OperationError>,
+) -> Result<Json<DeviceEntry>, Failure> {
+    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let changed = match devices.id_of(&call.caller, id_or_name, deadline).await {
+        Ok(id) => change(devices, &id, deadline).await,
+        Err(error) => Err(error),
+    };
+    let changed = changed.map_err(|error| Failure::from(error).about("machine"))?;
+    Ok(Json(entry(&changed)))
+}
+
+fn entry(KnownDevice { id, device }: &KnownDevice) -> DeviceEntry {
+    DeviceEntry {
+        id: id.clone(),
+        name: device.name.clone(),
+        kind: device.kind.clone(),
+        tags: device.tags.clone(),
+        approval: device.approval,
+        ephemeral: device.is_ephemeral,
+        key: device.key.clone(),
+        owner: device.owner.clone(),
+        joined_ms: device.made_ms,
+        expires_ms: device.expires_ms,
+    }
+}

@@ -1,0 +1,241 @@
+//! Which code and status each failure has.
+
+use axum::response::{IntoResponse, Response};
+use conclave_api::{Answer, admission::NotAdmitted, retry};
+use conclave_cluster::node::OperateError;
+use conclave_proto::messages::{ErrorBody, ErrorCode, ErrorDetail};
+use conclave_seal::{KeyFileError, SealError, SealedReason};
+use conclave_server::BodyError;
+use conclave_service::{operations::OperationError, operator::OperatorError};
+use hyper::StatusCode;
+use std::time::Duration;
+
+const LOG_TARGET: &str = "conclave::api::conclave::errors";
+
+/// An answer that is no success.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) code: ErrorCode,
+    message: String,
+    retry_after: Option<Duration>,
+}
+
+impl Failure {
+    pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        let retry_after = match code {
+            ErrorCode::OutcomeUnknown | ErrorCode::Unavailable | ErrorCode::Sealed => Some(retry::SOON),
+            _ => None,
+        };
+        Self {
+            code,
+            message: message.into(),
+            retry_after,
+        }
+    }
+
+    /// Of something that is no secret: `machine`, say.
+    pub(super) fn about(self, what: &str) -> Self {
+        match self.code {
+            ErrorCode::NotFound => Self::new(self.code, format!("no such {what}")),
+            _ => self,
+        }
+    }
+
+    /// If it is one after which callers try again at all.
+    fn retried_after(self, after: Duration) -> Self {
+        Self {
+            retry_after: self.retry_after.map(|_| after),
+            ..self
+        }
+    }
+
+    pub(super) fn answer(self) -> Answer {
+        let status = StatusCode::from_u16(self.code.http_status()).expect("each code has a status");
+        let detail = ErrorDetail {
+            code: self.code,
+            message: self.message,
+        };
+        let answer = Answer::json(status, &ErrorBody { error: detail });
+        match self.retry_after {
+            Some(after) => answer.retry_after(after),
+            None => answer,
+        }
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        self.answer().into_response()
+    }
+}
+
+/// Refuses what never came to a route.
+pub(super) fn refuse(status: StatusCode, message: &str) -> Answer {
+    let code = match status {
+        StatusCode::MISDIRECTED_REQUEST => ErrorCode::UnknownHost,
+        StatusCode::FORBIDDEN => ErrorCode::Denied,
+        StatusCode::SERVICE_UNAVAILABLE => ErrorCode::Unavailable,
+        StatusCode::INTERNAL_SERVER_ERROR => ErrorCode::Internal,
+        _ => ErrorCode::InvalidRequest,
+    };
+    Failure::new(code, message).answer()
+}
+
+impl From<OperationError> for Failure {
+    fn from(error: OperationError) -> Self {
+        let code = match &error {
+            OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
+                ErrorCode::NotFound
+            }
+            OperationError::Denied | OperationError::Protected => ErrorCode::Denied,
+            OperationError::Invalid(_) => ErrorCode::InvalidRequest,
+            OperationError::TooLarge { .. } | OperationError::MetadataTooLarge { .. } => ErrorCode::TooLarge,
+            OperationError::ActiveVersion
+            | OperationError::CheckAndSet
+            | OperationError::CheckAndSetRequired
+            | OperationError::VersionUsed
+            | OperationError::NumbersExhausted
+            | OperationError::AlreadyExists
+            | OperationError::NumbersOverlap
+            | OperationError::Deleted
+            | OperationError::NotDeleted
+            | OperationError::NotRestorable
+            | OperationError::PreconditionFailed(_) => ErrorCode::Conflict,
+            OperationError::NeedsUpgrade => {
+                let message = format!("{error}; `conclave status` names the nodes that it waits for");
+                return Self::new(ErrorCode::Unavailable, message);
+            }
+            OperationError::Sealed { .. } => ErrorCode::Sealed,
+            OperationError::OutcomeUnknown => ErrorCode::OutcomeUnknown,
+            OperationError::NoMajority
+            | OperationError::NoSpace
+            | OperationError::Overloaded
+            | OperationError::Changing
+            | OperationError::JudgedAnew
+            | OperationError::AuditFull
+            | OperationError::Stopping => ErrorCode::Unavailable,
+            OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
+                let failure = Self::new(ErrorCode::RateLimited, error.to_string());
+                return Self {
+                    retry_after: Some(*retry_after),
+                    ..failure
+                };
+            }
+            OperationError::Damaged(reason) => {
+                tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
+                return Self::new(ErrorCode::Internal, "internal error; the node's log says more");
+            }
+        };
+        Self::new(code, error.to_string()).retried_after(retry::after_outage(&error))
+    }
+}
+
+impl From<OperatorError> for Failure {
+    fn from(error: OperatorError) -> Self {
+        match error {
+            OperatorError::Operation(error) => error.into(),
+            OperatorError::Cluster(error) => error.into(),
+            OperatorError::Seal(error) => error.into(),
+            OperatorError::KeyFile(error) => error.into(),
+            OperatorError::Conflict(reason) => Self::new(ErrorCode::Conflict, reason),
+        }
+    }
+}
+
+impl From<OperateError> for Failure {
+    fn from(error: OperateError) -> Self {
+        let code = match &error {
+            OperateError::NoLeader => ErrorCode::Unavailable,
+            OperateError::Refused(_) => ErrorCode::Conflict,
+            OperateError::Unfinished(_) => ErrorCode::OutcomeUnknown,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+impl From<SealedReason> for Failure {
+    fn from(reason: SealedReason) -> Self {
+        let message = format!("the node is sealed: {reason}");
+        Self::new(ErrorCode::Sealed, message).retried_after(retry::after_seal(&reason))
+    }
+}
+
+/// A key file that a caller named.
+impl From<KeyFileError> for Failure {
+    fn from(error: KeyFileError) -> Self {
+        Self::new(ErrorCode::InvalidRequest, error.to_string())
+    }
+}
+
+impl From<SealError> for Failure {
+    fn from(error: SealError) -> Self {
+        match error {
+            SealError::Sealed(reason) => reason.into(),
+            SealError::Contended | SealError::NeedsNewShares | SealError::KeyReplaced => {
+                Self::new(ErrorCode::Conflict, error.to_string())
+            }
+            SealError::Propose(error) => OperationError::from(error).into(),
+            SealError::Damaged(reason) => OperationError::Damaged(reason).into(),
+        }
+    }
+}
+
+impl From<NotAdmitted> for Failure {
+    fn from(refusal: NotAdmitted) -> Self {
+        match refusal {
+            NotAdmitted::Unidentified
+            | NotAdmitted::UnknownDevice
+            | NotAdmitted::UnknownKey
+            | NotAdmitted::KeyWithoutSecrets => Self::new(ErrorCode::Denied, refusal.to_string()),
+            NotAdmitted::Limited(error) => error.into(),
+            NotAdmitted::Busy => Self::new(ErrorCode::Unavailable, refusal.to_string()),
+        }
+    }
+}
+
+impl From<BodyError> for Failure {
+    fn from(error: BodyError) -> Self {
+        let code = match error {
+            BodyError::TooLarge { .. } => ErrorCode::TooLarge,
+            BodyError::TooSlow { .. } => ErrorCode::TooSlow,
+            BodyError::Broken => ErrorCode::InvalidRequest,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_are_json_with_code_status_and_retry() {
+        let answer = Failure::from(OperationError::NoMajority).answer();
+        assert_eq!(answer.status(), 503);
+        assert_eq!(answer.headers()[hyper::header::RETRY_AFTER], "1");
+        let body: ErrorBody = serde_json::from_slice(answer.body()).unwrap();
+        assert_eq!(body.error.code, ErrorCode::Unavailable);
+
+        let retry_after = Duration::from_secs(7);
+        for limited in [
+            OperationError::RateLimited { retry_after },
+            OperationError::TooManyRecords { retry_after },
+        ] {
+            let reason = limited.to_string();
+            let answer = Failure::from(limited).answer();
+            assert_eq!(answer.status(), 429);
+            assert_eq!(answer.headers()[hyper::header::RETRY_AFTER], "7");
+            let body: ErrorBody = serde_json::from_slice(answer.body()).unwrap();
+            assert_eq!(body.error.message, reason);
+        }
+        let retried = |reason: SealedReason| Failure::from(reason).retry_after;
+        assert_eq!(retried(SealedReason::Starting), Some(Duration::from_secs(1)));
+        assert_eq!(
+            retried(SealedReason::NoKeyConfigured),
+            Some(Duration::from_secs(30))
+        );
+        let damaged = Failure::from(OperationError::Damaged("the path".into())).answer();
+        assert_eq!(damaged.status(), 500);
+        assert!(!String::from_utf8_lossy(damaged.body()).contains("the path"));
+    }
+}

@@ -1,0 +1,200 @@
+//! How a node stands, for load balancers, by whichever method they ask: HAProxy does by OPTIONS.
+
+use axum::extract::State;
+use conclave_api::{Answer, Edge};
+use conclave_cluster::node::ClusterStatus;
+use conclave_proto::messages::{Health, HealthState};
+use conclave_raft::node::Role;
+use conclave_seal::SealedReason;
+use hyper::{Method, StatusCode, Uri};
+use std::sync::Arc;
+
+/// How it may be asked for.
+const METHODS: [Method; 3] = [Method::GET, Method::HEAD, Method::OPTIONS];
+
+/// The status tells the states apart. Whoever has to know when the next node may stop wants one that votes.
+pub(super) async fn show(State(edge): State<Arc<Edge>>, uri: Uri) -> Answer {
+    let state = state(&edge);
+    let is_learner = edge.cluster.status().borrow().raft.role == Role::Learner;
+    if is_learner && status_of(state).is_success() && wants_voter(&uri) {
+        let state = HealthState::Learner;
+        return Answer::json(StatusCode::TOO_EARLY, &Health { state });
+    }
+    Answer::json(status_of(state), &Health { state })
+}
+
+fn wants_voter(uri: &Uri) -> bool {
+    let mut pairs = uri.query().unwrap_or_default().split('&');
+    pairs.any(|pair| pair == "voter=true")
+}
+
+/// At the root, which load balancers check unless they are told a path. These often take nothing but 200 for healthy,
+/// so each node that serves says that. `None`: the request is none for how a node stands.
+pub fn answer_at_root(edge: &Edge, method: &Method) -> Option<Answer> {
+    let state = state(edge);
+    let answer = || Answer::json(plain(status_of(state)), &Health { state });
+    METHODS.contains(method).then(answer)
+}
+
+fn status_of(state: HealthState) -> StatusCode {
+    StatusCode::from_u16(state.http_status()).expect("each state has a status")
+}
+
+fn plain(status: StatusCode) -> StatusCode {
+    if status.is_success() {
+        StatusCode::OK
+    } else {
+        status
+    }
+}
+
+fn state(edge: &Edge) -> HealthState {
+    let without_keys = edge.sealer.status().borrow().sealed.clone();
+    state_of(&edge.cluster.status().borrow(), without_keys.as_ref())
+}
+
+/// `without_keys`: why the node has none.
+fn state_of(status: &ClusterStatus, without_keys: Option<&SealedReason>) -> HealthState {
+    let raft = &status.raft;
+    if raft.halted.is_some() {
+        return HealthState::Halted;
+    }
+    if status.removed {
+        return HealthState::Removed;
+    }
+    let is_awaited = match without_keys {
+        Some(reason) if !reason.is_awaited() => return HealthState::Sealed,
+        awaited => awaited.is_some(),
+    };
+    if is_awaited || raft.leader.is_none() || status.quorum_lost {
+        return HealthState::NoQuorum;
+    }
+    if raft.out_of_space {
+        return HealthState::NoSpace;
+    }
+    if status.clock_refuses_lead {
+        return HealthState::Clock;
+    }
+    match raft.role {
+        Role::Leader => HealthState::Leader,
+        Role::Follower => HealthState::Follower,
+        Role::Learner => HealthState::Learner,
+        Role::Unformed | Role::Candidate => HealthState::NoQuorum,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_raft::{identity::RaftId, node::RaftStatus};
+
+    fn status(role: Role, leader: Option<u64>) -> ClusterStatus {
+        let raft = RaftStatus {
+            role,
+            leader: leader.map(RaftId),
+            ..RaftStatus::default()
+        };
+        ClusterStatus {
+            raft,
+            ..ClusterStatus::default()
+        }
+    }
+
+    #[test]
+    fn states_that_matter_to_a_load_balancer_have_statuses_of_their_own() {
+        let no_key = SealedReason::NoKeyConfigured;
+        let state = |status: ClusterStatus, is_sealed: bool| {
+            state_of(&status, is_sealed.then_some(&no_key)).http_status()
+        };
+        let mut halted = status(Role::Leader, Some(1));
+        halted.raft.halted = Some("damage".into());
+        let mut full = status(Role::Follower, Some(1));
+        full.raft.out_of_space = true;
+        let removed = ClusterStatus {
+            removed: true,
+            quorum_lost: true,
+            ..status(Role::Learner, None)
+        };
+        let statuses = [
+            state(status(Role::Leader, Some(1)), false),
+            state(status(Role::Follower, Some(1)), false),
+            state(status(Role::Follower, Some(1)), true),
+            state(status(Role::Candidate, None), false),
+            state(full, false),
+            state(halted, false),
+            state(removed, true),
+        ];
+        assert_eq!(statuses, [200, 202, 503, 504, 507, 500, 410]);
+        let mut sorted = statuses.to_vec();
+        sorted.sort_unstable();
+        sorted.dedup();
+        assert_eq!(sorted.len(), statuses.len());
+    }
+
+    #[test]
+    fn at_the_root_whoever_serves_says_200_and_nobody_else() {
+        for (state, status) in [
+            (HealthState::Leader, 200),
+            (HealthState::Follower, 200),
+            (HealthState::Learner, 200),
+            (HealthState::Sealed, 503),
+            (HealthState::Removed, 410),
+        ] {
+            assert_eq!(plain(status_of(state)), status);
+        }
+    }
+
+    #[test]
+    fn every_state_is_in_the_document() {
+        let document = include_str!("../../../docs/command.md");
+        for state in [
+            HealthState::Leader,
+            HealthState::Follower,
+            HealthState::Learner,
+            HealthState::Clock,
+            HealthState::Removed,
+            HealthState::Halted,
+            HealthState::Sealed,
+            HealthState::NoQuorum,
+            HealthState::NoSpace,
+        ] {
+            let word = serde_json::to_value(state).unwrap();
+            let row = format!("| {} | `{}` | ", state.http_status(), word.as_str().unwrap());
+            assert!(document.contains(&row), "{row}");
+        }
+    }
+
+    #[test]
+    fn a_leader_that_nobody_hears_is_none() {
+        let status = ClusterStatus {
+            quorum_lost: true,
+            ..status(Role::Follower, Some(1))
+        };
+        assert_eq!(state_of(&status, None), HealthState::NoQuorum);
+    }
+
+    #[test]
+    fn who_only_waits_for_the_others_is_not_sealed() {
+        let peers_missing = SealedReason::NoKeyring("no leader was found".into());
+        for (reason, expected) in [
+            (SealedReason::Starting, HealthState::NoQuorum),
+            (peers_missing, HealthState::NoQuorum),
+            (SealedReason::SealKey("no such file".into()), HealthState::Sealed),
+            (SealedReason::KeyringGone, HealthState::Sealed),
+        ] {
+            // Also where a leader is known: a learner that is sent a large state serves nobody meanwhile.
+            for status in [status(Role::Unformed, None), status(Role::Learner, Some(1))] {
+                assert_eq!(state_of(&status, Some(&reason)), expected, "{reason}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_wrong_clock_shows() {
+        let status = ClusterStatus {
+            clock_refuses_lead: true,
+            ..status(Role::Follower, Some(1))
+        };
+        assert_eq!(state_of(&status, None), HealthState::Clock);
+    }
+}

@@ -1,0 +1,225 @@
+//! Secrets of other servers, with their versions, numbers and states.
+
+use super::{
+    audit::invalid,
+    call::{Call, Json},
+    errors::Failure,
+};
+use conclave_api::{Edge, base64_value};
+use conclave_catalog::metadata::SecretMetadata;
+use conclave_cluster::model::{EndAction, SecretSettings, Version};
+use conclave_identity::{By, Judge, Judgement, Unjudged};
+use conclave_proto::messages::{
+    AboutSecret, ErrorCode, ImportSecret, ImportVersion, OnEnd, SecretImported, StateThere,
+};
+use conclave_service::{
+    mounts::{Engine, Found},
+    operations::{Caller, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, OperationError},
+};
+use conclave_types::{
+    grants::Grants,
+    name::{SecretName, StorePath},
+};
+use futures::future::BoxFuture;
+use serde_json::value::RawValue;
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
+
+pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, Failure> {
+    let request: ImportSecret<&RawValue> = call.message()?;
+    let edge = &call.edge;
+    if let Some((key, _)) = request
+        .about
+        .custom
+        .iter()
+        .find(|(key, _)| edge.crud.decides_by(key))
+    {
+        let reason = format!("{key:?} decides here who may do what: only the CRUD secrets API sets it");
+        return Err(invalid("custom", &reason));
+    }
+    let name = SecretName::new(request.secret.as_str());
+    let name = name.map_err(|error| invalid("secret", &error.to_string()))?;
+    // With its length, so that none is the beginning of another.
+    let source = format!("{}:{}", request.source.len(), request.source);
+    let there = ImportedSecret {
+        active: request.active.map(number).transpose()?,
+        metadata: metadata(&request.about),
+        settings: settings(&request.about),
+        versions: versions(&request.versions, &source)?,
+        source,
+    };
+    let (store, caller) = lead(edge, &call.caller, &request.mount).await?;
+    let imported = edge
+        .operations
+        .import(
+            &caller,
+            &store.secret(name),
+            &there,
+            request.dry_run,
+            edge.deadline(),
+        )
+        .await?;
+    let numbers = |versions: Vec<Version>| versions.into_iter().map(Version::get).collect();
+    Ok(Json(SecretImported {
+        made: numbers(imported.made),
+        changed: imported.is_changed,
+        missing: numbers(imported.missing),
+        unsure: numbers(imported.unsure),
+        only_numbers: numbers(imported.only_numbers),
+        differences: imported.differences,
+    }))
+}
+
+/// The store at a mount path, and the caller, whose request succeeds only while it is mounted there. An administrator can
+/// create a root token, and so may import into every mount.
+async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePath, Caller), Failure> {
+    let path = format!("{}/", mount.trim_matches('/'));
+    let deadline = edge.deadline();
+    let mut found = edge.mounts.find("", &path, deadline).await?;
+    // `find` confirms only that a path has no mount. Another node may just have replaced the one that is known here.
+    if found
+        .as_ref()
+        .is_some_and(|found| found.mounted.is_some() && store_at(found).is_none())
+    {
+        let barrier = edge.cluster.read_barrier(deadline).await;
+        barrier.map_err(OperationError::from)?;
+        found = edge.mounts.look("", &path, By::Namespaces, deadline).await?;
+    }
+    let led = found.and_then(|found| Some((store_at(&found)?, found.by)));
+    let Some((store, by)) = led else {
+        let message = format!("no key/value store is mounted at {path:?}");
+        return Err(Failure::new(ErrorCode::NotFound, message));
+    };
+    let rights = caller.rights();
+    let judge = Leading {
+        edge: edge.clone(),
+        path,
+        store: store.clone(),
+    };
+    let caller = Caller {
+        grants: match rights.is_administrator() {
+            true => Arc::new(Grants::all()),
+            false => caller.grants.clone(),
+        },
+        basis: caller.basis.clone().and(Arc::new(judge), by),
+        ..caller.clone()
+    };
+    Ok((store, caller))
+}
+
+fn store_at(found: &Found<'_>) -> Option<StorePath> {
+    let mounted = found.mounted.as_ref();
+    let is_there = |engine| matches!(engine, Engine::KvV1 | Engine::KvV2);
+    let mounted = mounted.filter(|mounted| mounted.path == found.path && is_there(mounted.mount.engine));
+    mounted.map(|mounted| mounted.store())
+}
+
+/// Whether a path still leads to the same store.
+struct Leading {
+    edge: Arc<Edge>,
+    path: String,
+    store: StorePath,
+}
+
+impl Judge for Leading {
+    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+        Box::pin(async move {
+            let barrier = self.edge.cluster.read_barrier(deadline).await;
+            barrier.map_err(OperationError::from)?;
+            let found = self.edge.mounts.look("", &self.path, by, deadline).await?;
+            let found = found.filter(|found| store_at(found).as_ref() == Some(&self.store));
+            Ok(Judgement {
+                is_allowed: found.is_some(),
+                by: found.map_or_else(Vec::new, |found| found.by),
+            })
+        })
+    }
+}
+
+fn number(version: u32) -> Result<Version, Failure> {
+    Version::new(version).ok_or_else(|| invalid("version", "must be greater than 0"))
+}
+
+fn versions(said: &[ImportVersion<&RawValue>], source: &str) -> Result<ImportedVersions, Failure> {
+    if let [only @ ImportVersion { version: None, .. }] = said {
+        if only.value.is_none() {
+            return Err(invalid("value", "has to be there where a version has no number"));
+        }
+        return Ok(ImportedVersions::Only(version(only, source)?));
+    }
+    let mut versions = BTreeMap::new();
+    for one in said {
+        let missing = || invalid("version", "is missing: only a single version has no number");
+        let number = number(one.version.ok_or_else(missing)?)?;
+        if versions.insert(number, version(one, source)?).is_some() {
+            return Err(invalid("version", "is there twice"));
+        }
+    }
+    Ok(ImportedVersions::Numbered(versions))
+}
+
+fn version(said: &ImportVersion<&RawValue>, source: &str) -> Result<ImportedVersion, Failure> {
+    let value = said.value.map(|value| base64_value::read(value.get()));
+    let state = match said.state {
+        StateThere::Enabled => ImportedState::Enabled,
+        StateThere::Disabled => ImportedState::Disabled,
+        StateThere::Deleted => ImportedState::Deleted,
+        StateThere::Recoverable => ImportedState::Recoverable,
+        StateThere::Destroyed => ImportedState::Destroyed,
+    };
+    if value.is_some() && !state.has_value() {
+        return Err(invalid("value", "is only of versions that can be read"));
+    }
+    let value = match value {
+        Some(None) => return Err(invalid("value", "must be a string in standard base64")),
+        value => value.flatten(),
+    };
+    Ok(ImportedVersion {
+        written: match said.written.as_str() {
+            "" => String::new(),
+            written => format!("{source}{written}"),
+        },
+        state,
+        value,
+        description: said.description.clone(),
+        expires_ms: said.expires_ms,
+        on_end: said.on_end.into(),
+    })
+}
+
+fn metadata(about: &AboutSecret) -> SecretMetadata {
+    SecretMetadata {
+        description: about.description.clone(),
+        tags: about.tags.clone(),
+        kind: about.kind.clone(),
+        custom: about.custom.clone(),
+        keep_versions: about.keep_versions,
+        changes: about.changes,
+        check_and_set_required: about.metadata_check_and_set_required,
+        ..SecretMetadata::default()
+    }
+}
+
+fn settings(about: &AboutSecret) -> SecretSettings {
+    SecretSettings {
+        keep_versions: about.keep_versions_in_force,
+        check_and_set_required: about.check_and_set_required,
+        default_lifetime_ms: about.lifetime_ms,
+        default_disclosures: about.disclosures,
+        default_on_end: about.on_end.into(),
+        protected: about.protected,
+    }
+}
+
+impl From<OnEnd> for EndAction {
+    fn from(on_end: OnEnd) -> Self {
+        const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+        match on_end {
+            OnEnd::Disable => Self::Disable,
+            OnEnd::Delete => Self::Delete,
+            OnEnd::DeleteForAWeek => Self::DeleteFor {
+                recoverable_ms: WEEK_MS,
+            },
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Machines that join: each shows a key that somebody made for it, and gets a certificate for a key pair that it keeps for
+//! itself. Nobody is identified before that, so an address may be wrong about keys only so often, and a request is small.
+
+use super::{
+    call::{Call, Json, read_message},
+    errors::Failure,
+};
+use axum::{
+    extract::{FromRequest, Request, State},
+    http::request::Parts,
+};
+use conclave_api::{
+    Answer, Edge,
+    admission::{self, NotAdmitted},
+    retry,
+};
+use conclave_cluster::model::Action;
+use conclave_identity::Unidentified;
+use conclave_pki::{RequestError, RequestedKey};
+use conclave_proto::messages::{
+    Authorities, ErrorCode, Join, JoinAnswer, MachineCertificate, OwnDevice, Renew,
+};
+use conclave_server::Arrival;
+use conclave_service::{
+    devices::{DeviceCertificate, Joined, Joining, NotJoined},
+    operations::{Caller, Dialect, OperationError},
+};
+use conclave_types::grants::PrincipalKind;
+use hyper::StatusCode;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// A request of whoever calls from an address.
+pub(super) struct Anybody {
+    edge: Arc<Edge>,
+    parts: Parts,
+    caller: Caller,
+    body: Zeroizing<Vec<u8>>,
+}
+
+/// A call of a machine that joined. One that waits for its approval hears so: it is to try again.
+pub(super) struct OfMachine(Call);
+
+/// A key, a certificate request and a name have a tenth of that.
+const LARGEST_BYTES: usize = 16 << 10;
+
+impl FromRequest<Arc<Edge>> for Anybody {
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+        let (parts, _) = request.into_parts();
+        let caller = admission::admit_anybody(edge, &parts, Dialect::Conclave, Action::Login)?;
+        let limit_ms = edge.limits.body_timeout_ms;
+        let reading = Arrival::of(&parts.extensions).read_body(LARGEST_BYTES, limit_ms);
+        Ok(Self {
+            body: reading.await?,
+            edge: edge.clone(),
+            parts,
+            caller,
+        })
+    }
+}
+
+impl FromRequest<Arc<Edge>> for OfMachine {
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+        let (parts, _) = request.into_parts();
+        let arrival = Arrival::of(&parts.extensions);
+        let admitted = admission::admit(edge, &parts, Dialect::Conclave, Action::Login).await;
+        if matches!(admitted, Err(NotAdmitted::UnknownDevice)) && is_unapproved(edge, arrival).await? {
+            let message = "this machine waits for approval: conclave devices approve";
+            return Err(Failure::new(ErrorCode::Conflict, message));
+        }
+        let caller = admitted?;
+        if caller.principal.kind() != PrincipalKind::Device {
+            return Err(no_machine());
+        }
+        Ok(Self(Call::of(edge, caller, arrival).await?))
+    }
+}
+
+/// What the nodes are known by. No secret: whoever was told its digest can tell it from a stranger's.
+pub(super) async fn authorities(State(edge): State<Arc<Edge>>, _: Anybody) -> Json<Authorities> {
+    Json(Authorities {
+        authorities: edge.api_authorities.by_pem(),
+    })
+}
+
+pub(super) async fn join(call: Anybody) -> Result<Answer, Failure> {
+    let Anybody {
+        edge,
+        parts,
+        caller,
+        body,
+    } = &call;
+    let request: Join = read_message(body)?;
+    let public_key = requested(&request.csr)?;
+    let from = caller.remote.ip();
+    edge.guesses.allow(from)?;
+    let joining = Joining {
+        key: &request.key,
+        public_key: &public_key,
+        name: &request.name,
+        kind: &request.kind,
+    };
+    match edge.devices.join(caller, joining, edge.deadline()).await {
+        Ok(Joined::Admitted(certificate)) => {
+            let answer = JoinAnswer::Joined(written(edge, certificate));
+            Ok(Answer::json(StatusCode::OK, &answer))
+        }
+        Ok(Joined::Waiting { device }) => {
+            let answer = JoinAnswer::Waiting { device };
+            Ok(Answer::json(StatusCode::ACCEPTED, &answer).retry_after(retry::FOR_PEOPLE))
+        }
+        Err(NotJoined::Key) => {
+            edge.guesses.count(from);
+            // It is logged and counted there.
+            let unknown = Err(Unidentified::TokenUnknown);
+            let _ = admission::admit_as(edge, parts, unknown, Dialect::Conclave, Action::Login);
+            Err(Failure::new(ErrorCode::UnknownKey, why_unusable(&request.key)))
+        }
+        Err(NotJoined::Used) => {
+            let message = "the key was already used, by another machine or with another key pair";
+            Err(Failure::new(ErrorCode::Conflict, message))
+        }
+        Err(NotJoined::Operation(OperationError::AlreadyExists)) => {
+            let message = "another machine has this name: give this one another; the key was not used";
+            Err(Failure::new(ErrorCode::Conflict, message))
+        }
+        Err(NotJoined::Operation(OperationError::Denied)) => {
+            let message = "the approval of the machine of this name was withdrawn: approve it again, or delete it; the key \
+                           was not used";
+            Err(Failure::new(ErrorCode::Conflict, message))
+        }
+        // Temporary: a client that retries joins once there is capacity.
+        Err(full @ NotJoined::Full) => Err(Failure::new(ErrorCode::Unavailable, full.to_string())),
+        Err(NotJoined::Operation(error)) => Err(error.into()),
+    }
+}
+
+/// The next certificate of the machine that calls by its present one.
+pub(super) async fn renew(OfMachine(call): OfMachine) -> Result<Json<MachineCertificate>, Failure> {
+    let request: Renew = call.message()?;
+    let public_key = requested(&request.csr)?;
+    let deadline = call.edge.deadline();
+    let renewing = call.edge.devices.renew(&call.caller, &public_key, deadline);
+    Ok(Json(written(&call.edge, renewing.await?)))
+}
+
+/// Who calls. Nothing is recorded of that: a machine asks it to stay known.
+pub(super) async fn own_device(OfMachine(call): OfMachine) -> Result<Json<OwnDevice>, Failure> {
+    let id = call.caller.principal.name();
+    let device = call.edge.devices.own(id, call.edge.deadline()).await?;
+    let device = device.ok_or(NotAdmitted::UnknownDevice)?;
+    Ok(Json(OwnDevice {
+        device: id.to_owned(),
+        name: device.name.clone(),
+        tags: device.tags.iter().map(ToString::to_string).collect(),
+        authorities: call.edge.api_authorities.by_pem(),
+    }))
+}
+
+/// Whether the machine that is not known only lacks its approval. Anybody can show a made-up certificate, so this is a guess
+/// as well.
+async fn is_unapproved(edge: &Edge, arrival: &Arrival) -> Result<bool, OperationError> {
+    let (connection, devices) = (&arrival.connection, &edge.devices);
+    let Some(shown) = &connection.certificate else {
+        return Ok(false);
+    };
+    let from = connection.remote.ip();
+    edge.guesses.allow(from)?;
+    let is_unapproved = devices
+        .is_unapproved(shown.principal.name(), edge.deadline())
+        .await?;
+    if !is_unapproved {
+        edge.guesses.count(from);
+    }
+    Ok(is_unapproved)
+}
+
+/// Why no device can join with a key. It looks only at the prefix, and so reveals nothing about which keys exist.
+fn why_unusable(key: &str) -> String {
+    let kind = if key.starts_with("tskey-client-") {
+        "an OAuth client secret"
+    } else if key.starts_with("tskey-api-") {
+        "an API key"
+    } else {
+        return "no machine can join with this key: it is unknown, misspelt, or lives no longer".to_owned();
+    };
+    format!(
+        "this is {kind}, and joining requires an auth key: create one with `conclave keys create` or \
+         POST /api/v2/tailnet/-/keys"
+    )
+}
+
+fn no_machine() -> Failure {
+    Failure::new(
+        ErrorCode::Denied,
+        "access denied: only a machine that joined can ask this",
+    )
+}
+
+fn requested(csr: &str) -> Result<RequestedKey, Failure> {
+    RequestedKey::of_request(csr).map_err(|error: RequestError| {
+        Failure::new(
+            ErrorCode::InvalidRequest,
+            format!("invalid request: csr: {error}"),
+        )
+    })
+}
+
+fn written(edge: &Edge, certificate: DeviceCertificate) -> MachineCertificate {
+    MachineCertificate {
+        device: certificate.device,
+        name: certificate.name,
+        certificate: certificate.certificate_pem,
+        expires_ms: certificate.expires_ms,
+        authorities: edge.api_authorities.by_pem(),
+    }
+}

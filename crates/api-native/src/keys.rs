@@ -1,0 +1,130 @@
+//! Keys of other APIs, for those who operate the cluster.
+
+use super::{
+    call::{Call, Json},
+    errors::Failure,
+};
+use conclave_proto::{
+    messages::{
+        ApiKeyEntry, ApiKeyList, CreateApiKey, CreateAuthKey, CreateScalewayKey, DeleteApiKey, DeletedApiKey,
+        ErrorCode, KeyAllows, MadeKey, ScalewayKey,
+    },
+    tailnet_rights::{EnrolsMachines, TailnetRights},
+};
+use conclave_service::{
+    leases::{Allowed, ApiKey, Lease},
+    operator::{NewScalewayKey, NewTailnetKey},
+};
+use conclave_types::name::Folder;
+use std::time::Duration;
+
+pub(super) async fn list(call: Call) -> Result<Json<ApiKeyList>, Failure> {
+    let found = call.edge.operator.api_keys(&call.caller).await?;
+    let mut keys: Vec<_> = found.keys.iter().map(entry).collect();
+    keys.sort_unstable_by(|a, b| (a.created_ms, &a.id).cmp(&(b.created_ms, &b.id)));
+    Ok(Json(ApiKeyList {
+        keys,
+        has_more: found.has_more,
+    }))
+}
+
+pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, Failure> {
+    let request: CreateScalewayKey = call.message()?;
+    let invalid = |reason: String| Failure::new(ErrorCode::InvalidRequest, reason);
+    let folder = Folder::new(request.path.as_deref().unwrap_or_default());
+    let project = request.project_id.as_deref().map(str::parse).transpose();
+    if request.ttl_ms == Some(0) {
+        return Err(invalid("ttl_ms: a key lives for some time".to_owned()));
+    }
+    let new = NewScalewayKey {
+        project: project.map_err(|error| invalid(format!("project_id: {error}")))?,
+        permission: request.permission,
+        folder: folder.map_err(|error| invalid(format!("path: {error}")))?,
+        lifetime: request.ttl_ms.map(Duration::from_millis),
+    };
+    let (granted, project) = call.edge.operator.make_scaleway_key(&call.caller, new).await?;
+    Ok(Json(ScalewayKey {
+        access_key: granted.lease.handle.to_string(),
+        secret_key: granted.bearer,
+        project_id: project.to_string(),
+        expires_ms: granted.lease.ends_ms,
+    }))
+}
+
+/// One that enrols machines.
+pub(super) async fn create_auth(call: Call) -> Result<Json<MadeKey>, Failure> {
+    let request: CreateAuthKey = call.message()?;
+    let allows = Allowed::Machines(EnrolsMachines {
+        reusable: request.reusable,
+        ephemeral: request.ephemeral,
+        preauthorized: request.preauthorized,
+        tags: request.tags,
+    });
+    create(&call, allows, (request.description, request.ttl_ms)).await
+}
+
+/// One that people and programs call with.
+pub(super) async fn create_api(call: Call) -> Result<Json<MadeKey>, Failure> {
+    let request: CreateApiKey = call.message()?;
+    if request.scopes.is_empty() {
+        return Err(Failure::new(
+            ErrorCode::InvalidRequest,
+            "scopes: a key needs one at least",
+        ));
+    }
+    let allows = Allowed::Tailnet(TailnetRights {
+        scopes: request.scopes,
+        tags: request.tags,
+    });
+    create(&call, allows, (request.description, request.ttl_ms)).await
+}
+
+pub(super) async fn delete(call: Call) -> Result<Json<DeletedApiKey>, Failure> {
+    let request: DeleteApiKey = call.message()?;
+    let operator = &call.edge.operator;
+    let devices = operator.delete_api_key(&call.caller, &request.id, request.with_devices);
+    let devices = devices.await;
+    Ok(Json(DeletedApiKey {
+        devices: devices.map_err(|error| Failure::from(error).about("key"))?,
+        id: request.id,
+    }))
+}
+
+async fn create(
+    call: &Call,
+    allows: Allowed,
+    (description, ttl_ms): (String, Option<u64>),
+) -> Result<Json<MadeKey>, Failure> {
+    let new = NewTailnetKey {
+        description,
+        allows,
+        lifetime: ttl_ms.map(Duration::from_millis),
+    };
+    let granted = call.edge.operator.make_tailnet_key(&call.caller, new).await?;
+    Ok(Json(MadeKey {
+        id: granted.lease.handle.to_string(),
+        key: granted.bearer,
+        expires_ms: granted.lease.ends_ms,
+    }))
+}
+
+fn entry(key: &Lease<ApiKey>) -> ApiKeyEntry {
+    let allows = match &key.content.allows {
+        Allowed::Project(rights) => KeyAllows::Scaleway {
+            project_id: rights.project.to_string(),
+            permission: rights.permission,
+            path: rights.folder.to_string(),
+        },
+        Allowed::Machines(enrols) => KeyAllows::Auth(enrols.clone()),
+        Allowed::Tailnet(rights) => KeyAllows::Api(rights.clone()),
+        Allowed::Client(client) => KeyAllows::Client(client.rights.clone()),
+    };
+    ApiKeyEntry {
+        id: key.handle.to_string(),
+        allows,
+        description: key.content.description.clone(),
+        owner: key.content.owner.clone(),
+        created_ms: key.made_ms,
+        expires_ms: key.ends_ms,
+    }
+}

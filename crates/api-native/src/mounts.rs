@@ -1,0 +1,47 @@
+//! Mounts of Vault's API that were taken away, and bringing them back.
+
+use super::{
+    call::{Call, Json},
+    errors::Failure,
+};
+use conclave_proto::messages::{ErrorCode, RemovedMount, RemovedMounts, RestoreMount};
+use conclave_service::{mounts::Restorable, operations::OperationError};
+
+pub(super) async fn removed(call: Call) -> Result<Json<RemovedMounts>, Failure> {
+    let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
+    let found = mounts.restorable(&call.caller, None, deadline).await?;
+    let mounts = found.iter().map(shown).collect();
+    Ok(Json(RemovedMounts { mounts }))
+}
+
+pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, Failure> {
+    let request: RestoreMount = call.message()?;
+    let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
+    // No accessor has a slash.
+    if !request.mount.contains('/') {
+        match mounts.restore(&call.caller, &request.mount, deadline).await {
+            Err(OperationError::NotFound) => {}
+            restored => return Ok(Json(shown(&restored?))),
+        }
+    }
+    let path = format!("{}/", request.mount.trim_matches('/'));
+    let found = mounts.restorable(&call.caller, Some(&path), deadline).await?;
+    let missing = || {
+        let message = "no such mount can be restored; `conclave mount removed` lists them";
+        Failure::new(ErrorCode::NotFound, message)
+    };
+    // Of several that lay there the latest is meant.
+    let accessor = &found.first().ok_or_else(missing)?.mount.accessor;
+    let restored = mounts.restore(&call.caller, accessor, deadline).await?;
+    Ok(Json(shown(&restored)))
+}
+
+fn shown(removed: &Restorable) -> RemovedMount {
+    RemovedMount {
+        accessor: removed.mount.accessor.clone(),
+        kind: removed.mount.engine.name().to_owned(),
+        path: removed.full_path(),
+        removed_ms: removed.removed_ms,
+        until_ms: removed.until_ms,
+    }
+}

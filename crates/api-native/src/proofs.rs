@@ -1,0 +1,109 @@
+//! What proves the audit: the keys that sign it, checkpoints, and records with their proofs. All need `audit`.
+//!
+//! Checkpoints and the tree are also there as C2SP's tlog-tiles has them, below `/conclave/v1/audit`. Its entry
+//! bundles are not: an entry is what a leaf is the hash of, and says when which place was used.
+
+use super::{
+    audit::{cursor, secret_named},
+    call::{Call, Json},
+    errors::Failure,
+};
+use conclave_api::Answer;
+use conclave_audit::{self as audit, entry_id::written, tile_at};
+use conclave_proto::{
+    bundle::Hash,
+    messages::{
+        AuditArchived, AuditCheckpoint, AuditCheckpointRequest, AuditExport, AuditExportRequest, AuditKey,
+        ErrorCode,
+    },
+};
+use hyper::{StatusCode, Uri};
+
+pub(super) async fn key(call: Call) -> Result<Json<AuditKey>, Failure> {
+    let operations = &call.edge.operations;
+    let keys = operations.audit_key(&call.caller, call.edge.deadline()).await?;
+    Ok(Json(AuditKey {
+        key: keys.log,
+        nodes: keys.nodes,
+        former: keys.former,
+        former_logs: keys.former_logs,
+    }))
+}
+
+pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, Failure> {
+    let request: AuditCheckpointRequest = call.message()?;
+    let about = secret_named(request.secret.as_deref())?;
+    let operations = &call.edge.operations;
+    let made = operations
+        .audit_checkpoint(
+            &call.caller,
+            about.as_ref(),
+            request.previous_size,
+            call.edge.deadline(),
+        )
+        .await?;
+    let written = |hashes: Vec<[u8; 32]>| hashes.into_iter().map(Hash).collect();
+    Ok(Json(AuditCheckpoint {
+        checkpoint: made.note,
+        unsigned_by: made.unsigned_by,
+        size: made.size,
+        place_proof: made.place_proof.map(|proof| written(proof.siblings)),
+        consistency_proof: made.consistency.map(written),
+    }))
+}
+
+/// A new checkpoint, bare.
+pub(super) async fn note(call: Call) -> Result<Answer, Failure> {
+    let operations = &call.edge.operations;
+    let made = operations
+        .audit_checkpoint(&call.caller, None, None, call.edge.deadline())
+        .await?;
+    Ok(Answer::text(StatusCode::OK, made.note.trim_end()))
+}
+
+/// The tile at the request's path.
+pub(super) async fn tile(uri: Uri, call: Call) -> Result<Answer, Failure> {
+    let path = uri.path();
+    let none = || {
+        let message = format!("{path}: no such tile; its records may have been pruned");
+        Failure::new(ErrorCode::NotFound, message)
+    };
+    let (_, below) = path.split_once("/audit/").ok_or_else(none)?;
+    let tile = tile_at(below).ok_or_else(none)?;
+    let operations = &call.edge.operations;
+    let hashes = operations
+        .audit_tile(&call.caller, tile, call.edge.deadline())
+        .await?;
+    hashes.map(Answer::bytes).ok_or_else(none)
+}
+
+pub(super) async fn archived(call: Call) -> Result<Json<AuditArchived>, Failure> {
+    let AuditArchived { records } = call.message()?;
+    let operations = &call.edge.operations;
+    let noted = operations.note_archived(&call.caller, records, call.edge.deadline());
+    Ok(Json(AuditArchived {
+        records: noted.await?,
+    }))
+}
+
+pub(super) async fn export(call: Call) -> Result<Json<AuditExport>, Failure> {
+    let request: AuditExportRequest = call.message()?;
+    let about = secret_named(request.secret.as_deref())?;
+    let export = audit::AuditExport {
+        size: request.size,
+        place: None,
+        since_ms: request.since_ms,
+        until_ms: request.until_ms,
+        first: request.first,
+        cursor: cursor(request.cursor.as_deref())?,
+    };
+    let operations = &call.edge.operations;
+    let page = operations
+        .audit_export(&call.caller, about.as_ref(), export, call.edge.deadline())
+        .await?;
+    Ok(Json(AuditExport {
+        records: page.records,
+        next: page.next.map(|key| written(&key)),
+        pruned: page.pruned,
+    }))
+}

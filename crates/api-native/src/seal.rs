@@ -1,0 +1,92 @@
+//! The seal. Each route needs `operate` and is recorded.
+
+use super::{
+    call::{Call, Json, ThoughCutOff},
+    errors::Failure,
+};
+use conclave_proto::messages::{ErrorCode, Rekey, ResealProgress, SealStatus};
+use conclave_raft::node::RaftStatus;
+use conclave_seal::SealedReason;
+use conclave_service::operator::SealStanding;
+use std::path::PathBuf;
+
+type Answered = Result<Json<SealStatus>, Failure>;
+
+pub(super) async fn show(ThoughCutOff(call): ThoughCutOff) -> Answered {
+    Ok(Json(shown(call.edge.operator.seal(&call.caller).await?)))
+}
+
+pub(super) async fn retry(ThoughCutOff(call): ThoughCutOff) -> Answered {
+    Ok(Json(shown(call.edge.operator.retry_seal(&call.caller).await?)))
+}
+
+pub(super) async fn rotate(call: Call) -> Answered {
+    Ok(rotated(call.edge.operator.rotate_keys(&call.caller).await?))
+}
+
+pub(super) async fn rotate_after_leak(call: Call) -> Answered {
+    let operator = &call.edge.operator;
+    Ok(rotated(operator.rotate_keys_after_leak(&call.caller).await?))
+}
+
+fn rotated((key_term, standing): (u32, SealStanding)) -> Json<SealStatus> {
+    Json(SealStatus {
+        key_term: Some(key_term),
+        ..shown(standing)
+    })
+}
+
+pub(super) async fn rekey(call: Call) -> Answered {
+    let Rekey { key_file } = call.message()?;
+    let key_file = PathBuf::from(key_file);
+    if !key_file.is_absolute() {
+        let message = "invalid request: key_file: must be an absolute path on the node that is asked";
+        return Err(Failure::new(ErrorCode::InvalidRequest, message));
+    }
+    let standing = call.edge.operator.rekey(&call.caller, key_file).await?;
+    Ok(Json(shown(standing)))
+}
+
+/// Why a node has no keys open, as its status tells it: what it waits for, or else what is wrong with its seal key.
+pub(super) struct WithoutKeys {
+    /// It has none. Programs wait for the end of this before they begin.
+    pub(super) sealed: bool,
+    pub(super) reason: Option<String>,
+    pub(super) waits_for: Option<String>,
+}
+
+impl WithoutKeys {
+    pub(super) fn of(reason: Option<&SealedReason>, raft: &RaftStatus) -> Self {
+        let sealed = reason.is_some();
+        let (awaited, reason) = match reason {
+            Some(reason) if reason.is_awaited() => (Some(reason.to_string()), None),
+            reason => (None, reason.map(ToString::to_string)),
+        };
+        Self {
+            sealed,
+            reason,
+            // Whoever is in no cluster knows best what for.
+            waits_for: raft.waits_for.clone().or(awaited),
+        }
+    }
+}
+
+fn shown(standing: SealStanding) -> SealStatus {
+    let without_keys = WithoutKeys::of(standing.seal.sealed.as_ref(), &standing.raft);
+    let status = standing.seal;
+    SealStatus {
+        sealed: without_keys.sealed,
+        reason: without_keys.reason,
+        waits_for: without_keys.waits_for,
+        seal_key_id: status.seal_key_id,
+        keyring_id: status.keyring_id,
+        key_term: status.key_term,
+        reseal: status.reseal.map(|progress| ResealProgress {
+            key_term: progress.key_term,
+            secrets_seen: progress.secrets_seen,
+            parts_resealed: progress.parts_resealed,
+            finished: progress.finished,
+        }),
+        warning: status.warning,
+    }
+}

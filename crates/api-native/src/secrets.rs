@@ -1,0 +1,39 @@
+//! What setec's API cannot express: adding a version without activating it, and whether a deletion found a secret.
+
+use super::{
+    audit::invalid,
+    call::{Call, Json},
+    errors::Failure,
+};
+use conclave_api::base64_value;
+use conclave_cluster::model::Version;
+use conclave_proto::messages::{CreateVersion, DeleteSecret, SecretDeleted, VersionCreated};
+use conclave_types::name::FullName;
+
+pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, Failure> {
+    let request: CreateVersion<'_> = call.message()?;
+    let name = FullName::setec(request.secret.as_str());
+    let name = name.map_err(|error| invalid("secret", &error.to_string()))?;
+    let version = Version::new(request.version);
+    let version = version.ok_or_else(|| invalid("version", "must be greater than 0"))?;
+    let value = base64_value::read(request.value.get());
+    let value = value.ok_or_else(|| invalid("value", "must be a string in standard base64"))?;
+    let activate = request.activate;
+    let edge = &call.edge;
+    let made = edge
+        .operations
+        .add_version(&call.caller, &name, version, value, activate, edge.deadline())
+        .await?;
+    Ok(Json(VersionCreated {
+        version: made.version.get(),
+        active: made.active,
+    }))
+}
+
+pub(super) async fn delete(call: Call) -> Result<Json<SecretDeleted>, Failure> {
+    let request: DeleteSecret = call.message()?;
+    let name = FullName::setec(request.secret).map_err(|error| invalid("secret", &error.to_string()))?;
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let deleted = operations.delete_if_exists(&call.caller, &name, deadline).await?;
+    Ok(Json(SecretDeleted { deleted }))
+}

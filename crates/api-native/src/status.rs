@@ -1,0 +1,100 @@
+//! Everything about a node.
+
+use super::{
+    call::{Json, ThoughCutOff},
+    errors::Failure,
+    seal::WithoutKeys,
+};
+use conclave_api::Edge;
+use conclave_audit::AuditRoom;
+use conclave_config::keep_days;
+use conclave_proto::messages::{NodeRole, Status, VerificationProgress};
+use conclave_raft::node::Role;
+
+pub(super) async fn show(ThoughCutOff(call): ThoughCutOff) -> Result<Json<Status>, Failure> {
+    call.edge.operator.look_at_status(&call.caller).await?;
+    let edge = &call.edge;
+    let unmatched = edge.operator.unmatched_grants_warning(&edge.grants).await;
+    let mut status = status(edge);
+    let warnings = status.grants_warning.take().into_iter().chain(unmatched);
+    status.grants_warning = warnings.reduce(|first, second| format!("{first}; {second}"));
+    Ok(Json(status))
+}
+
+fn status(edge: &Edge) -> Status {
+    let status = edge.cluster.present_status();
+    let seal = edge.sealer.status().borrow().clone();
+    let grants = edge.grants.status();
+    // Damage is found, and told, by the node itself.
+    let view = edge.cluster.view();
+    let room = AuditRoom::of(&view).unwrap_or_default();
+    let keeping = view.audit_keeping().unwrap_or_default().unwrap_or_default();
+    let raft = status.raft;
+    let without_keys = WithoutKeys::of(seal.sealed.as_ref(), &raft);
+    Status {
+        cluster_id: raft.cluster_id.map(|id| id.to_string()),
+        cluster_name: edge.cluster_name.clone(),
+        node_id: raft.raft_id.map(|id| id.0),
+        node_name: edge.node_name.clone(),
+        role: role(raft.role),
+        removed: status.removed,
+        quorum_lost: status.quorum_lost,
+        leader_id: raft.leader.map(|id| id.0),
+        term: raft.term,
+        last_log_index: raft.last_log_index,
+        committed_index: raft.committed_index,
+        applied_index: raft.applied_index,
+        snapshot_index: raft.snapshot_index,
+        purged_index: raft.purged_index,
+        sealed: without_keys.sealed,
+        sealed_reason: without_keys.reason,
+        waits_for: without_keys.waits_for,
+        seal_warning: seal.warning,
+        state_digest: status.digest.map(|(_, digest)| hexadecimal(&digest)),
+        state_digest_index: status.digest.map(|(index, _)| index),
+        staleness_ms: status.staleness_ms,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        rules_version: status.rules_version,
+        dev: status.dev,
+        state_time_ms: status.state_time_ms,
+        clock_skew_ms: status.clock_skew_ms,
+        clock_refuses_lead: status.clock_refuses_lead,
+        verification: edge
+            .cluster
+            .verification_progress()
+            .map(|progress| VerificationProgress {
+                scanned_bytes: progress.scanned_bytes,
+                total_bytes: progress.total_bytes,
+            }),
+        joint: raft.joint(),
+        grants_digest: grants.digest,
+        grants_error: grants.load_error,
+        grants_warning: grants.warning,
+        reload_errors: edge.not_reloaded.reasons(),
+        audit_bytes: status.audit_bytes,
+        audit_limit_bytes: status.audit_limit_bytes,
+        audit_at_limit: view.meta().retention.at_limit.into(),
+        audit_keep_days: keep_days(keeping.keep_ms),
+        audit_records: room.records,
+        audit_archived_records: room.archived,
+        audit_full_in_ms: room.full_in_ms,
+        free_bytes: status.free_bytes,
+        out_of_space: raft.out_of_space,
+        halted: raft.halted,
+    }
+}
+
+fn role(role: Role) -> NodeRole {
+    match role {
+        Role::Unformed => NodeRole::Unformed,
+        Role::Learner => NodeRole::Learner,
+        Role::Follower => NodeRole::Follower,
+        Role::Candidate => NodeRole::Candidate,
+        Role::Leader => NodeRole::Leader,
+    }
+}
+
+/// Lower-case hexadecimal.
+pub(super) fn hexadecimal(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,24 @@
+//! What Vault's API needs from those who operate the cluster. Its own callers are known by tokens, and there has to be a
+//! first one.
+
+use super::{
+    call::{Call, Json},
+    cluster::ask_versions,
+    errors::Failure,
+};
+use conclave_proto::messages::{ErrorCode, RootToken};
+use conclave_service::operations::OperationError;
+
+pub(super) async fn root_token(call: Call) -> Result<Json<RootToken>, Failure> {
+    let made = call.edge.operator.make_root_token(&call.caller).await;
+    if matches!(made, Err(OperationError::NeedsUpgrade))
+        && let Some(reason) = ask_versions(&call).await?.waiting_for()
+    {
+        return Err(Failure::new(ErrorCode::Unavailable, reason));
+    }
+    let granted = made?;
+    Ok(Json(RootToken {
+        token: granted.bearer,
+        accessor: granted.lease.handle.to_string(),
+    }))
+}

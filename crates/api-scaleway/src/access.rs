@@ -1,0 +1,104 @@
+//! Handing out a version's data. It is recorded, and counted where a version can be read only so often, before it leaves.
+
+use super::{
+    Answered,
+    address::{OfVersion, Revision},
+    answers,
+    argument::Reason,
+    caller::Call,
+    errors::Refusal,
+    query::Query,
+    types::SecretType,
+};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_api::Answer;
+use conclave_cluster::command::Which;
+use conclave_service::operations::{Fetched, OperationError, Target, Unavailable};
+use conclave_types::{
+    name::{Unsayable, Uuid},
+    plaintext::{self, Plaintext},
+};
+use hyper::StatusCode;
+use serde::Serialize;
+use zeroize::Zeroizing;
+
+/// A version's data, with the fields and in the order of the real service's recorded answers.
+#[derive(Serialize)]
+struct Accessed<'a> {
+    secret_id: Uuid,
+    revision: u32,
+    data: &'a str,
+    data_crc32: Option<u32>,
+    #[serde(rename = "type")]
+    secret_type: &'static str,
+}
+
+pub(super) async fn access(call: Call, version: OfVersion) -> Answered {
+    disclose(&call, version.secret.at(&call.place), version.which).await
+}
+
+pub(super) async fn access_by_path(call: Call, Revision(which): Revision, query: Query) -> Answered {
+    const PROJECT: &str = "project_id";
+    let project = query.text(PROJECT).map(str::parse).transpose();
+    let project = project.map_err(|_| Reason::Format.of(PROJECT, "it has to be a UUID"))?;
+    let name = query.text("secret_name").ok_or_else(|| {
+        Reason::Required.of("secret_name", "it names the secret, and `secret_path` its folder")
+    })?;
+    let path = query.text("secret_path").unwrap_or("/");
+    let name = call
+        .place
+        .secret(path, name)
+        .map_err(|unsayable| match unsayable {
+            Unsayable::Path(help) => Reason::Format.of("secret_path", help),
+            Unsayable::Name(help) => Reason::Format.of("secret_name", help),
+        })?;
+    if !call.place.is_asked(project, None) {
+        return Err(OperationError::NotFound.into());
+    }
+    disclose(&call, Target::Named(&name), which).await
+}
+
+async fn disclose(call: &Call, target: Target<'_>, which: Which) -> Answered {
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let fetched = operations.fetch(&call.caller, target, which, deadline).await?;
+    match &fetched.value {
+        Some(value) => Ok(shown(&fetched, value)),
+        None => Err(refusal(fetched.version.unavailable)),
+    }
+}
+
+fn shown(fetched: &Fetched, value: &Plaintext) -> Answer {
+    let data = Zeroizing::new(STANDARD.encode(value.as_bytes()));
+    let accessed = Accessed {
+        secret_id: answers::uuid(fetched.secret.secret),
+        revision: fetched.version.version.get(),
+        data: &data,
+        data_crc32: fetched.version.metadata.crc32,
+        secret_type: SecretType::of_kind(&fetched.secret.metadata.kind).as_str(),
+    };
+    Answer::json_bytes(StatusCode::OK, plaintext::json(&accessed))
+}
+
+/// Why a version that is there gives nothing.
+fn refusal(unavailable: Option<Unavailable>) -> Refusal {
+    let (precondition, help) = match unavailable {
+        Some(Unavailable::Expired { since_ms }) => return Refusal::Expired { since_ms },
+        None | Some(Unavailable::Destroyed) => return OperationError::VersionNotFound.into(),
+        Some(Unavailable::Disabled) => (
+            "version_not_enabled",
+            "the version is disabled: enable it, or ask for `latest_enabled`",
+        ),
+        Some(Unavailable::UsedUp) => (
+            "version_already_accessed",
+            "the version could be accessed once, and was: create another, or enable this one again",
+        ),
+        Some(Unavailable::Deleted { .. }) => (
+            "version_scheduled_for_deletion",
+            "the version is scheduled for deletion: restore it, or ask for `latest_enabled`",
+        ),
+    };
+    Refusal::Precondition {
+        precondition,
+        help: help.to_owned(),
+    }
+}

@@ -1,0 +1,88 @@
+//! Which secret or version a path names. A secret's UUID is its id, whichever API made it.
+
+use super::{argument::Reason, errors::Refusal, place::Place, revision};
+use axum::extract::FromRequestParts;
+use conclave_api::Edge;
+use conclave_cluster::{command::Which, model::SecretId};
+use conclave_service::operations::Target;
+use conclave_types::name::Uuid;
+use hyper::http::request::Parts;
+use percent_encoding::percent_decode_str;
+use std::{borrow::Cow, sync::Arc};
+
+/// The secret that a path names.
+#[derive(Clone, Copy)]
+pub(super) struct OfSecret(pub(super) SecretId);
+
+/// The version that a path names.
+#[derive(Clone, Copy)]
+pub(super) struct OfVersion {
+    pub(super) secret: OfSecret,
+    pub(super) which: Which,
+}
+
+/// The version that a path names whose secret stands elsewhere.
+#[derive(Clone, Copy)]
+pub(super) struct Revision(pub(super) Which);
+
+impl OfSecret {
+    /// For operations: it has to lie where the caller's key and the region lead.
+    pub(super) fn at(self, place: &Place) -> Target<'_> {
+        Target::Id {
+            secret: self.0,
+            store: &place.store,
+        }
+    }
+}
+
+impl FromRequestParts<Arc<Edge>> for OfSecret {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<Edge>) -> Result<Self, Refusal> {
+        let secret: Result<Uuid, _> = decoded(parts, "secrets").parse();
+        let help = "it has to be the UUID that is the secret's `id`; a list with `name` finds it by its name";
+        let secret = secret.map_err(|_| Reason::Format.of("secret_id", help))?;
+        Ok(Self(SecretId(secret.bytes())))
+    }
+}
+
+impl FromRequestParts<Arc<Edge>> for Revision {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<Edge>) -> Result<Self, Refusal> {
+        Ok(Self(revision::read(&decoded(parts, "versions"))?))
+    }
+}
+
+impl FromRequestParts<Arc<Edge>> for OfVersion {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+        let secret = OfSecret::from_request_parts(parts, edge).await?;
+        let Revision(which) = Revision::from_request_parts(parts, edge).await?;
+        Ok(Self { secret, which })
+    }
+}
+
+/// What stands in a path after a word. The router's own parameters are all gone where one of them is no UTF-8, and nobody
+/// could say which.
+pub(super) fn part<'p>(path: &'p str, word: &str) -> Option<&'p str> {
+    let (_, region_on) = path.split_once(&format!("/{REGIONS}/"))?;
+    let mut parts = region_on.split('/');
+    let region = parts.next();
+    if word == REGIONS {
+        return region;
+    }
+    parts.find(|part| *part == word)?;
+    parts.next()
+}
+
+/// The same, decoded. Nothing, where it is no UTF-8: nobody takes that for what it has to be.
+pub(super) fn decoded(parts: &Parts, word: &str) -> String {
+    let part = part(parts.uri.path(), word).unwrap_or_default();
+    let decoded = percent_decode_str(part).decode_utf8();
+    decoded.map(Cow::into_owned).unwrap_or_default()
+}
+
+/// Behind it a path names its region.
+pub(super) const REGIONS: &str = "regions";

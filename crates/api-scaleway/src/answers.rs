@@ -1,0 +1,247 @@
+//! Secrets and versions as they are shown: always all fields, in the real service's order, and `null` where there is
+//! nothing to say.
+
+use super::{
+    ephemeral::{EphemeralPolicy, EphemeralProperties},
+    place::Place,
+    types::SecretType,
+};
+use conclave_api::{Answer, state_time::timestamp};
+use conclave_cluster::model::{SecretId, SecretSettings, VersionState};
+use conclave_service::operations::{Removal, SecretFacts, Seen, VersionFacts};
+use conclave_types::name::{Folder, SecretName, Uuid};
+use hyper::StatusCode;
+use serde::Serialize;
+use std::sync::Arc;
+
+/// What is known of a secret, whichever way it was found.
+pub(super) struct Known<'a> {
+    pub(super) secret: SecretId,
+    pub(super) name: &'a SecretName,
+    pub(super) made_ms: u64,
+    pub(super) updated_ms: u64,
+    pub(super) version_count: usize,
+    pub(super) settings: &'a SecretSettings,
+    pub(super) deletion: Option<Removal>,
+    pub(super) description: &'a str,
+    pub(super) tags: Vec<&'a str>,
+    pub(super) kind: &'a str,
+    pub(super) used_by: &'a [String],
+}
+
+/// A secret.
+#[derive(Serialize)]
+pub(super) struct Secret<'a> {
+    id: Uuid,
+    project_id: Uuid,
+    name: &'a str,
+    status: &'static str,
+    created_at: String,
+    updated_at: String,
+    tags: Vec<&'a str>,
+    version_count: usize,
+    description: &'a str,
+    managed: bool,
+    #[serde(rename = "type")]
+    secret_type: &'static str,
+    protected: bool,
+    path: String,
+    ephemeral_policy: Option<EphemeralPolicy>,
+    used_by: &'a [String],
+    deletion_requested_at: Option<String>,
+    key_id: Option<&'static str>,
+    region: Arc<str>,
+}
+
+/// A version.
+#[derive(Serialize)]
+pub(super) struct Version<'a> {
+    revision: u32,
+    secret_id: Uuid,
+    status: &'static str,
+    created_at: String,
+    updated_at: String,
+    deleted_at: Option<String>,
+    description: &'a str,
+    latest: bool,
+    ephemeral_properties: Option<EphemeralProperties>,
+    deletion_requested_at: Option<String>,
+    region: Arc<str>,
+}
+
+impl<'a> From<&'a Seen> for Known<'a> {
+    fn from(seen: &'a Seen) -> Self {
+        let secret = &seen.secret;
+        Self {
+            secret: secret.secret,
+            name: &secret.name.name,
+            made_ms: secret.made_ms,
+            updated_ms: secret.updated_ms(),
+            version_count: seen.version_count(),
+            settings: &secret.settings,
+            deletion: secret.deletion,
+            description: &secret.metadata.description,
+            tags: secret.metadata.tags.iter().map(String::as_str).collect(),
+            kind: &secret.metadata.kind,
+            used_by: &secret.metadata.used_by,
+        }
+    }
+}
+
+impl<'a> Secret<'a> {
+    /// `None`: its name cannot be said here.
+    pub(super) fn new(place: &Place, known: Known<'a>) -> Option<Self> {
+        let (folder, name) = Folder::of(known.name)?;
+        Some(Self {
+            id: uuid(known.secret),
+            project_id: place.project_id,
+            name,
+            status: "ready",
+            created_at: time(known.made_ms),
+            updated_at: time(known.updated_ms),
+            tags: known.tags,
+            version_count: known.version_count,
+            description: known.description,
+            managed: false,
+            secret_type: SecretType::of_kind(known.kind).as_str(),
+            protected: known.settings.protected,
+            path: folder.to_string(),
+            ephemeral_policy: EphemeralPolicy::of(known.settings),
+            used_by: known.used_by,
+            deletion_requested_at: known.deletion.map(|deletion| time(deletion.since_ms)),
+            key_id: None,
+            region: place.region.clone(),
+        })
+    }
+}
+
+impl<'a> Version<'a> {
+    /// One of a secret's versions.
+    pub(super) fn new(
+        place: &Place,
+        secret: &SecretFacts,
+        version: &'a VersionFacts,
+        is_latest: bool,
+    ) -> Self {
+        let since_ms = version.hidden_ms.unwrap_or(version.changed_ms);
+        let deletion = secret.deletion.map(|deletion| deletion.since_ms);
+        let (status, deleted_ms, requested_ms) = match (version.state, deletion) {
+            (VersionState::Destroyed, _) => ("deleted", Some(since_ms), None),
+            (VersionState::Deleted { .. } | VersionState::DeletedDisabled { .. }, _) => {
+                ("scheduled_for_deletion", None, Some(since_ms))
+            }
+            (_, Some(deletion_ms)) => ("scheduled_for_deletion", None, Some(deletion_ms)),
+            (VersionState::Enabled, None) if version.unavailable.is_none() => ("enabled", None, None),
+            (VersionState::Enabled | VersionState::Disabled, None) => ("disabled", None, None),
+        };
+        Self {
+            revision: version.version.get(),
+            secret_id: uuid(secret.secret),
+            status,
+            created_at: time(version.made_ms),
+            updated_at: time(version.updated_ms()),
+            deleted_at: deleted_ms.map(time),
+            description: &version.metadata.description,
+            latest: is_latest,
+            ephemeral_properties: EphemeralProperties::of(version),
+            deletion_requested_at: requested_ms.map(time),
+            region: place.region.clone(),
+        }
+    }
+
+    /// What can be done with it.
+    pub(super) fn status(&self) -> &'static str {
+        self.status
+    }
+}
+
+/// Answers with a secret, a version, or whatever else a request is about.
+pub(super) fn one(shown: &impl Serialize) -> Answer {
+    Answer::json(StatusCode::OK, shown)
+}
+
+/// Answers a change of which there is nothing to say.
+pub(super) fn done() -> Answer {
+    Answer::empty(StatusCode::NO_CONTENT)
+}
+
+/// A secret's id, as it is written here.
+pub(super) const fn uuid(SecretId(bytes): SecretId) -> Uuid {
+    Uuid::from_bytes(bytes)
+}
+
+/// A state time in milliseconds, as in RFC 3339, in microseconds.
+pub(super) fn time(time_ms: u64) -> String {
+    format!("{:.6}", timestamp(time_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_types::name::StorePath;
+
+    fn place() -> Place {
+        let project = Uuid::from_bytes([0x11; 16]);
+        Place {
+            project_id: project,
+            region: "fr-par".into(),
+            store: StorePath::setec(),
+            organization_id: project,
+        }
+    }
+
+    fn shown(name: &str, settings: &SecretSettings, deletion: Option<Removal>) -> Option<String> {
+        let name = SecretName::new(name).expect("it is one");
+        let known = Known {
+            secret: SecretId([0xab; 16]),
+            name: &name,
+            made_ms: 1_767_225_600_000,
+            updated_ms: 1_767_225_601_050,
+            version_count: 2,
+            settings,
+            deletion,
+            description: "",
+            tags: vec!["b", "a"],
+            kind: "",
+            used_by: &[],
+        };
+        let secret = Secret::new(&place(), known)?;
+        Some(String::from_utf8(one(&secret).body().to_vec()).expect("it is JSON"))
+    }
+
+    /// The fields, their order and what stands for nothing are those of the real service's recorded answers.
+    #[test]
+    fn a_secret_has_all_fields_in_the_real_services_order() {
+        let plain = r#"{"id":"abababab-abab-abab-abab-abababababab","project_id":"11111111-1111-1111-1111-111111111111","name":"c","status":"ready","created_at":"2026-01-01T00:00:00.000000Z","updated_at":"2026-01-01T00:00:01.050000Z","tags":["b","a"],"version_count":2,"description":"","managed":false,"type":"opaque","protected":false,"path":"/a/b","ephemeral_policy":null,"used_by":[],"deletion_requested_at":null,"key_id":null,"region":"fr-par"}"#;
+        assert_eq!(
+            shown("a/b/c", &SecretSettings::default(), None).as_deref(),
+            Some(plain)
+        );
+
+        let settings = SecretSettings {
+            protected: true,
+            default_lifetime_ms: Some(1_800_000),
+            ..SecretSettings::default()
+        };
+        let deletion = Removal {
+            since_ms: 0,
+            until_ms: 1,
+        };
+        let deleted = shown("c", &settings, Some(deletion)).expect("it can be said");
+        for part in [
+            r#""path":"/","#,
+            r#""protected":true"#,
+            r#""ephemeral_policy":{"time_to_live":"1800s","expires_once_accessed":false,"action":"disable"}"#,
+            r#""deletion_requested_at":"1970-01-01T00:00:00.000000Z""#,
+        ] {
+            assert!(deleted.contains(part), "{part} is not in {deleted}");
+        }
+    }
+
+    #[test]
+    fn what_has_no_path_here_is_not_shown() {
+        for name in ["/c", "a//c", "a/../c", "c/"] {
+            assert_eq!(shown(name, &SecretSettings::default(), None), None, "{name}");
+        }
+    }
+}

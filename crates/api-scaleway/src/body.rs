@@ -1,0 +1,207 @@
+//! What a request's body says. It is JSON whatever the content type is: curl sends it as a form unless it is told. Unknown
+//! fields are left alone, `null` says nothing, and a body that is no object is told so.
+
+use super::{
+    argument::{BadArgument, Reason},
+    errors::{BODY, Refusal},
+};
+use axum::extract::{FromRequest, Request};
+use conclave_api::{Edge, body};
+use conclave_server::Arrival;
+use conclave_types::object::{self, Object, ObjectError};
+use serde_json::value::RawValue;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// The fields of a body, in memory that is wiped. A handler's last argument.
+pub(super) struct Fields(Option<Object>);
+
+impl FromRequest<Arc<Edge>> for Fields {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+        Self::read(&body::read(edge, Arrival::of(request.extensions())).await?)
+    }
+}
+
+impl Fields {
+    fn read(body: &[u8]) -> Result<Self, Refusal> {
+        match body.trim_ascii() {
+            b"" | b"null" => Ok(Self(None)),
+            _ => match Object::parse(body) {
+                Ok(object) => Ok(Self(Some(object))),
+                Err(ObjectError::Malformed { at }) if is_wrapped_at(body, at) => {
+                    let help = "a text has a line break in it: `base64 -w 0` writes long values without";
+                    Err(Reason::Format.of(BODY, help).into())
+                }
+                Err(error) => Err(error.into()),
+            },
+        }
+    }
+
+    /// The JSON text of a field that says something.
+    pub(super) fn json(&self, name: &str) -> Option<&str> {
+        self.0.as_ref()?.field(name).filter(|text| *text != "null")
+    }
+
+    /// A text.
+    pub(super) fn text(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, BadArgument> {
+        self.typed(name, "a text, in quotes", object::text_of)
+    }
+
+    /// A list of texts.
+    pub(super) fn texts(&self, name: &'static str) -> Result<Option<Vec<String>>, BadArgument> {
+        self.typed(name, "a list of texts: [\"a\", \"b\"]", |json| {
+            let texts: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+            let texts = texts.into_iter().map(|text| object::text_of(text.get()));
+            texts.map(|text| text.map(|text| text.to_string())).collect()
+        })
+    }
+
+    /// Yes or no.
+    pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, BadArgument> {
+        self.typed(name, "true or false", |json| json.parse().ok())
+    }
+
+    /// A whole number.
+    pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, BadArgument> {
+        self.typed(name, "a whole number from 0 to 4294967295", |json| {
+            serde_json::from_str(json).ok()
+        })
+    }
+
+    /// An object.
+    pub(super) fn object(&self, name: &'static str) -> Result<Option<Object>, BadArgument> {
+        self.typed(name, "an object", |_| self.0.as_ref()?.object_in(name))
+    }
+
+    /// The names of the fields that are none of these, if they are short enough to be names.
+    pub(super) fn others(&self, known: &[&str]) -> Vec<String> {
+        const NAME_BYTES_MAX: usize = 64;
+        let names = self.0.iter().flat_map(Object::fields).map(|(name, _)| name);
+        let others = names.filter(|name| name.len() <= NAME_BYTES_MAX && !known.contains(&name.as_str()));
+        others.map(|name| name.to_string()).collect()
+    }
+
+    fn typed<T>(
+        &self,
+        name: &'static str,
+        form: &str,
+        read: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>, BadArgument> {
+        let Some(json) = self.json(name) else {
+            return Ok(None);
+        };
+        let wrong = || Reason::Format.of(name, format!("it has to be {form}"));
+        read(json).map(Some).ok_or_else(wrong)
+    }
+}
+
+/// Whether a text begins here that has a line break in it. `base64` wraps whatever is longer than a line.
+fn is_wrapped_at(body: &[u8], at: usize) -> bool {
+    let text = body.get(at..).and_then(|rest| rest.strip_prefix(b"\""));
+    let end = text.and_then(|text| text.iter().find(|byte| matches!(byte, b'"' | b'\n')));
+    end == Some(&b'\n')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fields(body: &str) -> Fields {
+        Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
+    }
+
+    #[test]
+    fn what_is_not_said_is_nothing() {
+        for body in [
+            "",
+            " \n",
+            "null",
+            "{}",
+            r#"{"name":null,"tags":null,"protected":null,"o":null}"#,
+        ] {
+            let fields = fields(body);
+            assert_eq!(fields.text("name"), Ok(None), "{body}");
+            assert_eq!(fields.texts("tags"), Ok(None));
+            assert_eq!(fields.flag("protected"), Ok(None));
+            assert_eq!(fields.number("data_crc32"), Ok(None));
+            assert!(fields.object("o").is_ok_and(|object| object.is_none()));
+        }
+    }
+
+    #[test]
+    fn fields_have_their_types_or_are_named() {
+        let said = fields(
+            r#"{"name":"a\u0062","tags":["x","y"],"protected":true,"data_crc32":4294967295,"o":{"p":1}}"#,
+        );
+        assert_eq!(said.text("name").unwrap().unwrap().as_str(), "ab");
+        assert_eq!(said.texts("tags").unwrap().unwrap(), ["x", "y"]);
+        assert_eq!(said.flag("protected"), Ok(Some(true)));
+        assert_eq!(said.number("data_crc32"), Ok(Some(u32::MAX)));
+        assert_eq!(said.object("o").unwrap().unwrap().field("p"), Some("1"));
+        assert_eq!(said.others(&["name", "tags", "protected", "o"]), ["data_crc32"]);
+
+        for (field, wrong) in [
+            ("text", "1"),
+            ("text", "[\"a\"]"),
+            ("text", "{}"),
+            ("text", "\"\\ud800\""),
+            ("texts", "\"a\""),
+            ("texts", "[1]"),
+            ("texts", "[null]"),
+            ("flag", "\"true\""),
+            ("flag", "1"),
+            ("number", "-1"),
+            ("number", "1.5"),
+            ("number", "\"1\""),
+            ("number", "4294967296"),
+            ("object", "[]"),
+            ("object", "\"{}\""),
+        ] {
+            let said = Fields::read(format!("{{\"{field}\":{wrong}}}").as_bytes());
+            let Ok(said) = said else {
+                // No such text at all.
+                continue;
+            };
+            let refused = match field {
+                "text" => said.text("text").err(),
+                "texts" => said.texts("texts").err(),
+                "flag" => said.flag("flag").err(),
+                "number" => said.number("number").err(),
+                _ => said.object("object").err(),
+            };
+            let refused = refused.unwrap_or_else(|| panic!("{field} {wrong} was taken"));
+            assert_eq!(
+                (refused.argument, refused.reason),
+                (field, Reason::Format),
+                "{wrong}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_is_no_object_is_refused_without_being_repeated() {
+        for body in [
+            "[]",
+            "1",
+            "hidden",
+            "{\"hidden\"",
+            "{\"a\":1,\"a\":2}",
+            "{} {}",
+            "name=hidden",
+        ] {
+            let refused = Fields::read(body.as_bytes()).err();
+            let Some(Refusal::Argument(refused)) = refused else {
+                panic!("{body} was taken");
+            };
+            assert_eq!((refused.argument, refused.reason), ("body", Reason::Format));
+            assert!(!refused.help.contains("hidden"), "{}", refused.help);
+        }
+        assert!(Fields::read(b"{\"name\":\"\xff\"}").is_err());
+        let Err(Refusal::Argument(wrapped)) = Fields::read(b"{\"data\":\"aGlk\nZGVu\n\"}") else {
+            panic!("a line break was taken");
+        };
+        assert!(wrapped.help.contains("base64 -w 0"), "{}", wrapped.help);
+    }
+}

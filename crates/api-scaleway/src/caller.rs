@@ -1,0 +1,339 @@
+//! Who calls: whoever holds the secret half of an API key, and nobody without one. A certificate counts for nothing here.
+//! What the key allows in its project becomes the caller's grants, as long as the key lives.
+//!
+//! A key of Tailscale's API may be presented in its place. It belongs to no project: it is let into the default one, where the
+//! configured grants decide.
+
+use super::{
+    address,
+    errors::Refusal,
+    known,
+    place::{self, Place},
+};
+use axum::extract::FromRequestParts;
+use conclave_api::{
+    Edge,
+    admission::{self, NotAdmitted},
+    guesses, keyed,
+};
+use conclave_cluster::{
+    command::Precondition,
+    model::{Action, LeaseId},
+};
+use conclave_identity::{Basis, By, Identity, Judge, Judgement, Unidentified, Unjudged};
+use conclave_proto::Permission;
+use conclave_server::Arrival;
+use conclave_service::{
+    leases::{self, Allowed, ApiKey, Lease, ProjectRights, Reminder},
+    operations::{Caller, Dialect, OperationError},
+};
+use conclave_types::{
+    grants::{Principal, PrincipalKind},
+    name::{Folder, NamespacePath, StoreName, StorePath, Uuid},
+};
+use futures::future::BoxFuture;
+use hyper::{HeaderMap, Method, header::HeaderValue, http::request::Parts};
+use std::sync::Arc;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// A call whose caller is known and within its limits, and where it goes. To be had before the body is read.
+pub(super) struct Call {
+    pub(super) edge: Arc<Edge>,
+    pub(super) caller: Caller,
+    pub(super) place: Place,
+}
+
+/// Why a call was not let in.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum NotLetIn {
+    /// Nobody can be recognised.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// The request's path names a region that is not configured.
+    #[error("there is no such region here")]
+    UnknownRegion,
+    /// The caller is over its limits, or the node is.
+    #[error(transparent)]
+    NotAdmitted(#[from] NotAdmitted),
+    /// This node cannot say now who calls: it is sealed, or no majority answers.
+    #[error(transparent)]
+    Operation(#[from] OperationError),
+}
+
+/// Why nobody can be recognised by what was presented.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Denied {
+    #[error("no secret key was presented: the header X-Auth-Token is missing or empty")]
+    Missing,
+    #[error("what was presented is no secret key: one is a UUID")]
+    Malformed,
+    #[error("a JSON web token was presented; only secret keys of API keys are known here")]
+    WebToken,
+    #[error("there is no API key with this secret key, or no longer")]
+    Unknown,
+    #[error("the API key has expired")]
+    Expired,
+}
+
+const HEADER: &str = "x-auth-token";
+
+impl FromRequestParts<Arc<Edge>> for Call {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+        Ok(Self::let_in(parts, edge).await?)
+    }
+}
+
+impl Call {
+    /// For what is answered without an operation, which would find out: goes on only if the caller's key lives now.
+    pub(super) async fn check_key(&self) -> Result<(), NotLetIn> {
+        let judging = self
+            .caller
+            .basis
+            .judge_again(By::Namespaces, self.edge.deadline());
+        let is_known = judging.await.map_err(OperationError::from)?;
+        is_known.then_some(()).ok_or_else(|| Denied::Unknown.into())
+    }
+
+    async fn let_in(parts: &Parts, edge: &Arc<Edge>) -> Result<Self, NotLetIn> {
+        let presented = parts.headers.get(HEADER).map(HeaderValue::as_bytes);
+        if let Some(presented) = presented.filter(|presented| keyed::is_one(presented)) {
+            return Box::pin(Self::let_into_default_project(parts, edge, presented)).await;
+        }
+        let deadline = edge.deadline();
+        let (key, rights) = identify(edge, parts, deadline).await?;
+        known::note(&parts.extensions, edge, &key);
+        let (region, mounted_at) = region(edge, parts)?;
+        let led = place::led(edge, &rights, &mounted_at, By::Namespaces, false, deadline).await?;
+        let led = led.ok_or(Denied::Unknown)?;
+        let is_included = rights.includes_mount(&mounted_at);
+        let identity = Identity {
+            principal: named(&key),
+            device: None,
+            grants: if is_included {
+                rights.grants(&led.store).into()
+            } else {
+                Arc::default()
+            },
+        };
+        let mut caller = admission::admit_as(edge, parts, Ok(identity), Dialect::Scaleway, asked(parts))?;
+        let holder = Holder {
+            edge: edge.clone(),
+            key: key.id,
+        };
+        caller.basis = Basis::new(Arc::new(holder.clone()), holder.living());
+        let mut leading = Leading {
+            edge: edge.clone(),
+            rights,
+            mounted_at,
+            store: led.store,
+        };
+        let may_make = is_included && leading.rights.permission >= Permission::Write && makes_a_secret(parts);
+        let mut led_by = led.by;
+        if let Some(namespace) = led.free.filter(|_| may_make) {
+            let (rights, region) = (&leading.rights, &leading.mounted_at);
+            let maker = leading.caller(caller.clone(), led_by);
+            let led = place::make_store(edge, &maker, rights, region, &namespace, deadline).await?;
+            let led = led.ok_or(Denied::Unknown)?;
+            caller.grants = rights.grants(&led.store).into();
+            (leading.store, led_by) = (led.store, led.by);
+        }
+        Ok(Self::at(region, leading, caller, led_by))
+    }
+
+    async fn let_into_default_project(
+        parts: &Parts,
+        edge: &Arc<Edge>,
+        presented: &[u8],
+    ) -> Result<Self, NotLetIn> {
+        let caller = keyed::admit(edge, parts, presented, Dialect::Scaleway, asked(parts)).await?;
+        let (region, mounted_at) = region(edge, parts)?;
+        let project = edge.scaleway.default_project;
+        let rights = ProjectRights {
+            project,
+            namespace: edge.scaleway.namespace_of(project).ok_or(Denied::Unknown)?,
+            permission: Permission::Full,
+            folder: Folder::new("/").expect("the folder of all secrets"),
+            only_mounts: None,
+        };
+        let deadline = edge.deadline();
+        let led = place::led(edge, &rights, &mounted_at, By::Namespaces, false, deadline).await?;
+        let led = led.ok_or(Denied::Unknown)?;
+        let leading = Leading {
+            edge: edge.clone(),
+            rights,
+            mounted_at,
+            store: led.store,
+        };
+        Ok(Self::at(region, leading, caller, led.by))
+    }
+
+    fn at(region: Arc<str>, leading: Leading, caller: Caller, led_by: Vec<Precondition>) -> Self {
+        let edge = leading.edge.clone();
+        Self {
+            place: Place {
+                project_id: leading.rights.project,
+                region,
+                store: leading.store.clone(),
+                organization_id: edge.scaleway.default_project,
+            },
+            caller: leading.caller(caller, led_by),
+            edge,
+        }
+    }
+}
+
+/// Whose key it is.
+async fn identify(
+    edge: &Edge,
+    parts: &Parts,
+    deadline: Instant,
+) -> Result<(Lease<ApiKey>, ProjectRights), NotLetIn> {
+    // Without its keys a node knows nobody, and must not say that there is none.
+    edge.sealer
+        .keyring_by(deadline)
+        .await
+        .map_err(OperationError::from)?;
+    let denied = |denied: Denied| {
+        let reason = match denied {
+            Denied::Missing => Unidentified::TokenMissing,
+            _ => Unidentified::TokenUnknown,
+        };
+        // It is logged and counted there.
+        let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Scaleway, asked(parts));
+        NotLetIn::from(denied)
+    };
+    let presented = presented(&parts.headers).map_err(denied)?;
+    let (root, by) = (NamespacePath::root(), leases::By::Bearer(presented.as_bytes()));
+    let with_rights = |key: Lease<ApiKey>| match &key.content.allows {
+        Allowed::Project(rights) => {
+            let rights = rights.clone();
+            Some((key, rights))
+        }
+        _ => None,
+    };
+    let found = edge.leases.find::<ApiKey>(&root, by, 0, deadline).await?;
+    if let Some(found) = found.and_then(with_rights) {
+        return Ok(found);
+    }
+    // Another node may have made it just now. To ask is work, of which each source has its share.
+    admission::admit_anybody(edge, parts, Dialect::Scaleway, Action::Login)?;
+    let from = Arrival::of(&parts.extensions).connection.remote.ip();
+    guesses::allow_lookup(edge, presented.as_bytes(), from, deadline).await?;
+    let found = edge.leases.find_now::<ApiKey>(&root, by, deadline).await?;
+    if let Some(found) = found.and_then(with_rights) {
+        return Ok(found);
+    }
+    edge.guesses.count(from);
+    let reminder = Reminder::bearer(&presented);
+    let by = leases::By::Bearer(reminder.as_bytes());
+    let expired = edge.leases.find::<Reminder>(&root, by, 0, deadline).await?;
+    Err(denied(expired.map_or(Denied::Unknown, |_| Denied::Expired)))
+}
+
+/// The secret key that is presented, in small letters.
+fn presented(headers: &HeaderMap) -> Result<Zeroizing<String>, Denied> {
+    let token = headers
+        .get(HEADER)
+        .map(|token| token.as_bytes())
+        .unwrap_or_default();
+    match token {
+        b"" => Err(Denied::Missing),
+        token if Uuid::is_one(token) => {
+            let text = String::from_utf8_lossy(token);
+            Ok(Zeroizing::new(text.to_ascii_lowercase()))
+        }
+        token if token.starts_with(b"eyJ") => Err(Denied::WebToken),
+        _ => Err(Denied::Malformed),
+    }
+}
+
+fn region(edge: &Edge, parts: &Parts) -> Result<(Arc<str>, StoreName), NotLetIn> {
+    let region = address::decoded(parts, address::REGIONS);
+    let (region, mounted_at) = edge.scaleway.region(&region).ok_or(NotLetIn::UnknownRegion)?;
+    Ok((region.into(), mounted_at.clone()))
+}
+
+/// As what a request is counted: as its route says, or else by its method.
+fn asked(parts: &Parts) -> Action {
+    let by_method = || match parts.method {
+        Method::POST => Action::Put,
+        Method::PATCH => Action::Configure,
+        Method::DELETE => Action::Delete,
+        _ => Action::Info,
+    };
+    Arrival::of(&parts.extensions)
+        .asked()
+        .action
+        .unwrap_or_else(by_method)
+}
+
+/// Whether a request is to make a secret: for its sake a region's store is made that is not there yet.
+fn makes_a_secret(parts: &Parts) -> bool {
+    parts.method == Method::POST && parts.uri.path().ends_with("/secrets")
+}
+
+fn named(key: &Lease<ApiKey>) -> Principal {
+    let principal = Principal::new(PrincipalKind::Key, key.handle.clone());
+    principal.expect("ids of keys are short and plain")
+}
+
+/// Whoever holds a key: a call of his is done only while it lives.
+#[derive(Clone)]
+struct Holder {
+    edge: Arc<Edge>,
+    key: LeaseId,
+}
+
+impl Holder {
+    fn living(&self) -> Vec<Precondition> {
+        vec![Precondition::Living { lease: self.key }]
+    }
+}
+
+impl Judge for Holder {
+    fn judge(&self, _: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+        Box::pin(async move {
+            let (root, id) = (NamespacePath::root(), leases::By::Id(self.key));
+            let key = self.edge.leases.find_now::<ApiKey>(&root, id, deadline).await?;
+            Ok(Judgement {
+                is_allowed: key.is_some(),
+                by: self.living(),
+            })
+        })
+    }
+}
+
+/// Where a call's region leads: the call is done only while it does.
+#[derive(Clone)]
+struct Leading {
+    edge: Arc<Edge>,
+    rights: ProjectRights,
+    mounted_at: StoreName,
+    store: StorePath,
+}
+
+impl Leading {
+    fn caller(&self, caller: Caller, led_by: Vec<Precondition>) -> Caller {
+        Caller {
+            basis: caller.basis.clone().and(Arc::new(self.clone()), led_by),
+            ..caller
+        }
+    }
+}
+
+impl Judge for Leading {
+    /// Whoever judges the key has just asked the other nodes.
+    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+        Box::pin(async move {
+            let led = place::led(&self.edge, &self.rights, &self.mounted_at, by, true, deadline).await?;
+            let led = led.filter(|led| led.store == self.store);
+            Ok(Judgement {
+                is_allowed: led.is_some(),
+                by: led.map_or_else(Vec::new, |led| led.by),
+            })
+        })
+    }
+}

@@ -1,0 +1,394 @@
+//! When versions end by themselves: a secret's policy for its versions, and what holds for one of them.
+
+use super::{
+    argument::{BadArgument, Reason},
+    moment::Moment,
+};
+use conclave_cluster::model::{EndAction, SecretSettings};
+use conclave_service::operations::{VersionConfiguration, VersionFacts};
+use conclave_types::object::{self, Object};
+use serde::Serialize;
+
+/// For how long a deleted version, and a secret, can be restored, in milliseconds.
+pub(super) const RESTORABLE_MS: u64 = 7 * DAY_MS;
+
+const DAY_MS: u64 = 86_400_000;
+/// A year from now may have a day more than others.
+const TIME_TO_LIVE_MS_MAX: u64 = 366 * DAY_MS;
+
+/// What becomes of a secret's versions, unless one has properties of its own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub(super) struct EphemeralPolicy {
+    #[serde(rename = "time_to_live", serialize_with = "written_seconds")]
+    time_to_live_ms: Option<u64>,
+    expires_once_accessed: bool,
+    action: OnExpiry,
+}
+
+/// When one version ends.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub(super) struct EphemeralProperties {
+    pub(super) expires_at: Option<Moment>,
+    pub(super) expires_once_accessed: bool,
+    pub(super) action: OnExpiry,
+}
+
+/// What the end does to a version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum OnExpiry {
+    Disable,
+    Delete,
+}
+
+impl OnExpiry {
+    /// What the cluster does.
+    pub(super) const fn end_action(self) -> EndAction {
+        match self {
+            Self::Disable => EndAction::Disable,
+            Self::Delete => EndAction::DeleteFor {
+                recoverable_ms: RESTORABLE_MS,
+            },
+        }
+    }
+}
+
+impl From<EndAction> for OnExpiry {
+    fn from(action: EndAction) -> Self {
+        match action {
+            EndAction::Disable => Self::Disable,
+            EndAction::Delete | EndAction::Destroy | EndAction::DeleteFor { .. } => Self::Delete,
+        }
+    }
+}
+
+impl EphemeralPolicy {
+    /// Reads what a request says in `ephemeral_policy`. Clients that were told of none send one that says nothing.
+    pub(super) fn read(policy: &Object) -> Result<Option<Self>, BadArgument> {
+        let time_to_live_ms = match field(policy, "time_to_live") {
+            None => None,
+            Some(text) => Some(time_to_live(text)?),
+        };
+        let end = End::read(policy, time_to_live_ms.is_some(), &POLICY)?;
+        Ok(end.map(|end| Self {
+            time_to_live_ms,
+            expires_once_accessed: end.once_accessed,
+            action: end.action,
+        }))
+    }
+
+    /// That of a secret, whichever API set it.
+    pub(super) fn of(settings: &SecretSettings) -> Option<Self> {
+        let ends = settings.default_lifetime_ms.is_some() || settings.default_disclosures.is_some();
+        ends.then(|| Self {
+            time_to_live_ms: settings.default_lifetime_ms,
+            expires_once_accessed: settings.default_disclosures == Some(1),
+            action: settings.default_on_end.into(),
+        })
+    }
+
+    /// Makes it, or none, that of a secret.
+    pub(super) fn set(policy: Option<Self>, settings: &mut SecretSettings) {
+        settings.default_lifetime_ms = policy.and_then(|policy| policy.time_to_live_ms);
+        settings.default_disclosures = policy.and_then(|policy| policy.expires_once_accessed.then_some(1));
+        settings.default_on_end = policy.map_or_else(EndAction::default, |policy| policy.action.end_action());
+    }
+}
+
+impl EphemeralProperties {
+    /// Reads what a request says in `ephemeral_properties`. `None`: the version does not end by itself.
+    pub(super) fn read(properties: &Object) -> Result<Option<Self>, BadArgument> {
+        const EXPIRES_AT: &str = "ephemeral_properties.expires_at";
+        let expires_at = match field(properties, "expires_at") {
+            None => None,
+            Some(text) => {
+                let read = object::text_of(text).and_then(|text| Moment::read(&text));
+                let help = "it has to be a time as in RFC 3339, like `2030-01-31T12:00:00Z`";
+                Some(read.ok_or_else(|| Reason::Format.of(EXPIRES_AT, help))?)
+            }
+        };
+        let end = End::read(properties, expires_at.is_some(), &PROPERTIES)?;
+        Ok(end.map(|end| Self {
+            expires_at,
+            expires_once_accessed: end.once_accessed,
+            action: end.action,
+        }))
+    }
+
+    /// Those of a version, whichever API set them.
+    pub(super) fn of(version: &VersionFacts) -> Option<Self> {
+        let ends = version.expires_ms.is_some() || version.disclosures_left.is_some();
+        ends.then(|| Self {
+            expires_at: version.expires_ms.map(|expires_ms| {
+                let said = Moment::read(&version.metadata.expires_at);
+                // It may have been moved since, by who does not know what was said.
+                said.filter(|said| said.time_ms == expires_ms)
+                    .unwrap_or_else(|| Moment::at(expires_ms))
+            }),
+            expires_once_accessed: version.disclosures_left.is_some_and(|left| left <= 1),
+            action: version.on_end.into(),
+        })
+    }
+
+    /// Makes them, or none, those of a version.
+    pub(super) fn set(properties: Option<&Self>, version: &mut VersionConfiguration) {
+        let expires_at = properties.and_then(|properties| properties.expires_at.as_ref());
+        version.expires_ms = expires_at.map(|moment| moment.time_ms);
+        version.metadata.expires_at = expires_at
+            .map(|moment| moment.as_str().to_owned())
+            .unwrap_or_default();
+        version.disclosures_left = match properties {
+            // One that was accessed stays so.
+            Some(properties) if properties.expires_once_accessed => {
+                Some(version.disclosures_left.map_or(1, |left| left.min(1)))
+            }
+            _ => None,
+        };
+        version.on_end =
+            properties.map_or_else(EndAction::default, |properties| properties.action.end_action());
+    }
+}
+
+/// What both of them say.
+struct End {
+    once_accessed: bool,
+    action: OnExpiry,
+}
+
+/// How the fields of one of them are called in errors.
+struct Names {
+    whole: &'static str,
+    once_accessed: &'static str,
+    action: &'static str,
+}
+
+const POLICY: Names = Names {
+    whole: "ephemeral_policy",
+    once_accessed: "ephemeral_policy.expires_once_accessed",
+    action: "ephemeral_policy.action",
+};
+const PROPERTIES: Names = Names {
+    whole: "ephemeral_properties",
+    once_accessed: "ephemeral_properties.expires_once_accessed",
+    action: "ephemeral_properties.action",
+};
+
+impl End {
+    fn read(object: &Object, ends_in_time: bool, names: &Names) -> Result<Option<Self>, BadArgument> {
+        let once_accessed = match field(object, "expires_once_accessed") {
+            None | Some("false") => false,
+            Some("true") => true,
+            Some(_) => return Err(Reason::Format.of(names.once_accessed, "it has to be true or false")),
+        };
+        const ACTIONS: &str = "it has to be `disable` or `delete`";
+        let action = match field(object, "action") {
+            None => None,
+            Some(text) => {
+                let text = object::text_of(text).ok_or_else(|| Reason::Format.of(names.action, ACTIONS))?;
+                match text.as_str() {
+                    "" | "unknown_action" => None,
+                    "disable" => Some(OnExpiry::Disable),
+                    "delete" => Some(OnExpiry::Delete),
+                    _ => return Err(Reason::Unknown.of(names.action, ACTIONS)),
+                }
+            }
+        };
+        match (ends_in_time || once_accessed, action) {
+            (false, None) => Ok(None),
+            (true, Some(action)) => Ok(Some(Self {
+                once_accessed,
+                action,
+            })),
+            (true, None) => Err(Reason::Required.of(names.action, ACTIONS)),
+            (false, Some(_)) => {
+                let help = "it has to say when versions end: after a time, once accessed, or both";
+                Err(Reason::Required.of(names.whole, help))
+            }
+        }
+    }
+}
+
+/// The JSON text of a field that says something.
+fn field<'a>(object: &'a Object, name: &str) -> Option<&'a str> {
+    object.field(name).filter(|text| *text != "null")
+}
+
+/// Reads a duration in milliseconds as Scaleway writes it: seconds, with up to nine decimals.
+fn time_to_live(json: &str) -> Result<u64, BadArgument> {
+    const ARGUMENT: &str = "ephemeral_policy.time_to_live";
+    let format = || Reason::Format.of(ARGUMENT, "it has to be a text with seconds, like `3600s`");
+    let text = object::text_of(json).ok_or_else(format)?;
+    let number = text.strip_suffix('s').ok_or_else(format)?;
+    let (negative, number) = match number.strip_prefix('-') {
+        Some(number) => (true, number),
+        None => (false, number),
+    };
+    let (seconds, decimals) = number.split_once('.').unwrap_or((number, "0"));
+    let are_digits = |text: &str| !text.is_empty() && text.bytes().all(|digit| digit.is_ascii_digit());
+    if !are_digits(seconds) || !are_digits(decimals) || decimals.len() > 9 {
+        return Err(format());
+    }
+    let (ms, finer) = decimals.split_at(decimals.len().min(3));
+    if finer.contains(|digit| digit != '0') {
+        let help = "it has to be a whole number of milliseconds";
+        return Err(Reason::Constraint.of(ARGUMENT, help));
+    }
+    let ms: u64 = format!("{ms:0<3}").parse().expect("it has three digits");
+    let seconds: Option<u64> = seconds.parse().ok();
+    let all_ms = seconds.and_then(|seconds| seconds.checked_mul(1_000)?.checked_add(ms));
+    match all_ms {
+        Some(all_ms) if !negative && (1_000..=TIME_TO_LIVE_MS_MAX).contains(&all_ms) => Ok(all_ms),
+        _ => Err(Reason::Constraint.of(ARGUMENT, "it has to be from one second to a year")),
+    }
+}
+
+#[expect(clippy::ref_option, reason = "serde hands over a field so")]
+fn written_seconds<S: serde::Serializer>(ms: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
+    let text = ms.map(|ms| match ms % 1_000 {
+        0 => format!("{}s", ms / 1_000),
+        part => format!("{}.{part:03}s", ms / 1_000),
+    });
+    text.serialize(serializer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(json: &str) -> Result<Option<EphemeralPolicy>, BadArgument> {
+        EphemeralPolicy::read(&Object::parse(json.as_bytes()).expect("it is an object"))
+    }
+
+    fn properties(json: &str) -> Result<Option<EphemeralProperties>, BadArgument> {
+        EphemeralProperties::read(&Object::parse(json.as_bytes()).expect("it is an object"))
+    }
+
+    fn with_ttl(ttl: &str) -> Result<Option<EphemeralPolicy>, BadArgument> {
+        read(&format!(r#"{{"time_to_live":{ttl},"action":"disable"}}"#))
+    }
+
+    /// The first two are what the Terraform provider sends, and what Scaleway answers.
+    #[test]
+    fn a_policy_is_answered_as_scaleway_writes_it() {
+        for (sent, answered) in [
+            (
+                r#"{"time_to_live":"1800.000000000s","expires_once_accessed":false,"action":"disable"}"#,
+                r#"{"time_to_live":"1800s","expires_once_accessed":false,"action":"disable"}"#,
+            ),
+            (
+                r#"{"time_to_live":"18000.000000000s","expires_once_accessed":true,"action":"delete"}"#,
+                r#"{"time_to_live":"18000s","expires_once_accessed":true,"action":"delete"}"#,
+            ),
+            (
+                r#"{"time_to_live":"1.5s","action":"delete"}"#,
+                r#"{"time_to_live":"1.500s","expires_once_accessed":false,"action":"delete"}"#,
+            ),
+            (
+                r#"{"time_to_live":null,"expires_once_accessed":true,"action":"disable"}"#,
+                r#"{"time_to_live":null,"expires_once_accessed":true,"action":"disable"}"#,
+            ),
+        ] {
+            let policy = read(sent).expect(sent);
+            let mut settings = SecretSettings::default();
+            EphemeralPolicy::set(policy, &mut settings);
+            assert_eq!(EphemeralPolicy::of(&settings), policy);
+            assert_eq!(serde_json::to_string(&policy).unwrap(), answered);
+        }
+    }
+
+    #[test]
+    fn a_policy_that_says_nothing_is_none() {
+        for json in [
+            "{}",
+            r#"{"time_to_live":null,"expires_once_accessed":null,"action":"unknown_action"}"#,
+            r#"{"expires_once_accessed":false,"action":""}"#,
+        ] {
+            assert_eq!(read(json), Ok(None), "{json}");
+        }
+        let mut settings = SecretSettings {
+            default_lifetime_ms: Some(1),
+            default_on_end: EndAction::Delete,
+            ..SecretSettings::default()
+        };
+        EphemeralPolicy::set(None, &mut settings);
+        assert_eq!(settings, SecretSettings::default());
+    }
+
+    #[test]
+    fn a_time_to_live_is_from_a_second_to_a_year() {
+        for ttl in ["\"1s\"", "\"1.000s\"", "\"31536000s\"", "\"31622400s\""] {
+            assert!(with_ttl(ttl).is_ok_and(|policy| policy.is_some()), "{ttl}");
+        }
+        for (ttl, reason) in [
+            ("\"0s\"", Reason::Constraint),
+            ("\"0.5s\"", Reason::Constraint),
+            ("\"-5s\"", Reason::Constraint),
+            ("\"31708800s\"", Reason::Constraint),
+            ("\"99999999999999999999s\"", Reason::Constraint),
+            ("\"1.0005s\"", Reason::Constraint),
+            ("\"\"", Reason::Format),
+            ("\"s\"", Reason::Format),
+            ("\"1h\"", Reason::Format),
+            ("\"3600\"", Reason::Format),
+            ("\"+1s\"", Reason::Format),
+            ("\"1.s\"", Reason::Format),
+            ("\"1.0000000000s\"", Reason::Format),
+            ("3600", Reason::Format),
+            ("{}", Reason::Format),
+        ] {
+            let refused = with_ttl(ttl).expect_err(ttl);
+            assert_eq!(refused.argument, "ephemeral_policy.time_to_live");
+            assert_eq!(refused.reason, reason, "{ttl}");
+        }
+    }
+
+    #[test]
+    fn what_is_missing_or_unknown_is_named() {
+        for (json, argument, reason) in [
+            (
+                r#"{"time_to_live":"5s"}"#,
+                "ephemeral_policy.action",
+                Reason::Required,
+            ),
+            (r#"{"action":"delete"}"#, "ephemeral_policy", Reason::Required),
+            (
+                r#"{"expires_once_accessed":true,"action":"destroy"}"#,
+                "ephemeral_policy.action",
+                Reason::Unknown,
+            ),
+            (
+                r#"{"expires_once_accessed":"yes","action":"delete"}"#,
+                "ephemeral_policy.expires_once_accessed",
+                Reason::Format,
+            ),
+        ] {
+            let refused = read(json).expect_err(json);
+            assert_eq!((refused.argument, refused.reason), (argument, reason));
+        }
+    }
+
+    #[test]
+    fn a_version_ends_when_it_was_told_to() {
+        let sent = r#"{"expires_at":"2030-01-31T13:00:00.25+01:00","expires_once_accessed":false,"action":"delete"}"#;
+        let read = properties(sent).expect("it is right");
+        assert_eq!(serde_json::to_string(&read).unwrap(), sent);
+        assert_eq!(properties("{}"), Ok(None));
+        let refused = properties(r#"{"expires_at":"tomorrow","action":"delete"}"#).expect_err("no time");
+        assert_eq!(refused.argument, "ephemeral_properties.expires_at");
+    }
+
+    #[test]
+    fn what_other_apis_set_is_shown() {
+        let settings = SecretSettings {
+            default_lifetime_ms: Some(60_000),
+            default_disclosures: Some(3),
+            default_on_end: EndAction::Delete,
+            ..SecretSettings::default()
+        };
+        let shown = serde_json::to_string(&EphemeralPolicy::of(&settings)).unwrap();
+        assert_eq!(
+            shown,
+            r#"{"time_to_live":"60s","expires_once_accessed":false,"action":"delete"}"#
+        );
+    }
+}

@@ -1,0 +1,124 @@
+//! Why requests are refused. `answer` has each refusal's status and body, `forms` what Scaleway's SDKs parse.
+
+mod answer;
+mod forms;
+
+use super::{
+    argument::{BadArgument, Reason},
+    caller::NotLetIn,
+    subject::Subject,
+};
+use axum::response::{IntoResponse, Response};
+use conclave_api::{
+    Answer,
+    routes::{About, Refuse, tell_later},
+};
+use conclave_server::BodyError;
+use conclave_service::operations::{Dialect, OperationError};
+use conclave_types::{name::Unsayable, object::ObjectError};
+use hyper::StatusCode;
+
+/// Why a request is not answered as asked.
+#[derive(Clone, Debug)]
+pub(super) enum Refusal {
+    /// Something that it says is not what it has to be.
+    Argument(BadArgument),
+    /// Nobody is known by what it presents, or that cannot be told now.
+    NotLetIn(NotLetIn),
+    /// Another project than the key's own.
+    OtherProject,
+    /// A secret of this name is there already.
+    Taken {
+        /// Its id; nothing for who may not see it.
+        id: String,
+        help: String,
+    },
+    /// The version's time is over, since this state time in milliseconds.
+    Expired { since_ms: u64 },
+    /// It cannot be done as things are. The help says what to do instead.
+    Precondition {
+        precondition: &'static str,
+        help: String,
+    },
+    /// There is no such path.
+    NoSuchPath,
+    /// The path is there, and has only these methods.
+    NoSuchMethod { allowed: String },
+    /// The operation was refused.
+    Operation(OperationError),
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        tell_later(self)
+    }
+}
+
+impl Refuse for Refusal {
+    const API: Dialect = Dialect::Scaleway;
+
+    fn at_entrance(status: StatusCode, message: &str) -> Answer {
+        answer::at_entrance(status, message)
+    }
+
+    fn no_such_path() -> Self {
+        Self::NoSuchPath
+    }
+
+    fn no_such_method(allowed: &str) -> Self {
+        let allowed = allowed.to_owned();
+        Self::NoSuchMethod { allowed }
+    }
+
+    fn answer(&self, about: &About) -> Answer {
+        answer::of(self, &Subject(about))
+    }
+}
+
+impl From<BadArgument> for Refusal {
+    fn from(argument: BadArgument) -> Self {
+        Self::Argument(argument)
+    }
+}
+
+impl From<NotLetIn> for Refusal {
+    fn from(refusal: NotLetIn) -> Self {
+        Self::NotLetIn(refusal)
+    }
+}
+
+impl From<OperationError> for Refusal {
+    fn from(error: OperationError) -> Self {
+        Self::Operation(error)
+    }
+}
+
+impl From<Unsayable> for Refusal {
+    fn from(unsayable: Unsayable) -> Self {
+        let (argument, help) = match unsayable {
+            Unsayable::Path(help) => ("path", help),
+            Unsayable::Name(help) => ("name", help),
+        };
+        Self::Argument(Reason::Format.of(argument, help))
+    }
+}
+
+impl From<BodyError> for Refusal {
+    fn from(error: BodyError) -> Self {
+        let reason = match error {
+            BodyError::TooLarge { .. } => Reason::Constraint,
+            BodyError::TooSlow { .. } | BodyError::Broken => Reason::Format,
+        };
+        Self::Argument(reason.of(BODY, error.to_string()))
+    }
+}
+
+impl From<ObjectError> for Refusal {
+    fn from(error: ObjectError) -> Self {
+        let help = format!("the body has to be a JSON object: {error}");
+        Self::Argument(Reason::Format.of(BODY, help))
+    }
+}
+
+/// How the body as a whole is called.
+pub(super) const BODY: &str = "body";

@@ -1,0 +1,71 @@
+//! Whoever is refused is looked up once more. A node that is behind takes a deleted key for a living one: its holder is to
+//! hear there too that nobody knows him, and not that he may not, or should have asked otherwise.
+
+use super::{
+    caller::{Denied, NotLetIn},
+    errors::Refusal,
+};
+use axum::{
+    extract::Request,
+    middleware::Next,
+    response::{IntoResponse, Response},
+};
+use conclave_api::{
+    Edge,
+    routes::{About, Refuse},
+};
+use conclave_service::{
+    leases::{ApiKey, By, Lease, Reminder},
+    operations::OperationError,
+};
+use conclave_types::name::NamespacePath;
+use hyper::{StatusCode, http::Extensions};
+use std::sync::{Arc, OnceLock};
+
+/// By which key a request's caller was known.
+#[derive(Clone, Default)]
+struct KnownBy(Arc<OnceLock<(Arc<Edge>, Lease<ApiKey>)>>);
+
+/// Notes that a request's caller is known by this key.
+pub(super) fn note(extensions: &Extensions, edge: &Arc<Edge>, key: &Lease<ApiKey>) {
+    if let Some(known_by) = extensions.get::<KnownBy>() {
+        let _ = known_by.0.set((edge.clone(), key.clone()));
+    }
+}
+
+/// Tells nobody else what is wrong with a request than who is known.
+pub(super) async fn or_unknown(mut request: Request, next: Next) -> Response {
+    let (known_by, uri) = (KnownBy::default(), request.uri().clone());
+    request.extensions_mut().insert(known_by.clone());
+    let response = next.run(request).await;
+    let status = response.status();
+    let is_refused = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
+    let Some((edge, key)) = known_by.0.get().filter(|_| is_refused) else {
+        return response;
+    };
+    let refusal = match why_dead(edge, key).await {
+        Ok(None) => return response,
+        Ok(Some(denied)) => NotLetIn::from(denied),
+        Err(error) => error.into(),
+    };
+    let about = About { action: None, uri };
+    Refusal::from(refusal).answer(&about).into_response()
+}
+
+/// `None`: the key lives.
+async fn why_dead(edge: &Edge, key: &Lease<ApiKey>) -> Result<Option<Denied>, OperationError> {
+    let (root, deadline) = (NamespacePath::root(), edge.deadline());
+    let living = edge.leases.find_now::<ApiKey>(&root, By::Id(key.id), deadline);
+    if living.await?.is_some() {
+        return Ok(None);
+    }
+    // One that was deleted has taken its reminder with it.
+    let reminder = match key.parent {
+        Some(parent) => {
+            let found = edge.leases.find::<Reminder>(&root, By::Id(parent), 0, deadline);
+            found.await?
+        }
+        None => None,
+    };
+    Ok(Some(reminder.map_or(Denied::Unknown, |_| Denied::Expired)))
+}

@@ -1,0 +1,320 @@
+//! Finding secrets: all of a project and region, or those of one folder; and by what they can be found.
+
+use super::{
+    Answered,
+    answers::{self, Known, Secret, time, uuid},
+    argument::{BadArgument, Reason},
+    caller::Call,
+    ephemeral::EphemeralPolicy,
+    errors::Refusal,
+    place::Place,
+    query::{Page, Query},
+    types::SecretType,
+};
+use conclave_service::{
+    metric_definitions,
+    operations::{Kind, OrderBy, Part, Selected, SelectedSecret, Selection},
+};
+use conclave_types::name::{Folder, Uuid};
+use serde::Serialize;
+
+pub(super) async fn secrets(call: Call, query: Query) -> Answered {
+    let place = &call.place;
+    check_project(place, &query)?;
+    let selection = Selection {
+        name: query.text("name").map(ToOwned::to_owned),
+        folder: folder(&query, "path")?,
+        is_ephemeral: query.flag("ephemeral")?,
+        is_deleted: query.flag("scheduled_for_deletion")?.unwrap_or(false),
+        ..selection(&query)?
+    };
+    let is_deleted = selection.is_deleted;
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let selected = operations
+        .select(&call.caller, &place.store, selection, deadline)
+        .await?;
+    if !is_deleted {
+        count_left_out(place, &selected);
+    }
+    let secrets = selected.secrets.iter().map(Known::from);
+    Ok(answers::one(&Secrets {
+        secrets: secrets.filter_map(|known| Secret::new(place, known)).collect(),
+        total_count: selected.total,
+    }))
+}
+
+/// First the folders of a folder, then its secrets. Two of the SDKs name no project here unless their user does.
+pub(super) async fn browse(call: Call, query: Query) -> Answered {
+    let place = &call.place;
+    names_project(place, &query)?;
+    let folder = folder(&query, "prefix")?.unwrap_or_default();
+    let (current_path, selection) = (folder.to_string(), selection(&query)?);
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let level = operations
+        .browse(&call.caller, &place.store, folder, selection, deadline)
+        .await?;
+    count_left_out(place, &level.selected);
+    let folders = level.folders.iter().map(|name| Item::of_folder(name));
+    let secrets = level.selected.secrets.iter().filter_map(Item::of_secret);
+    Ok(answers::one(&Items {
+        items: folders.chain(secrets).collect(),
+        current_path,
+        total_count: level.selected.total,
+    }))
+}
+
+pub(super) async fn tags(call: Call, query: Query) -> Answered {
+    check_project(&call.place, &query)?;
+    let page = query.page()?;
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let tags = operations.tags(&call.caller, &call.place.store, deadline).await?;
+    Ok(answers::one(&Tags {
+        tags: part_of(&tags, page),
+        total_count: tags.len(),
+    }))
+}
+
+pub(super) async fn types(call: Call, query: Query) -> Answered {
+    check_project(&call.place, &query)?;
+    call.check_key().await?;
+    let types = SecretType::ALL.map(SecretType::as_str);
+    Ok(answers::one(&Types {
+        types: part_of(&types, query.page()?),
+        total_count: types.len(),
+    }))
+}
+
+#[derive(Serialize)]
+struct Secrets<'a> {
+    secrets: Vec<Secret<'a>>,
+    total_count: usize,
+}
+
+#[derive(Serialize)]
+struct Items<'a> {
+    items: Vec<Item<'a>>,
+    current_path: String,
+    total_count: usize,
+}
+
+#[derive(Serialize)]
+struct Tags<'a> {
+    tags: &'a [String],
+    total_count: usize,
+}
+
+#[derive(Serialize)]
+struct Types<'a> {
+    types: &'a [&'static str],
+    total_count: usize,
+}
+
+/// What lies in a folder.
+#[derive(Serialize)]
+struct Item<'a> {
+    name: &'a str,
+    /// Folders are there while a secret is in them, and have no times.
+    created_at: Option<String>,
+    updated_at: Option<String>,
+    #[serde(flatten)]
+    details: Details<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Details<'a> {
+    Folder {},
+    Secret {
+        id: Uuid,
+        tags: &'a [String],
+        version_count: u32,
+        protected: bool,
+        ephemeral_policy: Option<EphemeralPolicy>,
+        #[serde(rename = "type")]
+        secret_type: &'static str,
+    },
+}
+
+impl<'a> Item<'a> {
+    const fn of_folder(name: &'a str) -> Self {
+        Self {
+            name,
+            created_at: None,
+            updated_at: None,
+            details: Details::Folder {},
+        }
+    }
+
+    /// `None`: its name cannot be said here.
+    fn of_secret(secret: &'a SelectedSecret) -> Option<Self> {
+        let (_, name) = Folder::of(&secret.name)?;
+        Some(Self {
+            name,
+            created_at: Some(time(secret.made_ms)),
+            updated_at: Some(time(secret.updated_ms)),
+            details: Details::Secret {
+                id: uuid(secret.secret),
+                tags: &secret.tags,
+                version_count: secret.version_count,
+                protected: secret.settings.protected,
+                ephemeral_policy: EphemeralPolicy::of(&secret.settings),
+                secret_type: SecretType::of_kind(&secret.kind).as_str(),
+            },
+        })
+    }
+}
+
+impl<'a> From<&'a SelectedSecret> for Known<'a> {
+    fn from(secret: &'a SelectedSecret) -> Self {
+        Self {
+            secret: secret.secret,
+            name: &secret.name,
+            made_ms: secret.made_ms,
+            updated_ms: secret.updated_ms,
+            version_count: secret.version_count as usize,
+            settings: &secret.settings,
+            deletion: secret.deletion,
+            description: &secret.description,
+            tags: secret.tags.iter().map(String::as_str).collect(),
+            kind: &secret.kind,
+            used_by: &secret.used_by,
+        }
+    }
+}
+
+/// Refuses a request that does not say whose secrets it is about.
+fn check_project(place: &Place, query: &Query) -> Result<(), Refusal> {
+    if names_project(place, query)? {
+        return Ok(());
+    }
+    let help = "name the project (project_id) or the organization (organization_id)";
+    Err(Reason::Required.of(PROJECT, help).into())
+}
+
+/// Whether a request names a project or the organization. It has to be that of its key.
+fn names_project(place: &Place, query: &Query) -> Result<bool, Refusal> {
+    let named = |argument: &'static str| {
+        let id = query.text(argument).map(str::parse::<Uuid>).transpose();
+        id.map_err(|error| Reason::Format.of(argument, error.to_string()))
+    };
+    let (project, organization) = (named(PROJECT)?, named("organization_id")?);
+    if place.is_asked(project, organization) {
+        Ok(project.is_some() || organization.is_some())
+    } else {
+        Err(Refusal::OtherProject)
+    }
+}
+
+const PROJECT: &str = "project_id";
+
+fn folder(query: &Query, argument: &'static str) -> Result<Option<Folder>, BadArgument> {
+    let folder = query.text(argument).map(Folder::new).transpose();
+    folder.map_err(|unsayable| Reason::Format.of(argument, unsayable.to_string()))
+}
+
+/// What lists and folders are asked for in the same words: tags, a type, an order and a page.
+fn selection(query: &Query) -> Result<Selection, BadArgument> {
+    let Page { skip, limit } = query.page()?;
+    let (order, is_descending) = match query.text("order_by") {
+        None | Some("name_asc") => (OrderBy::Name, false),
+        Some("name_desc") => (OrderBy::Name, true),
+        Some("created_at_asc") => (OrderBy::Made, false),
+        Some("created_at_desc") => (OrderBy::Made, true),
+        Some("updated_at_asc") => (OrderBy::Updated, false),
+        Some("updated_at_desc") => (OrderBy::Updated, true),
+        Some(_) => {
+            let help = "it is name, created_at or updated_at, each with _asc or _desc";
+            return Err(Reason::Unknown.of("order_by", help));
+        }
+    };
+    Ok(Selection {
+        tags: query.texts("tags").map(ToOwned::to_owned).collect(),
+        kind: kind(query)?,
+        part: Part {
+            order,
+            is_descending,
+            skip,
+            limit,
+        },
+        ..Selection::default()
+    })
+}
+
+/// Clients that want all types say `unknown_type`.
+fn kind(query: &Query) -> Result<Option<Kind>, BadArgument> {
+    let Some(wanted) = query.text("type").filter(|wanted| *wanted != "unknown_type") else {
+        return Ok(None);
+    };
+    let unknown = || {
+        let known = SecretType::ALL.map(SecretType::as_str).join(", ");
+        Reason::Unknown.of("type", format!("it is one of: {known}"))
+    };
+    Ok(Some(match SecretType::parse(wanted).ok_or_else(unknown)? {
+        // So is whatever another API calls its kinds.
+        SecretType::Opaque => {
+            let others = SecretType::ALL
+                .into_iter()
+                .filter(|other| *other != SecretType::Opaque);
+            Kind::IsNoneOf(others.map(|other| other.as_str().to_owned()).collect())
+        }
+        wanted => Kind::Is(wanted.as_str().to_owned()),
+    }))
+}
+
+fn part_of<T>(all: &[T], page: Page) -> &[T] {
+    let from_here = all.get(page.skip..).unwrap_or_default();
+    &from_here[..page.limit.min(from_here.len())]
+}
+
+/// Names that no path and name say are there for others, and in no list of this API.
+fn count_left_out(place: &Place, selected: &Selected) {
+    metric_definitions::show_without_path(place.project_id, &place.region, selected.left_out);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(query: &str) -> Result<Selection, BadArgument> {
+        selection(&Query::read(query))
+    }
+
+    #[test]
+    fn what_clients_send_where_nothing_is_asked_for_asks_for_nothing() {
+        let all = asked("type=unknown_type&order_by=name_asc&tags=&page_size=0").expect("it is right");
+        assert!(all.kind.is_none() && all.tags.is_empty() && !all.part.is_descending);
+        assert_eq!((all.part.order, all.part.skip), (OrderBy::Name, 0));
+    }
+
+    #[test]
+    fn opaque_is_what_is_nothing_else() {
+        let Some(Kind::IsNoneOf(others)) = asked("type=opaque").expect("it is a type").kind else {
+            panic!("kinds of other APIs are opaque too");
+        };
+        assert_eq!(others.len(), SecretType::ALL.len() - 1);
+        let of_kind = asked("type=ssh_key").expect("it is a type").kind;
+        assert!(matches!(of_kind, Some(Kind::Is(kind)) if kind == "ssh_key"));
+    }
+
+    #[test]
+    fn what_is_wrong_is_named() {
+        for (query, argument) in [
+            ("type=secret", "type"),
+            ("order_by=name", "order_by"),
+            ("page=0", "page"),
+            ("page_size=101", "page_size"),
+        ] {
+            let refused = asked(query).err().map(|refused| refused.argument);
+            assert_eq!(refused, Some(argument), "{query}");
+        }
+    }
+
+    #[test]
+    fn a_page_behind_the_last_is_empty() {
+        let all = ["a", "b", "c"];
+        let part = |skip, limit| part_of(&all, Page { skip, limit });
+        assert_eq!(part(0, 2), ["a", "b"]);
+        assert_eq!(part(2, 2), ["c"]);
+        assert_eq!(part(4, 2), [""; 0]);
+    }
+}

@@ -1,0 +1,79 @@
+//! A version's data, as a request brings it: base64, of limited size, perhaps with a checksum.
+
+use super::argument::{BadArgument, Reason};
+use conclave_api::base64_value;
+use conclave_types::plaintext::Plaintext;
+
+/// The most bytes of a version that is made by this API. Others' may be larger, and are served.
+pub(super) const DATA_BYTES_MAX: usize = 65_536;
+
+/// How requests call it.
+pub(super) const DATA: &str = "data";
+/// And its checksum.
+pub(super) const DATA_CRC32: &str = "data_crc32";
+
+/// Reads the JSON text of `data`.
+pub(super) fn read(json: &str) -> Result<Plaintext, BadArgument> {
+    let data = base64_value::read(json).ok_or_else(|| {
+        let help = "it has to be a text in standard base64, with its padding";
+        Reason::Format.of(DATA, help)
+    })?;
+    match data.len() {
+        0 => Err(Reason::Required.of(DATA, "a version has at least 1 byte")),
+        1..=DATA_BYTES_MAX => Ok(data),
+        bytes => {
+            let help = format!("it has {bytes} bytes; a version has at most {DATA_BYTES_MAX}");
+            Err(Reason::Constraint.of(DATA, help))
+        }
+    }
+}
+
+/// Whether data arrived as it was sent.
+pub(super) fn check_crc32(data: &Plaintext, expected: u32) -> Result<(), BadArgument> {
+    if crc32fast::hash(data.as_bytes()) == expected {
+        return Ok(());
+    }
+    // The right one would tell something of what was meant to be sent.
+    let help = "it is not the CRC-32 (IEEE 802.3) of the decoded data: send both again";
+    Err(Reason::Constraint.of(DATA_CRC32, help))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base64::{Engine, engine::general_purpose::STANDARD};
+
+    fn of_bytes(bytes: usize) -> Result<Plaintext, BadArgument> {
+        read(&format!("\"{}\"", STANDARD.encode(vec![7; bytes])))
+    }
+
+    #[test]
+    fn data_is_base64_of_limited_size() {
+        assert!(read("\"aGk=\"").is_ok_and(|data| data.as_bytes() == b"hi"));
+        for bytes in [1, DATA_BYTES_MAX] {
+            assert!(of_bytes(bytes).is_ok_and(|data| data.len() == bytes));
+        }
+        for (read, reason) in [
+            (of_bytes(0), Reason::Required),
+            (of_bytes(DATA_BYTES_MAX + 1), Reason::Constraint),
+            (read("\"aGk\""), Reason::Format),
+            (read("\"a-_=\""), Reason::Format),
+            (read("12"), Reason::Format),
+            (read("{}"), Reason::Format),
+        ] {
+            let Err(refused) = read else {
+                panic!("it is refused");
+            };
+            assert_eq!((refused.argument, refused.reason), (DATA, reason));
+        }
+    }
+
+    #[test]
+    fn a_checksum_is_ieees() {
+        let data = Plaintext::new(b"123456789".to_vec());
+        assert_eq!(check_crc32(&data, 0xcbf4_3926), Ok(()));
+        // That of Castagnoli.
+        let refused = check_crc32(&data, 0xe306_9283).expect_err("it is another");
+        assert_eq!(refused.argument, DATA_CRC32);
+    }
+}

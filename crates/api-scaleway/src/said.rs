@@ -1,0 +1,164 @@
+//! What a request says of a secret that is to be made or changed.
+
+use super::{
+    argument::{BadArgument, Reason},
+    body::Fields,
+    ephemeral::EphemeralPolicy,
+    errors::Refusal,
+    place::Place,
+    types::SecretType,
+};
+use conclave_service::operations::{Configuration, OperationError, SecretFacts};
+use conclave_types::name::{Folder, FullName, Uuid};
+use std::collections::BTreeSet;
+
+/// What is said of a secret that is there. What is not said stays as it is.
+pub(super) struct Said {
+    name: Option<String>,
+    folder: Option<Folder>,
+    description: Option<String>,
+    tags: Option<Vec<String>>,
+    /// The inner `None`: versions do not end by themselves.
+    ephemeral_policy: Option<Option<EphemeralPolicy>>,
+}
+
+/// A secret that is to be made.
+pub(super) struct NewSecret {
+    pub(super) name: FullName,
+    pub(super) configuration: Configuration,
+}
+
+impl NewSecret {
+    pub(super) fn read(fields: &Fields, place: &Place) -> Result<Self, Refusal> {
+        check_project(fields, place)?;
+        let said = Said::read(fields, place)?;
+        let name = said
+            .name
+            .as_deref()
+            .ok_or_else(|| Reason::Required.of("name", "a secret has a name"))?;
+        let name = place
+            .store
+            .secret(said.folder.clone().unwrap_or_default().secret(name)?);
+        let mut configuration = Configuration::default();
+        configuration.settings.protected = fields.flag("protected")?.unwrap_or_default();
+        configuration.metadata.kind = kind(fields)?.to_owned();
+        said.describe(&mut configuration);
+        Ok(Self { name, configuration })
+    }
+}
+
+impl Said {
+    pub(super) fn read(fields: &Fields, place: &Place) -> Result<Self, Refusal> {
+        // Either of both is checked by itself, so that the right one is named.
+        let check_new = |argument, folder: &Folder, name: &str| -> Result<(), Refusal> {
+            let checked = place.store.secret(folder.secret(name)?).check_new();
+            checked.map_err(|error| Reason::Format.of(argument, error.to_string()).into())
+        };
+        let name = fields.text("name")?.map(|name| name.to_string());
+        if let Some(name) = &name {
+            check_new("name", &Folder::default(), name)?;
+        }
+        let folder = fields.text("path")?.map(|path| Folder::new(&path)).transpose()?;
+        if let Some(folder) = &folder {
+            check_new("path", folder, "a")?;
+        }
+        if fields.text("key_id")?.is_some_and(|key| !key.is_empty()) {
+            let help = "there is no Key Manager here; leave it out: every secret is encrypted with the cluster's own keys";
+            return Err(Reason::Constraint.of("key_id", help).into());
+        }
+        let policy = fields.object("ephemeral_policy")?;
+        Ok(Self {
+            name,
+            folder,
+            description: fields
+                .text("description")?
+                .map(|description| description.to_string()),
+            tags: fields.texts("tags")?.map(checked_tags).transpose()?,
+            ephemeral_policy: policy.map(|policy| EphemeralPolicy::read(&policy)).transpose()?,
+        })
+    }
+
+    /// Makes the new configuration of the present one.
+    pub(super) fn apply(
+        &self,
+        place: &Place,
+        present: &SecretFacts,
+    ) -> Result<Configuration, OperationError> {
+        let mut wanted = Configuration::of(present);
+        self.describe(&mut wanted);
+        if self.name.is_some() || self.folder.is_some() {
+            let (folder, name) = Folder::of(&present.name.name).ok_or(OperationError::NotFound)?;
+            let folder = self.folder.as_ref().unwrap_or(&folder);
+            let name = folder.secret(self.name.as_deref().unwrap_or(name));
+            let name = place
+                .store
+                .secret(name.map_err(|error| OperationError::Invalid(error.to_string()))?);
+            wanted.name = Some(name).filter(|name| *name != present.name);
+        }
+        Ok(wanted)
+    }
+
+    fn describe(&self, wanted: &mut Configuration) {
+        let metadata = &mut wanted.metadata;
+        if let Some(description) = &self.description {
+            metadata.description.clone_from(description);
+        }
+        if let Some(tags) = &self.tags {
+            metadata.tags.clone_from(tags);
+        }
+        if let Some(policy) = self.ephemeral_policy {
+            EphemeralPolicy::set(policy, &mut wanted.settings);
+        }
+    }
+}
+
+/// A key makes secrets in its own project alone, which a request has to name all the same.
+fn check_project(fields: &Fields, place: &Place) -> Result<(), Refusal> {
+    const PROJECT: &str = "project_id";
+    let own = place.project_id;
+    let said = fields.text(PROJECT)?;
+    let said = said.as_ref().map_or("", |said| said.as_str());
+    if said.is_empty() {
+        let help = format!("it has to be the project's UUID; that of the API key is {own}");
+        return Err(Reason::Required.of(PROJECT, help).into());
+    }
+    let project: Uuid = said.parse().map_err(|_| {
+        let help = if said.contains('$') {
+            "a shell replaces no variable between single quotes: end them before it and go on after it, as in \
+             '{\"project_id\": \"'\"$PROJECT_ID\"'\"}'"
+        } else {
+            "it has to be a UUID"
+        };
+        Reason::Format.of(PROJECT, format!("{help}; the project of the API key is {own}"))
+    })?;
+    if place.is_asked(Some(project), None) {
+        Ok(())
+    } else {
+        Err(Refusal::OtherProject)
+    }
+}
+
+/// What other APIs know of the type. Of what may hold anything they are told none.
+fn kind(fields: &Fields) -> Result<&'static str, BadArgument> {
+    let said = fields.text("type")?;
+    let known = SecretType::parse(said.as_ref().map_or("", |said| said.as_str()));
+    match known {
+        Some(SecretType::Opaque) => Ok(""),
+        Some(known) => Ok(known.as_str()),
+        None => {
+            let known = SecretType::ALL.map(SecretType::as_str).join(", ");
+            Err(Reason::Unknown.of("type", format!("it has to be one of {known}")))
+        }
+    }
+}
+
+/// Tags stay in their order, which clients compare.
+fn checked_tags(tags: Vec<String>) -> Result<Vec<String>, BadArgument> {
+    if tags.iter().any(|tag| tag.is_empty()) {
+        return Err(Reason::Constraint.of("tags", "no tag is empty"));
+    }
+    let mut known = BTreeSet::new();
+    let is_first: Vec<bool> = tags.iter().map(|tag| known.insert(tag.as_str())).collect();
+    let tags = tags.iter().zip(is_first).filter(|(_, is_first)| *is_first);
+    Ok(tags.map(|(tag, _)| tag.clone()).collect())
+}

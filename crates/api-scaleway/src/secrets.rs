@@ -1,0 +1,170 @@
+//! Making, showing, changing and deleting secrets.
+
+use super::{
+    Answered,
+    address::OfSecret,
+    answers::{self, Secret},
+    argument::Reason,
+    body::Fields,
+    caller::Call,
+    ephemeral::RESTORABLE_MS,
+    errors::Refusal,
+    said::{NewSecret, Said},
+};
+use conclave_service::operations::{Change, Configuration, Configure, OperationError, SecretFacts, Seen};
+use conclave_types::name::{Folder, FullName};
+
+pub(super) async fn create(call: Call, fields: Fields) -> Answered {
+    let NewSecret { name, configuration } = NewSecret::read(&fields, &call.place)?;
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    match operations
+        .create(&call.caller, &name, configuration, deadline)
+        .await
+    {
+        Err(OperationError::AlreadyExists) => Err(taken(&call, &name, TAKE_ANOTHER).await),
+        made => shown(&call, &made?),
+    }
+}
+
+pub(super) async fn show(call: Call, secret: OfSecret) -> Answered {
+    shown(&call, &look(&call, secret).await?)
+}
+
+pub(super) async fn change(call: Call, secret: OfSecret, fields: Fields) -> Answered {
+    let said = Said::read(&fields, &call.place)?;
+    let configure = |present: &SecretFacts| said.apply(&call.place, present);
+    match configured(&call, secret, &configure).await {
+        Err(Refusal::Operation(OperationError::AlreadyExists)) => {
+            let present = look(&call, secret).await?.secret;
+            let name = configure(&present)?.name.unwrap_or(present.name);
+            Err(taken(&call, &name, TAKE_ANOTHER).await)
+        }
+        answered => answered,
+    }
+}
+
+/// Schedules the secret for deletion. It can be restored for seven days.
+pub(super) async fn delete(call: Call, secret: OfSecret) -> Answered {
+    let change = Change::Remove {
+        recoverable_ms: RESTORABLE_MS,
+    };
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    match operations
+        .change(&call.caller, secret.at(&call.place), change, deadline)
+        .await
+    {
+        // Whoever asks again, having heard no answer, has what they want.
+        Ok(()) | Err(OperationError::Deleted) => Ok(answers::done()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(super) async fn restore(call: Call, secret: OfSecret) -> Answered {
+    match changed(&call, secret, Change::Restore).await {
+        Err(Refusal::Operation(OperationError::AlreadyExists)) => {
+            let name = look(&call, secret).await?.secret.name;
+            Err(taken(&call, &name, "rename or delete that one first").await)
+        }
+        answered => answered,
+    }
+}
+
+pub(super) async fn protect(call: Call, secret: OfSecret) -> Answered {
+    configured(&call, secret, &protecting(true)).await
+}
+
+pub(super) async fn unprotect(call: Call, secret: OfSecret) -> Answered {
+    configured(&call, secret, &protecting(false)).await
+}
+
+/// Adds a product to the secret's `used_by`. No product runs here, so that grants nothing.
+pub(super) async fn add_owner(call: Call, secret: OfSecret, fields: Fields) -> Answered {
+    let product = product(&fields)?;
+    let add = |present: &SecretFacts| {
+        let mut wanted = Configuration::of(present);
+        let used_by = &mut wanted.metadata.used_by;
+        if let Some(product) = product.as_ref().filter(|product| !used_by.contains(product)) {
+            if used_by.len() >= OWNERS_MAX {
+                return Err(OperationError::Invalid(format!(
+                    "a secret has at most {OWNERS_MAX} owners"
+                )));
+            }
+            used_by.push(product.clone());
+        }
+        Ok(wanted)
+    };
+    configured(&call, secret, &add).await?;
+    Ok(answers::done())
+}
+
+const OWNERS_MAX: usize = 16;
+const PRODUCT_BYTES_MAX: usize = 64;
+
+/// The product that a request names. Any identifier is accepted, because the SDKs' list of products grows.
+fn product(fields: &Fields) -> Result<Option<String>, Refusal> {
+    const PRODUCT: &str = "product";
+    let product = fields
+        .text(PRODUCT)?
+        .map(|product| product.to_string())
+        .unwrap_or_default();
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+    if product.len() > PRODUCT_BYTES_MAX || !product.bytes().all(is_allowed) {
+        let help = "it has to name a product, such as `edge_services` or `s2s_vpn`";
+        return Err(Reason::Format.of(PRODUCT, help).into());
+    }
+    Ok(Some(product).filter(|product| !matches!(product.as_str(), "" | "unknown_product")))
+}
+
+fn protecting(protected: bool) -> impl Fn(&SecretFacts) -> Result<Configuration, OperationError> {
+    move |present| {
+        let mut wanted = Configuration::of(present);
+        wanted.settings.protected = protected;
+        Ok(wanted)
+    }
+}
+
+/// Makes a secret's new configuration of the present one.
+type ConfigurePresent<'a> = dyn Fn(&SecretFacts) -> Result<Configuration, OperationError> + Send + Sync + 'a;
+
+async fn configured(call: &Call, secret: OfSecret, configure: &ConfigurePresent<'_>) -> Answered {
+    let configure = |present: Option<&SecretFacts>| configure(present.ok_or(OperationError::NotFound)?);
+    let configure: &Configure<'_> = &configure;
+    changed(call, secret, Change::Configure(configure)).await
+}
+
+async fn changed(call: &Call, secret: OfSecret, change: Change<'_>) -> Answered {
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let target = secret.at(&call.place);
+    let seen = operations
+        .change_and_see(&call.caller, target, change, deadline)
+        .await?;
+    shown(call, &seen)
+}
+
+async fn look(call: &Call, secret: OfSecret) -> Result<Seen, OperationError> {
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    operations
+        .look(&call.caller, secret.at(&call.place), deadline)
+        .await
+}
+
+fn shown(call: &Call, seen: &Seen) -> Answered {
+    // What has a name that cannot be said here is not there for its users.
+    let secret = Secret::new(&call.place, seen.into()).ok_or(OperationError::NotFound)?;
+    Ok(answers::one(&secret))
+}
+
+const TAKE_ANOTHER: &str = "choose another name or path, or add a version to that secret";
+
+/// That a name is taken, by which secret, for who may see that, and what to do then.
+async fn taken(call: &Call, name: &FullName, instead: &str) -> Refusal {
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let seen = operations.look(&call.caller, name, deadline).await;
+    let id = seen.map_or_else(
+        |_| String::new(),
+        |seen| answers::uuid(seen.secret.secret).to_string(),
+    );
+    let folder = Folder::of(&name.name).map_or_else(String::new, |(folder, _)| folder.to_string());
+    let help = format!("the folder {folder} has a secret of this name: {instead}");
+    Refusal::Taken { id, help }
+}

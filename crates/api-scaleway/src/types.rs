@@ -1,0 +1,258 @@
+//! Types of secrets, and what each asks of a version's data.
+
+use super::pem;
+use conclave_types::object::{self, Object};
+use std::fmt;
+use zeroize::Zeroizing;
+
+/// What a secret holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum SecretType {
+    /// Anything.
+    Opaque,
+    /// Concatenated PEM blocks of any kind.
+    Certificate,
+    /// A flat JSON object.
+    KeyValue,
+    /// The same with a username and a password.
+    BasicCredentials,
+    /// The same with all that a client of a database needs.
+    DatabaseCredentials,
+    /// The same with a private key.
+    SshKey,
+}
+
+/// Data that is not of a secret's type. It names fields and never repeats what is in them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct NotOfType {
+    secret_type: SecretType,
+    because: String,
+}
+
+impl fmt::Display for NotOfType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the secret's type is {}: {}",
+            self.secret_type.as_str(),
+            self.because
+        )
+    }
+}
+
+impl SecretType {
+    /// All of them, in the order in which they are listed.
+    pub(super) const ALL: [Self; 6] = [
+        Self::Opaque,
+        Self::Certificate,
+        Self::KeyValue,
+        Self::BasicCredentials,
+        Self::DatabaseCredentials,
+        Self::SshKey,
+    ];
+
+    /// What a request calls it. Clients send `unknown_type`, or nothing, where their users name none.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        match text {
+            "" | "unknown_type" => Some(Self::Opaque),
+            text => Self::ALL.into_iter().find(|known| known.as_str() == text),
+        }
+    }
+
+    /// That of a secret whose metadata names this kind: other APIs may have kinds of their own.
+    pub(super) fn of_kind(kind: &str) -> Self {
+        Self::parse(kind).unwrap_or(Self::Opaque)
+    }
+
+    /// What answers call it.
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Opaque => "opaque",
+            Self::Certificate => "certificate",
+            Self::KeyValue => "key_value",
+            Self::BasicCredentials => "basic_credentials",
+            Self::DatabaseCredentials => "database_credentials",
+            Self::SshKey => "ssh_key",
+        }
+    }
+
+    /// Whether a version may have this data.
+    pub(super) fn check(self, data: &[u8]) -> Result<(), NotOfType> {
+        let checked = match self {
+            Self::Opaque => Ok(()),
+            Self::Certificate => pem::check(data).map_err(|wrong| wrong.to_string()),
+            Self::KeyValue => Flat::read(data).map(drop),
+            Self::BasicCredentials => {
+                Flat::read(data).and_then(|flat| flat.has_texts(&["username", "password"]))
+            }
+            Self::DatabaseCredentials => Flat::read(data).and_then(|flat| database(&flat)),
+            Self::SshKey => Flat::read(data).and_then(|flat| {
+                let key = flat.text("ssh_private_key")?;
+                not_empty(&key, "ssh_private_key")
+            }),
+        };
+        checked.map_err(|because| NotOfType {
+            secret_type: self,
+            because,
+        })
+    }
+}
+
+/// A JSON object whose fields are texts, numbers, `true` or `false`.
+struct Flat(Object);
+
+impl Flat {
+    fn read(data: &[u8]) -> Result<Self, String> {
+        let object = Object::parse(data)
+            .map_err(|error| format!("the data has to be a JSON object that is not nested, and {error}"))?;
+        for (name, value) in object.fields() {
+            let given = match value.as_bytes().first() {
+                Some(b'{') => "an object",
+                Some(b'[') => "a list",
+                Some(b'n') => "null",
+                _ => continue,
+            };
+            let name = shown(&name);
+            return Err(format!(
+                "{name} has to be a text, a number or a boolean, and is {given}"
+            ));
+        }
+        Ok(Self(object))
+    }
+
+    fn text(&self, name: &str) -> Result<Zeroizing<String>, String> {
+        let value = self.0.field(name).ok_or_else(|| format!("{name} is missing"))?;
+        object::text_of(value).ok_or_else(|| format!("{name} has to be a text, in quotes"))
+    }
+
+    fn has_texts(&self, names: &[&str]) -> Result<(), String> {
+        names.iter().try_for_each(|name| self.text(name).map(drop))
+    }
+}
+
+/// A field's name, where it is one: what is long may be a value that was written in the wrong place.
+fn shown(name: &str) -> String {
+    const SHOWN_MAX: usize = 64;
+    if name.len() <= SHOWN_MAX {
+        format!("{name:?}")
+    } else {
+        "a field with a long name".to_owned()
+    }
+}
+
+fn database(flat: &Flat) -> Result<(), String> {
+    flat.has_texts(&["username", "password", "host", "dbname"])?;
+    let engine = flat.text("engine")?.to_ascii_lowercase();
+    // Scaleway's databases call theirs "PostgreSQL-15" and the like, and users hand that on.
+    if engine != "other" && !engine.starts_with("postgres") && !engine.starts_with("mysql") {
+        return Err("engine has to be postgres, mysql or other".to_owned());
+    }
+    let port = flat.text("port")?;
+    let is_number = port.bytes().all(|digit| digit.is_ascii_digit()) && port.parse::<u16>().is_ok();
+    if is_number {
+        Ok(())
+    } else {
+        Err("port has to be a whole number from 0 to 65535".to_owned())
+    }
+}
+
+fn not_empty(text: &str, name: &str) -> Result<(), String> {
+    if text.trim().is_empty() {
+        return Err(format!("{name} is empty"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use SecretType::{BasicCredentials, Certificate, DatabaseCredentials, KeyValue, Opaque, SshKey};
+
+    const DATABASE: &str =
+        r#"{"engine":"mysql","username":"u","password":"p","host":"h","dbname":"d","port":"8080"}"#;
+
+    fn refusal(secret_type: SecretType, data: &str) -> String {
+        match secret_type.check(data.as_bytes()) {
+            Ok(()) => panic!("{data} is a {}", secret_type.as_str()),
+            Err(refused) => refused.to_string(),
+        }
+    }
+
+    #[test]
+    fn names_are_scaleways() {
+        for secret_type in SecretType::ALL {
+            assert_eq!(SecretType::parse(secret_type.as_str()), Some(secret_type));
+        }
+        for none in ["", "unknown_type"] {
+            assert_eq!(SecretType::parse(none), Some(Opaque));
+        }
+        for unknown in ["Opaque", "password", "opaque "] {
+            assert_eq!(SecretType::parse(unknown), None);
+            assert_eq!(SecretType::of_kind(unknown), Opaque);
+        }
+    }
+
+    /// The samples of Scaleway's page about types, and what its users make of them.
+    #[test]
+    fn what_scaleways_documents_show_is_taken() {
+        let database = DATABASE.replace("mysql", "PostgreSQL-15");
+        for (secret_type, data) in [
+            (Opaque, "\u{0} anything"),
+            (Opaque, r#"{"opaque_data": "any-data-can-go-here"}"#),
+            (
+                BasicCredentials,
+                r#"{"username": "your-username", "password": "your-password"}"#,
+            ),
+            (
+                BasicCredentials,
+                "\n{\"username\":\"\",\"password\":\"\",\"note\":1}\n",
+            ),
+            (DatabaseCredentials, DATABASE),
+            (DatabaseCredentials, &database),
+            (KeyValue, r#"{"key": "value", "toto": "titi"}"#),
+            (KeyValue, r#"{"text":"a","number":1.5e3,"boolean":true}"#),
+            (KeyValue, "{}"),
+            (SshKey, r#"{"ssh_private_key": "<ssh-private-key>"}"#),
+            (Certificate, "-----BEGIN X-----\naGk=\n-----END X-----\n"),
+        ] {
+            assert_eq!(secret_type.check(data.as_bytes()), Ok(()), "{data}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_says_which_field_is_wrong_and_no_value() {
+        let number = DATABASE.replace("\"8080\"", "8080");
+        let port = DATABASE.replace("8080", "65536");
+        let engine = DATABASE.replace("mysql", "oracle");
+        for (secret_type, data, said) in [
+            (KeyValue, r#"{"key":"value","invalid":{}}"#, "\"invalid\""),
+            (KeyValue, r#"{"a":["hunter2"]}"#, "a list"),
+            (KeyValue, r#"{"a":null}"#, "null"),
+            (KeyValue, "hunter2", "JSON"),
+            (KeyValue, r#"{"a":"1","a":"2"}"#, "same key twice"),
+            (BasicCredentials, r#"{"username":"u"}"#, "password is missing"),
+            (
+                BasicCredentials,
+                r#"{"username":"u","password":2}"#,
+                "password has to be a text",
+            ),
+            (DatabaseCredentials, "{}", "username is missing"),
+            (DatabaseCredentials, &number, "port has to be a text"),
+            (DatabaseCredentials, &port, "port has to be a whole number"),
+            (DatabaseCredentials, &engine, "engine has to be"),
+            (SshKey, r#"{"ssh_private_key":" "}"#, "ssh_private_key is empty"),
+            (
+                SshKey,
+                "-----BEGIN OPENSSH PRIVATE KEY-----",
+                "has to be a JSON object",
+            ),
+            (Certificate, "hunter2", "PEM"),
+        ] {
+            let refused = refusal(secret_type, data);
+            assert!(refused.contains(said), "{data}: {refused}");
+            assert!(refused.contains(secret_type.as_str()) && !refused.contains("hunter2"));
+        }
+        let misplaced = format!(r#"{{"{}":{{}}}}"#, "s".repeat(65));
+        assert!(refusal(KeyValue, &misplaced).contains("a field with a long name"));
+    }
+}

@@ -1,0 +1,127 @@
+//! The order in which a call is checked: HTTP method, content type, the header that no browser can send, who calls and
+//! within which limits, the body; then rights and all else in the operation.
+
+use super::{
+    errors::Failure,
+    requests::{Malformed, Request},
+};
+use axum::extract::{self, FromRequest};
+use conclave_api::{Edge, admission, body};
+use conclave_proto::setec::{NO_BROWSERS, NO_BROWSERS_VALUE};
+use conclave_server::Arrival;
+use conclave_service::operations::{Caller, Dialect};
+use hyper::{HeaderMap, Method, StatusCode, header, header::HeaderName};
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// A call whose form and caller are known.
+pub(super) struct Call {
+    pub(super) edge: Arc<Edge>,
+    pub(super) caller: Caller,
+    body: Zeroizing<Vec<u8>>,
+}
+
+impl FromRequest<Arc<Edge>> for Call {
+    type Rejection = Failure;
+
+    async fn from_request(request: extract::Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+        let (parts, _) = request.into_parts();
+        check_form(&parts.method, &parts.headers)?;
+        let arrival = Arrival::of(&parts.extensions);
+        let action = arrival.asked().action.expect("each method has one");
+        let caller = admission::admit(edge, &parts, Dialect::Setec, action).await?;
+        Ok(Self {
+            body: body::read(edge, arrival).await?,
+            edge: edge.clone(),
+            caller,
+        })
+    }
+}
+
+impl Call {
+    /// What is asked.
+    pub(super) fn request(&self) -> Result<Request, Malformed> {
+        Request::parse(&self.body)
+    }
+
+    /// Of a listing nothing need be said.
+    pub(super) fn listing(&self) -> Result<(), Malformed> {
+        Request::parse_list(&self.body)
+    }
+}
+
+/// What is wrong with a call's form, by status.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WrongForm(pub(super) StatusCode, pub(super) &'static str);
+
+pub(super) fn check_form(method: &Method, headers: &HeaderMap) -> Result<(), WrongForm> {
+    if method != Method::POST {
+        return Err(WrongForm(
+            StatusCode::BAD_REQUEST,
+            "only POST requests are allowed",
+        ));
+    }
+    let content_type = headers
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok());
+    let media_type = content_type
+        .and_then(|value| value.split(';').next())
+        .unwrap_or_default();
+    if !media_type.trim().eq_ignore_ascii_case("application/json") {
+        let message = "the content type must be application/json";
+        return Err(WrongForm(StatusCode::BAD_REQUEST, message));
+    }
+    if headers.get(NO_BROWSERS).map(|value| value.as_bytes()) != Some(NO_BROWSERS_VALUE.as_bytes()) {
+        let message = "access denied: the header Sec-X-Tailscale-No-Browsers: setec is missing";
+        return Err(WrongForm(StatusCode::FORBIDDEN, message));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hyper::header::{HeaderName, HeaderValue};
+
+    fn status(method: &str, headers: &[(&str, &str)]) -> Option<u16> {
+        let mut map = HeaderMap::new();
+        for (name, value) in headers {
+            map.append(
+                HeaderName::from_bytes(name.as_bytes()).unwrap(),
+                HeaderValue::from_str(value).unwrap(),
+            );
+        }
+        let checked = check_form(&method.parse().unwrap(), &map);
+        checked.err().map(|WrongForm(status, _)| status.as_u16())
+    }
+
+    #[test]
+    fn the_form_is_checked_in_order() {
+        let json = ("Content-Type", "application/json");
+        let marker = ("Sec-X-Tailscale-No-Browsers", "setec");
+        assert_eq!(status("POST", &[json, marker]), None);
+        assert_eq!(
+            status(
+                "POST",
+                &[("content-type", "Application/JSON; charset=utf-8"), marker]
+            ),
+            None
+        );
+        assert_eq!(status("GET", &[]), Some(400));
+        assert_eq!(status("PUT", &[json, marker]), Some(400));
+        assert_eq!(status("POST", &[marker]), Some(400));
+        assert_eq!(
+            status("POST", &[("Content-Type", "text/plain"), marker]),
+            Some(400)
+        );
+        assert_eq!(
+            status("POST", &[("Content-Type", "application/jsonp"), marker]),
+            Some(400)
+        );
+        assert_eq!(status("POST", &[json]), Some(403));
+        assert_eq!(
+            status("POST", &[json, ("Sec-X-Tailscale-No-Browsers", "yes")]),
+            Some(403)
+        );
+    }
+}

@@ -1,0 +1,187 @@
+//! Which status each failure has: 400 for requests that are wrong in themselves, 403, 404, 412 for a
+//! number that was used, 429 over a rate and 503 where too much is worked on (both ours), and 500
+//! for all else, as the document has it, with the reason in plain words and `Retry-After` where trying
+//! again may help.
+
+use super::{call::WrongForm, requests::Malformed};
+use axum::response::{IntoResponse, Response};
+use conclave_api::{Answer, admission::NotAdmitted, retry};
+use conclave_server::BodyError;
+use conclave_service::operations::OperationError;
+use hyper::StatusCode;
+
+const LOG_TARGET: &str = "conclave::api::setec::errors";
+
+/// Why a call was not done.
+pub(super) enum Failure {
+    Form(WrongForm),
+    NotAdmitted(NotAdmitted),
+    Body(BodyError),
+    Malformed(Malformed),
+    Operation(OperationError),
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        let answer = match self {
+            Self::Form(WrongForm(status, message)) => Answer::text(status, message),
+            Self::NotAdmitted(refusal) => not_admitted(&refusal),
+            Self::Body(error @ BodyError::TooSlow { .. }) => {
+                Answer::text(StatusCode::REQUEST_TIMEOUT, &error.to_string())
+            }
+            Self::Body(error) => Answer::text(StatusCode::BAD_REQUEST, &error.to_string()),
+            Self::Malformed(error) => Answer::text(StatusCode::BAD_REQUEST, &error.to_string()),
+            Self::Operation(error) => answer(&error),
+        };
+        answer.into_response()
+    }
+}
+
+impl From<WrongForm> for Failure {
+    fn from(wrong: WrongForm) -> Self {
+        Self::Form(wrong)
+    }
+}
+
+impl From<NotAdmitted> for Failure {
+    fn from(refusal: NotAdmitted) -> Self {
+        Self::NotAdmitted(refusal)
+    }
+}
+
+impl From<BodyError> for Failure {
+    fn from(error: BodyError) -> Self {
+        Self::Body(error)
+    }
+}
+
+impl From<Malformed> for Failure {
+    fn from(error: Malformed) -> Self {
+        Self::Malformed(error)
+    }
+}
+
+impl From<OperationError> for Failure {
+    fn from(error: OperationError) -> Self {
+        Self::Operation(error)
+    }
+}
+
+fn answer(error: &OperationError) -> Answer {
+    let with = |status: StatusCode| Answer::text(status, &error.to_string());
+    match error {
+        OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
+            with(StatusCode::NOT_FOUND)
+        }
+        OperationError::Denied | OperationError::Protected => with(StatusCode::FORBIDDEN),
+        OperationError::Invalid(_)
+        | OperationError::TooLarge { .. }
+        | OperationError::MetadataTooLarge { .. }
+        | OperationError::ActiveVersion
+        | OperationError::CheckAndSetRequired
+        | OperationError::NumbersExhausted => with(StatusCode::BAD_REQUEST),
+        OperationError::VersionUsed
+        | OperationError::CheckAndSet
+        | OperationError::AlreadyExists
+        | OperationError::NumbersOverlap
+        | OperationError::Deleted
+        | OperationError::NotDeleted
+        | OperationError::NotRestorable => with(StatusCode::PRECONDITION_FAILED),
+        OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
+            with(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
+        }
+        OperationError::NoMajority
+        | OperationError::OutcomeUnknown
+        | OperationError::Overloaded
+        | OperationError::Stopping
+        | OperationError::Sealed { .. }
+        | OperationError::NoSpace
+        | OperationError::AuditFull => {
+            with(StatusCode::INTERNAL_SERVER_ERROR).outage(retry::after_outage(error))
+        }
+        OperationError::PreconditionFailed(_)
+        | OperationError::Changing
+        | OperationError::JudgedAnew
+        | OperationError::NeedsUpgrade => with(StatusCode::INTERNAL_SERVER_ERROR).retry_after(retry::SOON),
+        OperationError::Damaged(reason) => {
+            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
+            Answer::text(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "internal error; the node's log says more",
+            )
+        }
+    }
+}
+
+/// The answer to a call whose body was not read.
+fn not_admitted(refusal: &NotAdmitted) -> Answer {
+    match refusal {
+        NotAdmitted::Unidentified
+        | NotAdmitted::UnknownDevice
+        | NotAdmitted::UnknownKey
+        | NotAdmitted::KeyWithoutSecrets => Answer::text(StatusCode::FORBIDDEN, &refusal.to_string()),
+        NotAdmitted::Limited(error) => answer(error),
+        NotAdmitted::Busy => {
+            Answer::text(StatusCode::SERVICE_UNAVAILABLE, &refusal.to_string()).retry_after(retry::SOON)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_seal::SealedReason;
+    use hyper::header::RETRY_AFTER;
+    use std::time::Duration;
+
+    #[test]
+    fn statuses_are_those_of_the_document() {
+        let sealed = |reason| OperationError::Sealed { reason };
+        let limited = OperationError::RateLimited {
+            retry_after: Duration::from_millis(1500),
+        };
+        let spent = OperationError::TooManyRecords {
+            retry_after: Duration::from_millis(1500),
+        };
+        for (error, status, retry) in [
+            (OperationError::NotFound, 404, None),
+            (OperationError::VersionNotFound, 404, None),
+            (OperationError::Denied, 403, None),
+            (OperationError::Invalid("x".into()), 400, None),
+            (
+                OperationError::TooLarge {
+                    size_bytes: 2,
+                    limit_bytes: 1,
+                },
+                400,
+                None,
+            ),
+            (OperationError::ActiveVersion, 400, None),
+            (OperationError::VersionUsed, 412, None),
+            (limited, 429, Some("2")),
+            (spent, 429, Some("2")),
+            (OperationError::NoMajority, 500, Some("1")),
+            (OperationError::OutcomeUnknown, 500, Some("1")),
+            (sealed(SealedReason::NoKeyConfigured), 500, Some("30")),
+            (sealed(SealedReason::Starting), 500, Some("1")),
+            (OperationError::AuditFull, 500, Some("30")),
+            (OperationError::Damaged("the path".into()), 500, None),
+        ] {
+            let answer = answer(&error);
+            assert_eq!(answer.status().as_u16(), status, "{error}");
+            let found = answer
+                .headers()
+                .get(RETRY_AFTER)
+                .map(|value| value.to_str().unwrap());
+            assert_eq!(found, retry, "{error}");
+            // Operators must be able to tell outages from damage, which has the same status.
+            assert_eq!(answer.is_outage(), status == 500 && retry.is_some(), "{error}");
+        }
+    }
+
+    #[test]
+    fn damage_is_not_described_to_callers() {
+        let answer = answer(&OperationError::Damaged("the path".into()));
+        assert!(!String::from_utf8_lossy(answer.body()).contains("the path"));
+    }
+}

@@ -1,0 +1,94 @@
+//! The eight methods.
+
+use super::{answers, call::Call, errors::Failure};
+use conclave_api::Answer;
+use conclave_cluster::command::Which;
+use conclave_service::operations::Polled;
+use conclave_types::name::StorePath;
+use hyper::StatusCode;
+
+type Answered = Result<Answer, Failure>;
+
+pub(super) async fn list(call: Call) -> Answered {
+    call.listing()?;
+    let (store, deadline) = (StorePath::setec(), call.edge.deadline());
+    let infos = call.edge.operations.list(&call.caller, &store, deadline).await?;
+    Ok(answers::list(&infos))
+}
+
+pub(super) async fn get(call: Call) -> Answered {
+    let request = call.request()?;
+    let (name, deadline) = (request.name()?, call.edge.deadline());
+    let operations = &call.edge.operations;
+    Ok(match request.optional_version() {
+        Some(have) if request.update_if_changed() => {
+            match operations.poll(&call.caller, &name, have, deadline).await? {
+                Polled::NotModified => Answer::empty(StatusCode::NOT_MODIFIED),
+                Polled::Changed(value) => answers::value(&value),
+            }
+        }
+        wanted => {
+            let which = wanted.map_or(Which::Active, Which::Number);
+            answers::value(&operations.get(&call.caller, &name, which, deadline).await?)
+        }
+    })
+}
+
+pub(super) async fn info(call: Call) -> Answered {
+    let name = call.request()?.name()?;
+    let deadline = call.edge.deadline();
+    let info = call.edge.operations.info(&call.caller, &name, deadline).await?;
+    Ok(answers::info(&info))
+}
+
+pub(super) async fn put(call: Call) -> Answered {
+    let request = call.request()?;
+    let (name, value) = (request.name()?, request.into_value());
+    let deadline = call.edge.deadline();
+    let put = call
+        .edge
+        .operations
+        .put(&call.caller, &name, value, deadline)
+        .await?;
+    Ok(answers::version(put.version))
+}
+
+pub(super) async fn create_version(call: Call) -> Answered {
+    let request = call.request()?;
+    let (name, version, value) = (request.name()?, request.version()?, request.into_value());
+    let deadline = call.edge.deadline();
+    call.edge
+        .operations
+        .create_version(&call.caller, &name, version, value, deadline)
+        .await?;
+    Ok(answers::null())
+}
+
+pub(super) async fn activate(call: Call) -> Answered {
+    let request = call.request()?;
+    let (name, version) = (request.name()?, request.version()?);
+    let deadline = call.edge.deadline();
+    call.edge
+        .operations
+        .activate(&call.caller, &name, version, deadline)
+        .await?;
+    Ok(answers::null())
+}
+
+pub(super) async fn delete(call: Call) -> Answered {
+    let name = call.request()?.name()?;
+    let deadline = call.edge.deadline();
+    call.edge.operations.delete(&call.caller, &name, deadline).await?;
+    Ok(answers::null())
+}
+
+pub(super) async fn delete_version(call: Call) -> Answered {
+    let request = call.request()?;
+    let (name, version) = (request.name()?, request.version()?);
+    let deadline = call.edge.deadline();
+    call.edge
+        .operations
+        .delete_version(&call.caller, &name, version, deadline)
+        .await?;
+    Ok(answers::null())
+}

@@ -1,0 +1,222 @@
+//! The machines that joined.
+
+use super::{
+    Answered,
+    caller::Call,
+    errors::Refusal,
+    fields::{Fields, Query},
+};
+use conclave_api::{Answer, state_time};
+use conclave_proto::tailnet_rights::{Access, Scope};
+use conclave_service::devices::{Device, KnownDevice};
+use conclave_types::name::Tags;
+use hyper::StatusCode;
+use serde::Serialize;
+use serde_json::json;
+use std::collections::BTreeMap;
+use zeroize::Zeroizing;
+
+/// A machine, as callers read it. Much of it is about a network that there is none of here, and empty.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Shown<'a> {
+    id: &'a str,
+    node_id: &'a str,
+    name: &'a str,
+    hostname: &'a str,
+    os: &'a str,
+    user: &'a str,
+    tags: &'a Tags,
+    authorized: bool,
+    is_ephemeral: bool,
+    created: String,
+    /// When its certificate does. Empty while it waits for approval.
+    expires: String,
+    addresses: [&'a str; 0],
+    client_version: &'a str,
+    update_available: bool,
+    key_expiry_disabled: bool,
+    is_external: bool,
+    blocks_incoming_connections: bool,
+    machine_key: &'a str,
+    node_key: &'a str,
+    tailnet_lock_error: &'a str,
+    tailnet_lock_key: &'a str,
+}
+
+/// So many are read at once for a listing.
+const READ_AT_ONCE: usize = 1_024;
+
+/// All machines, or those that the query selects.
+pub(super) async fn list(call: Call, query: Query) -> Answered {
+    call.require(Scope::Devices, Access::Read).await?;
+    let wanted = Wanted::read(&query)?;
+    let devices = &call.edge.devices;
+    let _turn = devices.begin_listing(&call.caller, call.edge.deadline()).await?;
+    let (mut body, mut after) = (b"{\"devices\":[".to_vec(), None::<String>);
+    loop {
+        let wanted = wanted.clone();
+        let are_wanted = move |id: &str, device: &Device| wanted.include(id, device);
+        let page = devices
+            // Each page has a request's time: a hundred thousand take longer than one.
+            .some(after.as_deref(), READ_AT_ONCE, are_wanted, call.edge.deadline())
+            .await?;
+        for device in &page.devices {
+            if !body.ends_with(b"[") {
+                body.push(b',');
+            }
+            serde_json::to_writer(&mut body, &shown(device)).expect("it has a JSON form");
+        }
+        if !page.has_more {
+            break;
+        }
+        after = page.devices.last().map(|known| known.device.name.clone());
+    }
+    body.extend_from_slice(b"]}");
+    Ok(Answer::json_bytes(StatusCode::OK, Zeroizing::new(body)))
+}
+
+pub(super) async fn show(call: Call) -> Answered {
+    call.require(Scope::Devices, Access::Read).await?;
+    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let device = devices.find(&call.caller, id(&call)?, deadline).await?;
+    Ok(Answer::json(StatusCode::OK, &shown(&device)))
+}
+
+/// Deletes a machine. Once that is answered, every node refuses it.
+pub(super) async fn delete(call: Call) -> Answered {
+    call.require(Scope::Devices, Access::Write).await?;
+    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    devices.delete(&call.caller, id(&call)?, deadline).await?;
+    Ok(done())
+}
+
+/// Lets a machine do what is granted to it, or no longer.
+pub(super) async fn authorize(call: Call, body: Fields) -> Answered {
+    call.require(Scope::Devices, Access::Write).await?;
+    if !body.has("authorized") {
+        return Err(Refusal::invalid("authorized", "is required: true or false"));
+    }
+    let is_authorized = body.flag("authorized")?;
+    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    devices
+        .approve(&call.caller, id(&call)?, is_authorized, deadline)
+        .await?;
+    Ok(done())
+}
+
+/// Replaces a machine's tags.
+pub(super) async fn set_tags(call: Call, body: Fields) -> Answered {
+    call.require(Scope::Devices, Access::Write).await?;
+    if !body.has("tags") {
+        return Err(Refusal::invalid(
+            "tags",
+            "is required; an empty list takes all away",
+        ));
+    }
+    let tags = body.tags("tags")?;
+    if !call.holder.may_tag(&tags) {
+        let reason = "the machine has to be given tags, and none but those of whoever tags it";
+        return Err(call.deny(reason.to_owned()).await);
+    }
+    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    devices
+        .set_tags(&call.caller, id(&call)?, &tags, deadline)
+        .await?;
+    Ok(done())
+}
+
+/// The id in the path. What can be none is nobody's, and is not looked for.
+fn id(call: &Call) -> Result<&str, Refusal> {
+    let id = Some(call.path("device")).filter(|id| Device::is_id(id));
+    id.ok_or(Refusal::NotFound("device"))
+}
+
+fn done() -> Answer {
+    Answer::json(StatusCode::OK, &json!({}))
+}
+
+fn shown(KnownDevice { id, device }: &KnownDevice) -> Shown<'_> {
+    Shown {
+        id,
+        node_id: id,
+        name: &device.name,
+        hostname: &device.name,
+        os: &device.kind,
+        user: device.owner.as_deref().unwrap_or_default(),
+        tags: &device.tags,
+        authorized: device.is_authorized(),
+        is_ephemeral: device.is_ephemeral,
+        created: state_time::in_seconds(device.made_ms),
+        expires: device.expires_ms.map_or_else(String::new, state_time::in_seconds),
+        addresses: [],
+        client_version: "",
+        update_available: false,
+        key_expiry_disabled: false,
+        is_external: false,
+        blocks_incoming_connections: false,
+        machine_key: "",
+        node_key: "",
+        tailnet_lock_error: "",
+        tailnet_lock_key: "",
+    }
+}
+
+/// Which machines a query selects: of each field that it names, one of the values.
+#[derive(Clone, Default)]
+struct Wanted(BTreeMap<Selecting, Vec<String>>);
+
+/// By what they can be selected.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Selecting {
+    Id,
+    Name,
+    Os,
+    User,
+    Tags,
+    Authorized,
+    IsEphemeral,
+}
+
+impl Wanted {
+    fn read(query: &Query) -> Result<Self, Refusal> {
+        let mut wanted = BTreeMap::<_, Vec<String>>::new();
+        for (name, value) in query.pairs() {
+            let selecting = match name {
+                // All fields that there are, are in every answer.
+                "fields" => continue,
+                "id" | "nodeId" => Selecting::Id,
+                "name" | "hostname" => Selecting::Name,
+                "os" => Selecting::Os,
+                "user" => Selecting::User,
+                "tags" => Selecting::Tags,
+                "authorized" => Selecting::Authorized,
+                "isEphemeral" => Selecting::IsEphemeral,
+                // To ignore it would be to answer with others than are meant, and somebody may delete what he reads here.
+                _ => {
+                    let help = "machines are selected by nodeId, hostname, os, user, tags, authorized and isEphemeral";
+                    return Err(Refusal::invalid("query", help));
+                }
+            };
+            wanted.entry(selecting).or_default().push(value.to_owned());
+        }
+        Ok(Self(wanted))
+    }
+
+    fn include(&self, id: &str, device: &Device) -> bool {
+        self.0.iter().all(|(selecting, values)| {
+            let is = |said: &str| values.iter().any(|value| value == said);
+            match selecting {
+                Selecting::Id => is(id),
+                Selecting::Name => values
+                    .iter()
+                    .any(|value| value.eq_ignore_ascii_case(&device.name)),
+                Selecting::Os => is(&device.kind),
+                Selecting::User => is(device.owner.as_deref().unwrap_or_default()),
+                Selecting::Tags => device.tags.iter().any(|tag| is(tag.as_str())),
+                Selecting::Authorized => is(if device.is_authorized() { "true" } else { "false" }),
+                Selecting::IsEphemeral => is(if device.is_ephemeral { "true" } else { "false" }),
+            }
+        })
+    }
+}

@@ -1,0 +1,292 @@
+//! Each refusal's status and body: `{"message": …}` always, for clients can read nothing else.
+
+use axum::response::{IntoResponse, Response};
+use conclave_api::{
+    Answer,
+    admission::NotAdmitted,
+    retry,
+    routes::{About, Refuse, tell_later},
+};
+use conclave_server::BodyError;
+use conclave_service::operations::{Dialect, OperationError};
+use conclave_types::object::ObjectError;
+use hyper::{
+    StatusCode,
+    header::{HeaderValue, WWW_AUTHENTICATE},
+};
+use serde_json::{Value, json};
+
+const LOG_TARGET: &str = "conclave::api::tailscale::errors";
+
+/// Why a request is not answered as asked. No message repeats what was presented.
+#[derive(Clone, Debug)]
+pub(super) enum Refusal {
+    /// What was presented is no key, or none any more, or none for this.
+    UnknownCaller,
+    /// The caller is known, and may not do this.
+    Denied(String),
+    /// Something that the request says is not what it has to be.
+    Field { name: &'static str, help: String },
+    /// The body is no object.
+    NoObject(ObjectError),
+    /// There is no such thing.
+    NotFound(&'static str),
+    /// There is no such path.
+    NoSuchPath,
+    /// The path is there, and has only these methods.
+    NoSuchMethod { allowed: String },
+    /// The body could not be read.
+    Body(BodyError),
+    /// The caller is over his limits, or the node is.
+    NotAdmitted(NotAdmitted),
+    /// The operation was refused.
+    Operation(OperationError),
+    /// An OAuth client gets no token.
+    Oauth { code: OauthError, help: String },
+}
+
+/// What RFC 6749 (5.2) calls refusals.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OauthError {
+    InvalidRequest,
+    InvalidClient,
+    InvalidScope,
+    UnsupportedGrantType,
+}
+
+impl Refusal {
+    /// Something that the request says is not what it has to be.
+    pub(super) fn invalid(name: &'static str, help: impl Into<String>) -> Self {
+        let help = help.into();
+        Self::Field { name, help }
+    }
+}
+
+impl OauthError {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::InvalidRequest => "invalid_request",
+            Self::InvalidClient => "invalid_client",
+            Self::InvalidScope => "invalid_scope",
+            Self::UnsupportedGrantType => "unsupported_grant_type",
+        }
+    }
+
+    fn status(self) -> StatusCode {
+        match self {
+            Self::InvalidClient => StatusCode::UNAUTHORIZED,
+            Self::InvalidRequest | Self::InvalidScope | Self::UnsupportedGrantType => StatusCode::BAD_REQUEST,
+        }
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        tell_later(self)
+    }
+}
+
+impl Refuse for Refusal {
+    const API: Dialect = Dialect::Tailscale;
+
+    fn at_entrance(status: StatusCode, message: &str) -> Answer {
+        told(status, message)
+    }
+
+    fn no_such_path() -> Self {
+        Self::NoSuchPath
+    }
+
+    fn no_such_method(allowed: &str) -> Self {
+        let allowed = allowed.to_owned();
+        Self::NoSuchMethod { allowed }
+    }
+
+    fn answer(&self, _: &About) -> Answer {
+        match self {
+            Self::UnknownCaller => unknown_caller(),
+            Self::Denied(reason) => told(StatusCode::FORBIDDEN, reason),
+            Self::Field { name, help } => told(StatusCode::BAD_REQUEST, &format!("{name}: {help}")),
+            Self::NoObject(error) => {
+                let message = format!("the body has to be a JSON object: {error}");
+                told(StatusCode::BAD_REQUEST, &message)
+            }
+            Self::NotFound(what) => told(StatusCode::NOT_FOUND, &format!("{what} not found")),
+            Self::NoSuchPath => told(StatusCode::NOT_FOUND, "there is no such path"),
+            Self::NoSuchMethod { allowed } => {
+                let message = format!("the path has these methods: {allowed}");
+                told(StatusCode::METHOD_NOT_ALLOWED, &message)
+            }
+            Self::Body(error) => of_body(*error),
+            Self::NotAdmitted(refusal) => not_admitted(refusal),
+            Self::Operation(error) => of_operation(error),
+            Self::Oauth { code, help } => {
+                let body = json!({ "message": help, "error": code.as_str(), "error_description": help });
+                challenged(code.status(), Answer::json(code.status(), &body))
+            }
+        }
+    }
+}
+
+fn unknown_caller() -> Answer {
+    let status = StatusCode::UNAUTHORIZED;
+    challenged(status, told(status, "API token invalid"))
+}
+
+/// Says to whom nobody is known by what one is.
+fn challenged(status: StatusCode, answer: Answer) -> Answer {
+    if status != StatusCode::UNAUTHORIZED {
+        return answer;
+    }
+    answer.with_header(
+        WWW_AUTHENTICATE,
+        HeaderValue::from_static("Basic realm=\"conclave\""),
+    )
+}
+
+fn of_body(error: BodyError) -> Answer {
+    let status = match error {
+        BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+        BodyError::TooSlow { .. } => StatusCode::REQUEST_TIMEOUT,
+        BodyError::Broken => StatusCode::BAD_REQUEST,
+    };
+    told(status, &error.to_string())
+}
+
+fn not_admitted(refusal: &NotAdmitted) -> Answer {
+    match refusal {
+        NotAdmitted::Unidentified
+        | NotAdmitted::UnknownDevice
+        | NotAdmitted::UnknownKey
+        | NotAdmitted::KeyWithoutSecrets => unknown_caller(),
+        NotAdmitted::Limited(error) => of_operation(error),
+        NotAdmitted::Busy => {
+            told(StatusCode::SERVICE_UNAVAILABLE, &refusal.to_string()).retry_after(retry::SOON)
+        }
+    }
+}
+
+fn of_operation(error: &OperationError) -> Answer {
+    let message = error.to_string();
+    let with = |status| told(status, &message);
+    match error {
+        OperationError::NotFound | OperationError::VersionNotFound => {
+            told(StatusCode::NOT_FOUND, "not found")
+        }
+        OperationError::Denied => with(StatusCode::FORBIDDEN),
+        OperationError::Invalid(_)
+        | OperationError::TooLarge { .. }
+        | OperationError::MetadataTooLarge { .. } => with(StatusCode::BAD_REQUEST),
+        OperationError::NotAvailable
+        | OperationError::ActiveVersion
+        | OperationError::VersionUsed
+        | OperationError::NumbersExhausted
+        | OperationError::CheckAndSet
+        | OperationError::CheckAndSetRequired
+        | OperationError::PreconditionFailed(_)
+        | OperationError::Protected
+        | OperationError::AlreadyExists
+        | OperationError::NumbersOverlap
+        | OperationError::Deleted
+        | OperationError::NotDeleted
+        | OperationError::NotRestorable => with(StatusCode::CONFLICT),
+        OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
+            with(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
+        }
+        OperationError::Sealed { .. }
+        | OperationError::NoMajority
+        | OperationError::OutcomeUnknown
+        | OperationError::Overloaded
+        | OperationError::Stopping
+        | OperationError::NoSpace
+        | OperationError::AuditFull => {
+            with(StatusCode::SERVICE_UNAVAILABLE).outage(retry::after_outage(error))
+        }
+        OperationError::JudgedAnew | OperationError::Changing | OperationError::NeedsUpgrade => {
+            with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::SOON)
+        }
+        OperationError::Damaged(reason) => {
+            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
+            let message = "internal error; the node's log says more";
+            told(StatusCode::INTERNAL_SERVER_ERROR, message)
+        }
+    }
+}
+
+fn told(status: StatusCode, message: &str) -> Answer {
+    let body: Value = json!({ "message": message });
+    Answer::json(status, &body)
+}
+
+impl From<OperationError> for Refusal {
+    fn from(error: OperationError) -> Self {
+        Self::Operation(error)
+    }
+}
+
+impl From<NotAdmitted> for Refusal {
+    fn from(refusal: NotAdmitted) -> Self {
+        Self::NotAdmitted(refusal)
+    }
+}
+
+impl From<BodyError> for Refusal {
+    fn from(error: BodyError) -> Self {
+        Self::Body(error)
+    }
+}
+
+impl From<ObjectError> for Refusal {
+    fn from(error: ObjectError) -> Self {
+        Self::NoObject(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_seal::SealedReason;
+    use hyper::header::{CONTENT_TYPE, RETRY_AFTER};
+
+    fn answer(refusal: impl Into<Refusal>) -> (u16, Value, Option<String>) {
+        let about = About {
+            action: None,
+            uri: "/api/v2/tailnet/-/keys".parse().expect("a path"),
+        };
+        let answer = refusal.into().answer(&about);
+        assert_eq!(answer.headers()[CONTENT_TYPE], "application/json");
+        let after = answer.headers().get(RETRY_AFTER);
+        let after = after.map(|after| after.to_str().expect("digits").to_owned());
+        let body: Value = serde_json::from_slice(answer.body()).expect("it is JSON");
+        assert!(body["message"].is_string(), "{body}");
+        (answer.status().as_u16(), body, after)
+    }
+
+    #[test]
+    fn every_refusal_has_a_message() {
+        let status = |refusal: Refusal| answer(refusal).0;
+        assert_eq!(status(Refusal::UnknownCaller), 401);
+        assert_eq!(status(Refusal::Denied("why".to_owned())), 403);
+        assert_eq!(status(Refusal::NoSuchPath), 404);
+        assert_eq!(status(Refusal::NotFound("key")), 404);
+        assert_eq!(status(Refusal::no_such_method("GET")), 405);
+        assert_eq!(status(BodyError::TooLarge { limit_bytes: 1 }.into()), 413);
+        let (status, body, _) = answer(Refusal::invalid("expirySeconds", "why"));
+        assert_eq!((status, &body["message"]), (400, &json!("expirySeconds: why")));
+        let sealed = OperationError::Sealed {
+            reason: SealedReason::Starting,
+        };
+        for outage in [sealed, OperationError::NoMajority, OperationError::Changing] {
+            let (status, _, after) = answer(outage);
+            assert_eq!((status, after.as_deref()), (503, Some("1")));
+        }
+    }
+
+    #[test]
+    fn oauth_clients_read_its_own_errors() {
+        let (code, help) = (OauthError::InvalidClient, "why".to_owned());
+        let (status, body, _) = answer(Refusal::Oauth { code, help });
+        let expected = json!({ "message": "why", "error": "invalid_client", "error_description": "why" });
+        assert_eq!((status, body), (401, expected));
+    }
+}

@@ -1,0 +1,189 @@
+//! What a request says, in its body and its query. Missing fields, and those that are `null`, say nothing; unknown ones are
+//! ignored, as upstream does.
+
+use super::errors::Refusal;
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use conclave_api::Edge;
+use conclave_proto::tailnet_rights::Scopes;
+use conclave_server::Arrival;
+use conclave_types::{
+    name::{Tag, Tags},
+    object::{Object, text_of},
+};
+use hyper::http::request::Parts;
+use std::{convert::Infallible, sync::Arc};
+use zeroize::Zeroizing;
+
+/// The fields of an object. A handler's last argument.
+pub(super) struct Fields(Object);
+
+/// So many bytes a body has at most.
+const BODY_BYTES_MAX: usize = 64 << 10;
+
+impl FromRequest<Arc<Edge>> for Fields {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+        let body = read_body(edge, Arrival::of(request.extensions())).await?;
+        Ok(Self(Object::parse(&body)?))
+    }
+}
+
+/// Reads a body, which is short in this API.
+pub(super) async fn read_body(edge: &Edge, arrival: &Arrival) -> Result<Zeroizing<Vec<u8>>, Refusal> {
+    let limit_bytes = BODY_BYTES_MAX.min(edge.limits.body_bytes);
+    let read = arrival.read_body(limit_bytes, edge.limits.body_timeout_ms);
+    Ok(read.await?)
+}
+
+impl Fields {
+    /// The JSON text of a field.
+    fn json(&self, name: &str) -> Option<&str> {
+        self.0.field(name).filter(|value| *value != "null")
+    }
+
+    /// Whether a field is there, whatever it says.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.field(name).is_some()
+    }
+
+    /// An object in a field.
+    pub(super) fn object(&self, name: &'static str) -> Result<Option<Self>, Refusal> {
+        if self.json(name).is_none() {
+            return Ok(None);
+        }
+        let object = self.0.object_in(name);
+        let object = object.ok_or_else(|| Refusal::invalid(name, "has to be an object"))?;
+        Ok(Some(Self(object)))
+    }
+
+    /// Yes or no; nothing said is no.
+    pub(super) fn flag(&self, name: &'static str) -> Result<bool, Refusal> {
+        match self.json(name) {
+            None | Some("false") => Ok(false),
+            Some("true") => Ok(true),
+            Some(_) => Err(Refusal::invalid(name, "has to be true or false")),
+        }
+    }
+
+    /// A text; nothing said is an empty one.
+    pub(super) fn text(&self, name: &'static str) -> Result<String, Refusal> {
+        let Some(json) = self.json(name) else {
+            return Ok(String::new());
+        };
+        let text = text_of(json).ok_or_else(|| Refusal::invalid(name, "has to be a text"))?;
+        Ok(text.to_string())
+    }
+
+    /// A whole number of seconds; nothing said is 0.
+    pub(super) fn seconds(&self, name: &'static str) -> Result<u64, Refusal> {
+        let wrong = || Refusal::invalid(name, "has to be a whole number of seconds, and not negative");
+        let json = self.json(name).unwrap_or("0");
+        json.parse().map_err(|_| wrong())
+    }
+
+    /// Tags; nothing said is none.
+    pub(super) fn tags(&self, name: &'static str) -> Result<Tags, Refusal> {
+        let tags = self.texts(name)?;
+        let tags = tags.iter().map(|text| text.parse::<Tag>());
+        let tags: Vec<Tag> = tags
+            .collect::<Result<_, _>>()
+            .map_err(|error| Refusal::invalid(name, error.to_string()))?;
+        Tags::new(tags).map_err(|error| Refusal::invalid(name, error.to_string()))
+    }
+
+    /// Scopes; nothing said is none.
+    pub(super) fn scopes(&self, name: &'static str) -> Result<Scopes, Refusal> {
+        let scopes = Scopes::read(self.texts(name)?);
+        scopes.map_err(|error| Refusal::invalid(name, error.to_string()))
+    }
+
+    fn texts(&self, name: &'static str) -> Result<Vec<String>, Refusal> {
+        let json = self.json(name).unwrap_or("[]");
+        serde_json::from_str(json).map_err(|_| Refusal::invalid(name, "has to be a list of texts"))
+    }
+}
+
+/// A request's query.
+pub(super) struct Query(Vec<(String, String)>);
+
+impl<S: Sync> FromRequestParts<S> for Query {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let query = parts.uri.query().unwrap_or_default();
+        Ok(Self(
+            form_urlencoded::parse(query.as_bytes()).into_owned().collect(),
+        ))
+    }
+}
+
+impl Query {
+    /// What it says, in its order.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Yes or no; nothing said is no.
+    pub(super) fn flag(&self, name: &'static str) -> Result<bool, Refusal> {
+        let mut said = self.0.iter().filter(|(known, _)| known == name);
+        match said.next().map(|(_, value)| value.as_str()) {
+            None | Some("false") => Ok(false),
+            Some("true") => Ok(true),
+            Some(_) => Err(Refusal::invalid(name, "has to be true or false")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fields(text: &str) -> Fields {
+        Fields(Object::parse(text.as_bytes()).expect("an object"))
+    }
+
+    #[test]
+    fn what_is_not_said_is_no_and_nothing() {
+        for text in ["{}", r#"{"a":null}"#, r#"{"b":1}"#] {
+            let fields = fields(text);
+            assert!(!fields.flag("a").expect("no"));
+            assert_eq!(fields.text("a").expect("nothing"), "");
+            assert_eq!(fields.seconds("a").expect("nothing"), 0);
+            assert!(fields.tags("a").expect("none").is_empty());
+            assert!(fields.scopes("a").expect("none").is_empty());
+            assert!(fields.object("a").expect("none").is_none());
+        }
+    }
+
+    #[test]
+    fn what_is_of_another_type_is_refused_with_the_fields_name() {
+        let refused = |result: Result<(), Refusal>, text: &str| {
+            let named = matches!(result, Err(Refusal::Field { name: "a", .. }));
+            assert!(named, "{text}");
+        };
+        for value in ["1", "\"true\"", "[]", "{}"] {
+            let text = format!(r#"{{"a":{value}}}"#);
+            refused(fields(&text).flag("a").map(drop), &text);
+        }
+        for value in [
+            "-1",
+            "1.5",
+            "1.0",
+            "1e3",
+            "\"60\"",
+            "true",
+            "99999999999999999999",
+        ] {
+            let text = format!(r#"{{"a":{value}}}"#);
+            refused(fields(&text).seconds("a").map(drop), &text);
+        }
+        for value in ["1", "\"tag:a\"", "[1]", "[null]", "[\"a\"]", "[\"tag:1\"]"] {
+            let text = format!(r#"{{"a":{value}}}"#);
+            refused(fields(&text).tags("a").map(drop), &text);
+            refused(fields(&text).scopes("a").map(drop), &text);
+        }
+        refused(fields(r#"{"a":[]}"#).object("a").map(drop), "a list");
+        refused(fields(r#"{"a":1}"#).text("a").map(drop), "a number");
+    }
+}

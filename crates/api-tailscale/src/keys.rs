@@ -1,0 +1,225 @@
+//! Making, showing, changing and deleting keys.
+
+use super::{
+    Answered,
+    caller::Call,
+    errors::Refusal,
+    fields::{Fields, Query},
+    shown_key::{KeyType, Listed, shown},
+};
+use conclave_api::Answer;
+use conclave_proto::tailnet_rights::{Access, EnrolsMachines, Scope, TailnetRights};
+use conclave_service::{
+    leases::{Allowed, ApiKey, Granted, KnownKey, Lease},
+    operations::OperationError,
+};
+use conclave_types::name::NamespacePath;
+use hyper::{
+    StatusCode,
+    header::{CACHE_CONTROL, HeaderValue},
+};
+use serde_json::json;
+use std::{ops::ControlFlow, time::Duration};
+
+/// The caller's keys that live, as far as his scopes show them; with `all=true` everybody's, and OAuth clients as well.
+pub(super) async fn list(call: Call, query: Query) -> Answered {
+    let all = query.flag("all")?;
+    let seen = KeyType::ALL.map(|kind| call.may(kind.scope(), Access::Read));
+    if !seen.contains(&true) {
+        call.require(Scope::AuthKeys, Access::Read).await?;
+    }
+    let is_listed = |key: &ApiKey| {
+        KeyType::of(key).is_some_and(|kind| {
+            let is_own = kind != KeyType::Client && key.owner == call.holder.owner;
+            (all || is_own) && call.may(kind.scope(), Access::Read)
+        })
+    };
+    let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+    leases.record_listing::<ApiKey>(&call.caller, deadline).await?;
+    let mut found = Vec::new();
+    let take = |lease: Lease<ApiKey>| {
+        if is_listed(&lease.content) {
+            found.push(KnownKey::from(lease));
+        }
+        ControlFlow::Continue(())
+    };
+    leases
+        .each::<ApiKey>(&NamespacePath::root(), None, take, deadline)
+        .await?;
+    found.sort_unstable_by(|a, b| (a.made_ms, &a.id).cmp(&(b.made_ms, &b.id)));
+    let keys: Vec<_> = found.iter().filter_map(|key| shown(key, None)).collect();
+    Ok(Answer::json(StatusCode::OK, &Listed { keys }))
+}
+
+/// Makes a key that enrols machines, or an OAuth client. Those that people call with are made by `conclave keys create-api`.
+pub(super) async fn create(call: Call, body: Fields) -> Answered {
+    let key_type = body.text("keyType")?;
+    match key_type.as_str() {
+        "" | "auth" => {
+            call.require(Scope::AuthKeys, Access::Write).await?;
+            create_auth_key(&call, &body).await
+        }
+        "client" => {
+            call.require(Scope::OauthKeys, Access::Write).await?;
+            let (description, rights) = said_of_client(&call, &body).await?;
+            let about = (call.holder.owner.clone(), description);
+            let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+            let made = leases.make_client(&call.caller, about, rights, deadline);
+            answer_with_secret(made.await?)
+        }
+        "api" => Err(Refusal::invalid(
+            "keyType",
+            "API access tokens are made by `conclave keys create-api`",
+        )),
+        "federated" => Err(Refusal::invalid(
+            "keyType",
+            "federated identities are not supported; an OAuth client (`client`) does the same with a secret",
+        )),
+        _ => Err(Refusal::invalid("keyType", "has to be auth or client")),
+    }
+}
+
+async fn create_auth_key(call: &Call, body: &Fields) -> Answered {
+    let missing = || Refusal::invalid("capabilities.devices", "is required; `{}` is enough");
+    let devices = match body.object("capabilities")? {
+        Some(capabilities) => capabilities.object("devices")?,
+        None => None,
+    };
+    let enrols = match devices.ok_or_else(missing)?.object("create")? {
+        None => EnrolsMachines::default(),
+        Some(create) => EnrolsMachines {
+            reusable: create.flag("reusable")?,
+            ephemeral: create.flag("ephemeral")?,
+            preauthorized: create.flag("preauthorized")?,
+            tags: create.tags("tags")?,
+        },
+    };
+    let (description, lifetime) = (description(body)?, lifetime(body)?);
+    let holder = &call.holder;
+    let may_tag = holder.may_tag(&enrols.tags);
+    if !may_tag {
+        let reason = "the key has to be given tags, and none but those of whoever makes it";
+        return Err(call.deny(reason.to_owned()).await);
+    }
+    let key = ApiKey {
+        owner: holder.owner.clone(),
+        description,
+        allows: Allowed::Machines(enrols),
+    };
+    let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+    answer_with_secret(leases.make_key(&call.caller, key, lifetime, deadline).await?)
+}
+
+/// What is known of a key, also for a while after its end. Every key may see itself.
+pub(super) async fn show(call: Call) -> Answered {
+    let key = find(&call, Access::Read).await?;
+    let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+    leases.record_look_at_key(&call.caller, &key, deadline).await?;
+    answer(&key)
+}
+
+/// Changes an OAuth client.
+pub(super) async fn change(call: Call, body: Fields) -> Answered {
+    if !["", "client"].contains(&body.text("keyType")?.as_str()) {
+        return Err(Refusal::invalid(
+            "keyType",
+            "only OAuth clients (`client`) can be changed",
+        ));
+    }
+    let key = find(&call, Access::Write).await?;
+    if KeyType::of(&key.key) != Some(KeyType::Client) {
+        return Err(Refusal::invalid(
+            "keyType",
+            "the key is no OAuth client, and only these can be changed",
+        ));
+    }
+    let said = said_of_client(&call, &body).await?;
+    let client = key.living.as_ref().ok_or(Refusal::NotFound("key"))?;
+    let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+    let changed = leases.change_client(&call.caller, client, said, deadline).await?;
+    answer(&changed.into())
+}
+
+/// Deletes a key. Once that is answered, no node lets its holder do anything.
+pub(super) async fn delete(call: Call) -> Answered {
+    let key = find(&call, Access::Write).await?;
+    if key.deleted_ms.is_none() {
+        let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+        leases.delete_key(&call.caller, &key, deadline).await?;
+    }
+    Ok(Answer::json(StatusCode::OK, &json!({})))
+}
+
+/// The key that the path names, if the caller's scopes reach it.
+async fn find(call: &Call, access: Access) -> Result<KnownKey, Refusal> {
+    let id = call.path("key");
+    let found = call.edge.leases.known_key(id, call.edge.deadline()).await?;
+    let kind = found.as_ref().and_then(|key| KeyType::of(&key.key));
+    let is_own = access == Access::Read && id == &*call.holder.key_id;
+    let is_reached = |kind: KeyType| call.may(kind.scope(), access);
+    if !is_own && !KeyType::ALL.into_iter().any(is_reached) {
+        // Not even whether there is such a key.
+        call.require(kind.unwrap_or(KeyType::Auth).scope(), access)
+            .await?;
+    }
+    let key = found.ok_or(Refusal::NotFound("key"))?;
+    if let Some(kind) = kind.filter(|_| !is_own) {
+        call.require(kind.scope(), access).await?;
+    }
+    Ok(key)
+}
+
+async fn said_of_client(call: &Call, body: &Fields) -> Result<(String, TailnetRights), Refusal> {
+    let rights = TailnetRights {
+        scopes: body.scopes("scopes")?,
+        tags: body.tags("tags")?,
+    };
+    let description = description(body)?;
+    if rights.scopes.is_empty() {
+        return Err(Refusal::invalid("scopes", "an OAuth client needs one at least"));
+    }
+    if rights.scopes.need_tags() && rights.tags.is_empty() {
+        let help = "the scopes auth_keys and devices:core need one at least";
+        return Err(Refusal::invalid("tags", help));
+    }
+    if !call.holder.may_give(&rights) {
+        let reason = "nobody can give an OAuth client more scopes or other tags than his own";
+        return Err(call.deny(reason.to_owned()).await);
+    }
+    Ok((description, rights))
+}
+
+fn description(body: &Fields) -> Result<String, Refusal> {
+    let description = body.text("description")?;
+    let checked = ApiKey::check_description(&description);
+    checked.map_err(|error| Refusal::invalid("description", error.to_string()))?;
+    Ok(description)
+}
+
+fn lifetime(body: &Fields) -> Result<Duration, Refusal> {
+    let longest = ApiKey::TAILNET_LIFETIME_MAX;
+    match body.seconds("expirySeconds")? {
+        0 => Ok(longest),
+        seconds if seconds <= longest.as_secs() => Ok(Duration::from_secs(seconds)),
+        _ => {
+            let help = format!("is at most {} (90 days)", longest.as_secs());
+            Err(Refusal::invalid("expirySeconds", help))
+        }
+    }
+}
+
+fn answer(key: &KnownKey) -> Answered {
+    let shown = shown(key, None).ok_or(Refusal::NotFound("key"))?;
+    Ok(Answer::json(StatusCode::OK, &shown))
+}
+
+/// The only answer that has what is presented.
+fn answer_with_secret(made: Granted<ApiKey>) -> Answered {
+    let key = KnownKey::from(made.lease);
+    let shown = shown(&key, Some(&made.bearer)).ok_or_else(|| {
+        let what = "a key was made of another kind than was asked for";
+        OperationError::Damaged(what.to_owned())
+    })?;
+    let no_store = HeaderValue::from_static("no-store");
+    Ok(Answer::json(StatusCode::OK, &shown).with_header(CACHE_CONTROL, no_store))
+}

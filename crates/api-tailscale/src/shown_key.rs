@@ -1,0 +1,141 @@
+//! Keys as callers read them, and their kinds.
+
+use conclave_api::state_time;
+use conclave_proto::tailnet_rights::Scope;
+use conclave_service::leases::{Allowed, ApiKey, KnownKey};
+use conclave_types::name::Tags;
+use serde::Serialize;
+
+/// A key, as callers read it. What there is not is left out: Go takes no empty text for a time.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Shown<'a> {
+    id: &'a str,
+    key_type: &'static str,
+    /// What is presented. Only once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<&'a str>,
+    description: &'a str,
+    created: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires: Option<String>,
+    /// From its making to its end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expiry_seconds: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revoked: Option<String>,
+    invalid: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    capabilities: Option<Capabilities<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scopes: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "are_none")]
+    tags: Option<&'a Tags>,
+    user_id: &'a str,
+}
+
+#[derive(Serialize)]
+pub(super) struct Listed<'a> {
+    pub(super) keys: Vec<Shown<'a>>,
+}
+
+#[derive(Serialize)]
+struct Capabilities<'a> {
+    devices: Devices<'a>,
+}
+
+#[derive(Serialize)]
+struct Devices<'a> {
+    create: Create<'a>,
+}
+
+#[derive(Serialize)]
+struct Create<'a> {
+    reusable: bool,
+    ephemeral: bool,
+    preauthorized: bool,
+    #[serde(skip_serializing_if = "Tags::is_empty")]
+    tags: &'a Tags,
+}
+
+fn are_none(tags: &Option<&Tags>) -> bool {
+    tags.is_none_or(Tags::is_empty)
+}
+
+/// The kinds of keys, each with the scope of whoever deals with it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyType {
+    Auth,
+    Api,
+    Client,
+}
+
+impl KeyType {
+    pub(super) const ALL: [Self; 3] = [Self::Auth, Self::Api, Self::Client];
+
+    /// `None`: it is a key of another API.
+    pub(super) fn of(key: &ApiKey) -> Option<Self> {
+        match key.allows {
+            Allowed::Project(_) => None,
+            Allowed::Machines(_) => Some(Self::Auth),
+            Allowed::Tailnet(_) => Some(Self::Api),
+            Allowed::Client(_) => Some(Self::Client),
+        }
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Auth => "auth",
+            Self::Api => "api",
+            Self::Client => "client",
+        }
+    }
+
+    pub(super) fn scope(self) -> Scope {
+        match self {
+            Self::Auth => Scope::AuthKeys,
+            Self::Api => Scope::ApiAccessTokens,
+            Self::Client => Scope::OauthKeys,
+        }
+    }
+}
+
+/// `None`: it is another API's.
+pub(super) fn shown<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Option<Shown<'a>> {
+    let kind = KeyType::of(&key.key)?;
+    let rights = match &key.key.allows {
+        Allowed::Tailnet(rights) => Some(rights),
+        Allowed::Client(client) => Some(&client.rights),
+        Allowed::Project(_) | Allowed::Machines(_) => None,
+    };
+    let capabilities = match &key.key.allows {
+        Allowed::Machines(enrols) => Some(Capabilities {
+            devices: Devices {
+                create: Create {
+                    reusable: enrols.reusable,
+                    ephemeral: enrols.ephemeral,
+                    preauthorized: enrols.preauthorized,
+                    tags: &enrols.tags,
+                },
+            },
+        }),
+        _ => None,
+    };
+    Some(Shown {
+        id: &key.id,
+        key_type: kind.as_str(),
+        key: secret,
+        description: &key.key.description,
+        created: state_time::in_seconds(key.made_ms),
+        expires: key.ends_ms.map(state_time::in_seconds),
+        expiry_seconds: key
+            .ends_ms
+            .map(|ends_ms| ends_ms.saturating_sub(key.made_ms) / 1_000),
+        revoked: key.deleted_ms.map(state_time::in_seconds),
+        invalid: key.living.is_none(),
+        capabilities,
+        scopes: rights.map(|rights| rights.scopes.texts().collect()),
+        tags: rights.map(|rights| &rights.tags),
+        user_id: key.key.owner.as_deref().unwrap_or_default(),
+    })
+}

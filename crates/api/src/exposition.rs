@@ -1,0 +1,85 @@
+//! What a scrape gets. How something stands is looked up when it is asked for; only what happens is counted
+//! as it happens, so that metrics cost requests next to nothing.
+
+use super::Edge;
+use conclave_audit::AuditRoom;
+use conclave_process::telemetry;
+use conclave_server::Tls;
+use conclave_service::metric_definitions as metrics;
+use metrics_exporter_prometheus::PrometheusHandle;
+use std::{sync::Arc, time::Duration};
+use tokio::time::interval;
+use tokio_util::sync::CancellationToken;
+
+/// How often durations that were noted are counted into their buckets: until then each takes memory.
+const COUNT_EVERY: Duration = Duration::from_secs(5);
+
+/// The metrics of this process.
+pub struct Exposition {
+    prometheus: PrometheusHandle,
+    process: metrics_process::Collector,
+    tls: Arc<Tls>,
+}
+
+impl Exposition {
+    pub(crate) fn new(prometheus: PrometheusHandle, tls: Arc<Tls>) -> Self {
+        let process = metrics_process::Collector::default();
+        process.describe();
+        Self {
+            prometheus,
+            process,
+            tls,
+        }
+    }
+
+    /// The names in the API's certificate: scrapers ask this node by them as well.
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.tls.in_use().names.clone()
+    }
+
+    /// Keeps memory bounded though nobody scrapes, until `stop` is cancelled.
+    pub(crate) async fn keep_small(&self, stop: CancellationToken) {
+        let mut ticks = interval(COUNT_EVERY);
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                _ = ticks.tick() => self.prometheus.run_upkeep(),
+            }
+        }
+    }
+
+    fn look_up(&self, edge: &Edge) {
+        let Edge {
+            cluster,
+            sealer,
+            streams,
+            ..
+        } = edge;
+        metrics::show_node(&cluster.status().borrow());
+        let data_key_made_ms = sealer.data_key_made_ms();
+        metrics::show_seal(&sealer.status().borrow(), data_key_made_ms);
+        metrics::show_certificate(self.tls.in_use().expires);
+        metrics::show_log(telemetry::dropped_lines());
+        metrics::show_streams(streams.count(), streams.lag_records());
+        // Damage is found, and told, by the node itself.
+        if let Ok(room) = AuditRoom::of(&cluster.view()) {
+            metrics::show_audit(&room);
+        }
+        cluster.show_metrics();
+        self.process.collect();
+    }
+}
+
+impl Edge {
+    /// All metrics in Prometheus's text format. `None`: looking them up panicked.
+    pub(crate) async fn metrics(self: &Arc<Self>) -> Option<String> {
+        let edge = self.clone();
+        // It asks the databases and the file system.
+        tokio::task::spawn_blocking(move || {
+            edge.exposition.look_up(&edge);
+            edge.exposition.prometheus.render()
+        })
+        .await
+        .ok()
+    }
+}

@@ -1,0 +1,162 @@
+//! How many keys that are nobody's one source may present. To look for one costs a question to the other nodes, and whoever
+//! guesses would have them busy with it. Only misses count: who has a key is not held up by its own joining, however many
+//! machines it brings.
+
+use super::Edge;
+use conclave_cluster::model::LeaseId;
+use conclave_identity::source_of;
+use conclave_service::operations::OperationError;
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+/// How long a node waits to apply a credential that another node may just have issued.
+const REPLICATION_WAIT: Duration = Duration::from_millis(100);
+
+/// Decides whether a token or key may be looked up. The caller [counts](Guesses::count) it if it is unknown.
+///
+/// An address over its limit causes no read barrier. Its valid credentials still work, because they are found in this node's
+/// own state: many clients can share the address of one that is misconfigured.
+pub async fn allow_lookup(
+    edge: &Edge,
+    presented: &[u8],
+    from: IpAddr,
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    let Err(limited) = edge.guesses.allow(from) else {
+        return Ok(());
+    };
+    let lease = LeaseId(edge.sealer.keyring_by(deadline).await?.lease_id(presented));
+    if is_valid_locally(edge, lease)? {
+        return Ok(());
+    }
+    sleep(REPLICATION_WAIT).await;
+    if is_valid_locally(edge, lease)? {
+        Ok(())
+    } else {
+        Err(limited)
+    }
+}
+
+fn is_valid_locally(edge: &Edge, lease: LeaseId) -> Result<bool, OperationError> {
+    let view = edge.cluster.view();
+    let found = view.lease(lease, view.time_ms())?;
+    Ok(found.is_some_and(|found| found.is_living))
+}
+
+/// Counts misses by [source](source_of).
+pub struct Guesses {
+    per_s: f64,
+    sources: Mutex<HashMap<IpAddr, Missed>>,
+}
+
+/// What is not forgiven yet.
+struct Missed {
+    keys: f64,
+    as_of: Instant,
+}
+
+impl Guesses {
+    /// So many seconds' misses may come at once.
+    const AT_ONCE_S: f64 = 10.0;
+    /// Sources that are remembered. Beyond, those are forgotten first that rested longest.
+    const REMEMBERED: usize = 16_384;
+
+    /// With so many a second.
+    pub fn new(per_s: u32) -> Self {
+        Self {
+            per_s: f64::from(per_s.max(1)),
+            sources: Mutex::default(),
+        }
+    }
+
+    /// Whether somebody there may have one more key looked for.
+    ///
+    /// # Errors
+    /// Too many were nobody's.
+    pub fn allow(&self, from: IpAddr) -> Result<(), OperationError> {
+        self.allow_at(from, Instant::now())
+    }
+
+    /// It was nobody's.
+    pub fn count(&self, from: IpAddr) {
+        self.count_at(from, Instant::now());
+    }
+
+    fn allow_at(&self, from: IpAddr, now: Instant) -> Result<(), OperationError> {
+        let sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let missed = sources.get(&source_of(from));
+        let excess =
+            missed.map_or(0.0, |missed| self.left_of(missed, now)) + 1.0 - self.per_s * Self::AT_ONCE_S;
+        if excess > 0.0 {
+            let retry_after = Duration::from_secs_f64((excess / self.per_s).ceil());
+            return Err(OperationError::RateLimited { retry_after });
+        }
+        Ok(())
+    }
+
+    fn count_at(&self, from: IpAddr, now: Instant) {
+        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let source = source_of(from);
+        if sources.len() >= Self::REMEMBERED && !sources.contains_key(&source) {
+            sources.retain(|_, missed| self.left_of(missed, now) > 0.0);
+            let longest = sources.iter().min_by_key(|(_, missed)| missed.as_of);
+            if sources.len() >= Self::REMEMBERED
+                && let Some(longest) = longest.map(|(source, _)| *source)
+            {
+                sources.remove(&longest);
+            }
+        }
+        let missed = sources.entry(source).or_insert(Missed {
+            keys: 0.0,
+            as_of: now,
+        });
+        *missed = Missed {
+            keys: self.left_of(missed, now) + 1.0,
+            as_of: now,
+        };
+    }
+
+    fn left_of(&self, missed: &Missed, now: Instant) -> f64 {
+        let since_s = now.saturating_duration_since(missed.as_of).as_secs_f64();
+        (missed.keys - since_s * self.per_s).max(0.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whoever_guesses_is_told_when_to_come_back_and_others_are_unhurt() {
+        let (guesses, began) = (Guesses::new(2), Instant::now());
+        let (guesser, other) = ("192.0.2.1".parse().unwrap(), "192.0.2.2".parse().unwrap());
+        let mut missed = 0;
+        let wait = loop {
+            match guesses.allow_at(guesser, began) {
+                Ok(()) => guesses.count_at(guesser, began),
+                Err(OperationError::RateLimited { retry_after }) => break retry_after,
+                Err(error) => panic!("{error}"),
+            }
+            missed += 1;
+        };
+        assert_eq!(missed, 20);
+        assert!(guesses.allow_at(other, began).is_ok());
+        assert!(guesses.allow_at(guesser, began + wait).is_ok());
+        assert!(wait <= Duration::from_secs(1), "{wait:?}");
+    }
+
+    #[test]
+    fn no_more_sources_are_remembered_than_there_is_room_for() {
+        let (guesses, began) = (Guesses::new(1), Instant::now());
+        for number in 0..u32::try_from(Guesses::REMEMBERED).unwrap() + 10 {
+            let now = began + Duration::from_micros(number.into());
+            guesses.count_at(IpAddr::from(number.to_be_bytes()), now);
+        }
+        assert_eq!(guesses.sources.lock().unwrap().len(), Guesses::REMEMBERED);
+    }
+}

@@ -1,0 +1,24 @@
+//! What all HTTP APIs share: the router state ([`Edge`]), the middleware around each route, authentication of a request,
+//! the limit on failed attempts, and request and response bodies.
+//!
+//! May depend on `conclave-server`, `conclave-service` and the crates below them. It knows no particular API.
+
+pub mod admission;
+mod answer;
+pub mod base64_value;
+pub mod body;
+mod edge;
+pub mod entering;
+mod exposition;
+pub mod guesses;
+pub mod keyed;
+pub mod nested;
+pub mod retry;
+pub mod routes;
+pub mod state_time;
+
+pub use answer::Answer;
+pub use body::Body;
+pub use edge::{Edge, NotReloaded};
+pub use exposition::Exposition;
+pub use guesses::Guesses;

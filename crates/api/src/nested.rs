@@ -1,0 +1,82 @@
+//! A router below a prefix, whose dialect sees its own paths alone, and answers everything there.
+//!
+//! `LIST`, `SCAN` and `HELP`, which Vault's clients may send, are no methods that routers know: they arrive as `GET` with
+//! `list=true` and the like, which means the same there.
+
+use super::entering::{Answering, Entering};
+use axum::{Router, extract::Request, response::Response, routing::future::RouteFuture};
+use futures::{
+    FutureExt, TryFutureExt,
+    future::{NeverError, UnwrapOrElse},
+};
+use hyper::{Method, Uri, http::uri::PathAndQuery};
+use std::{
+    convert::Infallible,
+    task::{Context, Poll},
+};
+use tower::Service;
+
+/// The router, to be nested as a service.
+#[derive(Clone)]
+pub struct Nested {
+    pub(super) entering: Entering,
+    /// Whether a request only asks how the node stands: then it comes in by whatever name it asks for.
+    pub(super) is_by_any_name: fn(&Uri) -> bool,
+    pub(super) router: Router,
+}
+
+impl Service<Request> for Nested {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = NeverError<Answering<UnwrapOrElse<RouteFuture<Infallible>, fn(Infallible) -> Response>>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: Request) -> Self::Future {
+        let asked = match request.method().as_str() {
+            "LIST" => Some("list=true"),
+            "SCAN" => Some("scan=true"),
+            "HELP" => Some("help=1"),
+            _ => None,
+        };
+        if let Some(uri) = asked.and_then(|asked| asking(request.uri(), asked)) {
+            *request.method_mut() = Method::GET;
+            *request.uri_mut() = uri;
+        }
+        let never: fn(Infallible) -> Response = |never| match never {};
+        let entering = Entering {
+            by_any_name: (self.is_by_any_name)(request.uri()),
+            ..self.entering
+        };
+        entering
+            .enter(request, |request| self.router.call(request).unwrap_or_else(never))
+            .never_error()
+    }
+}
+
+/// `None`: it would be too long.
+fn asking(uri: &Uri, asked: &str) -> Option<Uri> {
+    let query = uri.query().map_or_else(String::new, |query| format!("&{query}"));
+    let path_and_query = format!("{}?{asked}{query}", uri.path());
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(PathAndQuery::try_from(path_and_query).ok()?);
+    Uri::from_parts(parts).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_query_stays() {
+        for (asked, arrives) in [
+            ("/secret/metadata/a%2Fb", "/secret/metadata/a%2Fb?list=true"),
+            ("/x?after=a&limit=1", "/x?list=true&after=a&limit=1"),
+            ("https://node:8200/x", "https://node:8200/x?list=true"),
+        ] {
+            assert_eq!(asking(&asked.parse().unwrap(), "list=true").unwrap(), arrives);
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! The cluster's time, as answers have it.
+
+use jiff::Timestamp;
+
+/// A state time in milliseconds. What lies beyond all calendars is their end.
+pub fn timestamp(time_ms: u64) -> Timestamp {
+    let time = i64::try_from(time_ms).ok();
+    let time = time.and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or(Timestamp::MAX)
+}
+
+/// The same as RFC 3339 has it, in whole seconds.
+pub fn in_seconds(time_ms: u64) -> String {
+    format!("{:.0}", timestamp(time_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_has_begun_or_not() {
+        assert_eq!(in_seconds(1_639_092_159_999), "2021-12-09T23:22:39Z");
+        assert_eq!(timestamp(u64::MAX), Timestamp::MAX);
+    }
+}

@@ -1,0 +1,63 @@
+//! The `audit.at_limit` setting: what happens when the audit log reaches its size limit.
+//!
+//! It has a crate of its own because both the client and `conclave-cluster` need it, and neither may depend on the other.
+//!
+//! May depend on no other Conclave crate, and no cipher.
+
+use serde::{Deserialize, Serialize};
+use std::{fmt, str::FromStr};
+
+/// What happens at the audit's limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AtAuditLimit {
+    /// The oldest records are pruned, with a record of the gap.
+    #[default]
+    PruneOldest,
+    /// Disclosures are refused until the limit is raised.
+    RefuseDisclosures,
+    /// The oldest records are pruned that are archived, and no others; where that leaves no room, disclosures are
+    /// refused.
+    PruneArchived,
+}
+
+const ALL: [AtAuditLimit; 3] = [
+    AtAuditLimit::PruneOldest,
+    AtAuditLimit::RefuseDisclosures,
+    AtAuditLimit::PruneArchived,
+];
+
+impl fmt::Display for AtAuditLimit {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::PruneOldest => "prune-oldest",
+            Self::RefuseDisclosures => "refuse-disclosures",
+            Self::PruneArchived => "prune-archived",
+        })
+    }
+}
+
+impl FromStr for AtAuditLimit {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        ALL.into_iter()
+            .find(|known| known.to_string() == text)
+            .ok_or_else(|| "prune-oldest, refuse-disclosures or prune-archived".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn its_words_are_the_same_everywhere() {
+        for at_limit in ALL {
+            let word = at_limit.to_string();
+            assert_eq!(serde_json::to_value(at_limit).unwrap(), word);
+            assert_eq!(word.parse(), Ok(at_limit));
+        }
+        assert!("prune".parse::<AtAuditLimit>().is_err());
+    }
+}

@@ -1,0 +1,259 @@
+//! Who wanted what of what, in the words of policies: the same of every record, whichever API it came by. Where somebody was
+//! asked to decide, his words count; else they follow from the rest of the record.
+
+use super::{AuditEntry, PlainRecord};
+use conclave_cluster::model::{Action, OutcomeKind};
+use conclave_identity::{Decision, Effect};
+use conclave_types::name::StorePath;
+
+/// An access, as policies speak of it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Access {
+    /// Who asked.
+    pub subject: String,
+    /// What for.
+    pub purpose: String,
+    /// Whether that was allowed.
+    pub effect: Effect,
+}
+
+/// Which accesses are wanted; what is left open matches all.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct AccessFilter {
+    /// Of this subject.
+    pub subject: Option<String>,
+    /// For this purpose.
+    pub purpose: Option<String>,
+    /// With this effect.
+    pub effect: Option<Effect>,
+}
+
+/// What records of deletions say that can be undone: of whole secrets this alone, of versions behind [`DELETED`].
+pub const RECOVERABLY: &str = "recoverably";
+const DELETED: &str = "deleted, ";
+const DELETE: &str = "delete";
+
+/// What policies call each action. Deletions that can be undone are [`DELETE`].
+const PURPOSES: [(Action, &str); Action::ALL.len()] = [
+    (Action::Get, "read"),
+    (Action::Info, "read_metadata"),
+    (Action::List, "read_metadata"),
+    (Action::Put, "write"),
+    (Action::CreateVersion, "write"),
+    (Action::Activate, "write"),
+    (Action::DeleteVersion, "destroy_versions"),
+    (Action::Delete, "destroy_versions"),
+    (Action::Restore, "undelete"),
+    (Action::Move, "write"),
+    (Action::Configure, "write"),
+    (Action::Reseal, "operate"),
+    (Action::AuditRead, "operate"),
+    (Action::Operate, "operate"),
+    (Action::Login, "login"),
+    (Action::Prune, "operate"),
+    (Action::Grant, "login"),
+    (Action::Redeem, "login"),
+    (Action::Renew, "login"),
+    (Action::Refill, "login"),
+    (Action::Revoke, "login"),
+];
+
+impl AuditEntry {
+    /// The access that it records. `None`: it is nobody's, or cannot be opened.
+    pub fn access(&self) -> Option<Access> {
+        let plain = self.plain()?;
+        if let Some(decision) = &plain.decision {
+            return Some(Access {
+                subject: decision.subject.clone(),
+                purpose: decision.purpose.clone(),
+                effect: self.effect_of(decision),
+            });
+        }
+        let (_, subject) = plain.principal.split_once(':').unwrap_or(("", &plain.principal));
+        let purpose = match self.action {
+            Action::Delete | Action::DeleteVersion if can_be_undone(plain) => DELETE,
+            action => {
+                let purpose = PURPOSES.iter().find(|(known, _)| *known == action);
+                purpose.map_or("operate", |(_, purpose)| purpose)
+            }
+        };
+        Some(Access {
+            subject: subject.to_owned(),
+            purpose: purpose.to_owned(),
+            effect: self.effect_after(Effect::Permit),
+        })
+    }
+
+    /// The canonical URI of what it was about: the one that was asked for, where somebody decided about that; else the one by
+    /// which it is asked for now, for records name stores and not where these are mounted. `mount_of` says that. `None`: it
+    /// has none.
+    pub fn resource_ref(&self, mount_of: impl Fn(&StorePath) -> Option<String>) -> Option<String> {
+        let plain = self.plain()?;
+        if let Some(decision) = &plain.decision {
+            return Some(decision.resource_ref.clone());
+        }
+        let mount = mount_of(&plain.store_path()?)?;
+        Some(match &plain.name {
+            Some(name) => format!("openbao+kv2://{mount}/{name}"),
+            None => format!("openbao+kv2://{mount}"),
+        })
+    }
+
+    fn plain(&self) -> Option<&PlainRecord> {
+        self.plain.as_ref().ok()?.as_ref()
+    }
+
+    /// What became of a decision: what it permitted may have been refused for another reason, as a right that was taken away
+    /// meanwhile.
+    pub fn effect_of(&self, decision: &Decision) -> Effect {
+        self.effect_after(decision.effect)
+    }
+
+    fn effect_after(&self, effect: Effect) -> Effect {
+        match (effect, self.outcome) {
+            (Effect::Permit, OutcomeKind::Denied) => Effect::Deny,
+            (effect, _) => effect,
+        }
+    }
+}
+
+/// Whether the record of a secret's deletion says so in our words. A user's may stand behind them, and in all other records.
+fn can_be_undone(plain: &PlainRecord) -> bool {
+    let detail = plain.detail.as_deref().filter(|_| plain.name.is_some());
+    let verb = detail.and_then(|detail| detail.split(':').next());
+    verb.is_some_and(|verb| verb.strip_prefix(DELETED).unwrap_or(verb) == RECOVERABLY)
+}
+
+impl AccessFilter {
+    /// Whether it wants everything.
+    pub fn is_open(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether it wants this record.
+    pub fn wants(&self, entry: &AuditEntry) -> bool {
+        if self.is_open() {
+            return true;
+        }
+        let is = |wanted: &Option<String>, said: &str| wanted.as_deref().is_none_or(|wanted| wanted == said);
+        entry.access().is_some_and(|access| {
+            is(&self.subject, &access.subject)
+                && is(&self.purpose, &access.purpose)
+                && self.effect.is_none_or(|effect| effect == access.effect)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_cluster::model::AuditKey;
+    use serde_json::{Value, json};
+
+    /// A record of this action, about a secret of setec's store unless these fields say something else.
+    fn record(action: Action, fields: Value) -> AuditEntry {
+        let mut plain = json!({
+            "api": "vault", "format": 2, "name": "app", "namespace": "", "node": "n1", "principal": "cn:ann",
+            "remote": "192.0.2.7:4711", "request_id": "r-1", "store": "secret",
+        });
+        let said = fields.as_object().expect("an object").clone();
+        plain.as_object_mut().expect("an object").extend(said);
+        AuditEntry {
+            key: AuditKey {
+                index: 1,
+                position: 0,
+                step: 0,
+            },
+            time_ms: 1,
+            action,
+            outcome: OutcomeKind::Done,
+            version: None,
+            lease: None,
+            node_id: 1,
+            attempts: 1,
+            plain: Ok(Some(serde_json::from_value(plain).expect("a record"))),
+            doubt: None,
+        }
+    }
+
+    #[test]
+    fn only_our_own_words_say_that_a_deletion_can_be_undone() {
+        let nothing = Value::Null;
+        for (action, name, detail, purpose) in [
+            (Action::Delete, json!("app"), json!(RECOVERABLY), "delete"),
+            (
+                Action::DeleteVersion,
+                json!("app"),
+                json!("deleted, recoverably: version 1, 2"),
+                "delete",
+            ),
+            (Action::Delete, json!("app"), nothing.clone(), "destroy_versions"),
+            (
+                Action::DeleteVersion,
+                json!("app"),
+                json!("destroyed: version 1"),
+                "destroy_versions",
+            ),
+            // Names that users chose.
+            (
+                Action::Delete,
+                nothing.clone(),
+                json!("ACL policy recoverably"),
+                "destroy_versions",
+            ),
+            (
+                Action::DeleteVersion,
+                json!("app"),
+                json!("to recoverably"),
+                "destroy_versions",
+            ),
+            (Action::Move, json!("app"), json!("to recoverably"), "write"),
+            (Action::Configure, json!("app"), json!(RECOVERABLY), "write"),
+            (Action::Get, json!(RECOVERABLY), json!(RECOVERABLY), "read"),
+        ] {
+            let record = record(action, json!({ "name": name, "detail": detail }));
+            let access = record.access().expect("it is somebody's");
+            assert_eq!(access.purpose, purpose, "{action:?} {detail}");
+            let wanted = AccessFilter {
+                purpose: Some(DELETE.to_owned()),
+                ..AccessFilter::default()
+            };
+            assert_eq!(wanted.wants(&record), purpose == DELETE, "{action:?} {detail}");
+        }
+    }
+
+    #[test]
+    fn secrets_are_named_by_where_their_store_is_mounted_or_as_they_were_asked_for() {
+        let mounts = |store: &StorePath| {
+            let is_there = store.namespace.as_str().is_empty();
+            let mount = match store.store.as_str() {
+                "secret" => "secret",
+                "kv_7f3a" => "team",
+                _ => return None,
+            };
+            is_there.then(|| mount.to_owned())
+        };
+        let decision = json!({
+            "decided_by": "grants", "decision_id": "r-1", "effect": "permit", "purpose": "read",
+            "resource_ref": "openbao+kv2://before/app", "subject": "ann",
+        });
+        for (fields, expected) in [
+            (json!({}), Some("openbao+kv2://secret/app")),
+            (json!({ "store": "kv_7f3a" }), Some("openbao+kv2://team/app")),
+            (
+                json!({ "store": "kv_7f3a", "name": null }),
+                Some("openbao+kv2://team"),
+            ),
+            (
+                json!({ "store": "kv_7f3a", "decision": decision }),
+                Some("openbao+kv2://before/app"),
+            ),
+            (json!({ "store": "kv_gone" }), None),
+            (json!({ "namespace": "team~1" }), None),
+            (json!({ "namespace": null, "store": null, "name": null }), None),
+        ] {
+            let found = record(Action::Get, fields.clone()).resource_ref(mounts);
+            assert_eq!(found.as_deref(), expected, "{fields}");
+        }
+    }
+}

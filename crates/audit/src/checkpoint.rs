@@ -1,0 +1,470 @@
+//! Checkpoints: the roots of the audit's tree and of the map of places, signed, in C2SP's formats
+//! (tlog-checkpoint and signed-note), so that existing verifiers and witnesses can read them.
+//!
+//! ```text
+//! conclave/0123456789abcdef0123456789abcdef     the log: the id of its keyring, or of the cluster after a restore
+//! 4711                                          how many records
+//! <root of the tree, base64>
+//! entry 1234                                    the log's entry after which it was so
+//! time_ms 1797600000000                         that entry's time, in milliseconds since 1970
+//! places <root of the map of places, base64>
+//! first 300                                     the first record that is left
+//! gone_until_ms 1797000000000                   until then records were pruned, or are older than the tree; 0: none
+//! backup <SHA-256, base64>                      only at the end of a backup: the hash of all before
+//! continues conclave/89abcdef…:4000             only after a restore: it begins with so many records of that log
+//!
+//! — conclave/0123456789abcdef0123456789abcdef <signature>
+//! — conclave/0123456789abcdef0123456789abcdef/node-1 <signature>
+//! — conclave/0123456789abcdef0123456789abcdef/node-2 <signature>
+//! ```
+//!
+//! The log itself signs first, as C2SP wants it, with a key that follows from the keyring, and then each node with a
+//! key of its own. Only the nodes' keys tell one unsealed node from a majority.
+
+use super::log::{Continued, Log};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use conclave_cluster::audit::{HASH_BYTES, KeptRoots};
+use conclave_seal::{Key, Keyring};
+use ed25519_dalek::{Signer, SigningKey};
+use signed_note::{Note, NoteError, Signature, StandardVerifier, Verifier, VerifierList};
+use std::collections::BTreeSet;
+use tlog_tiles::{Checkpoint as TreeHead, Hash};
+
+/// A tree that somebody signed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Checkpoint {
+    /// Which log it is of.
+    pub origin: String,
+    /// The entry after which it was so.
+    pub entry: u64,
+    /// Sizes and hashes.
+    pub roots: KeptRoots,
+    /// SHA-256 of the backup of that moment, where it was signed at its end.
+    pub backup: Option<[u8; 32]>,
+    /// The logs that it goes on from.
+    pub continues: Vec<Continued>,
+}
+
+/// A key that signs checkpoints.
+pub struct CheckpointKey {
+    name: String,
+    key: SigningKey,
+}
+
+/// Why a checkpoint is not believed.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckpointError {
+    /// It is not written as a checkpoint is.
+    #[error("it is no checkpoint of a Conclave cluster")]
+    Malformed,
+    /// A key is not written as verifier keys are.
+    #[error("{0:?} is no verifier key, as `conclave audit key` prints it")]
+    Key(String),
+    /// No key is one of its log.
+    #[error(
+        "it is of the log {origin:?}, and the key {key:?} is not; after a restore a log has a new name and new keys"
+    )]
+    OtherLog { origin: String, key: String },
+    /// Too few of those signed it whose keys are given.
+    #[error("{signed} of the {known} whose keys are given signed it; a majority must")]
+    Unsigned { signed: usize, known: usize },
+    /// A signature is not that of the key which it names.
+    #[error("a signature is wrong: {0}")]
+    Forged(String),
+}
+
+impl Checkpoint {
+    /// What a cluster has to sign after an entry.
+    pub fn new(log: &Log, entry: u64, roots: KeptRoots) -> Self {
+        Self {
+            origin: log.name.clone(),
+            entry,
+            roots,
+            backup: None,
+            continues: log.continues.clone(),
+        }
+    }
+
+    /// The same at the end of a backup of that moment, of which all before has this SHA-256.
+    pub fn of_backup(self, sha256: [u8; 32]) -> Self {
+        let backup = Some(sha256);
+        Self { backup, ..self }
+    }
+
+    /// Reads a note that a majority of the nodes signed whose verifier keys are given. Those of other logs do not count:
+    /// whoever verifies what was signed before a restore and since has the keys of both. Several keys of one name stand
+    /// for one node, which got a new one. The log's own key counts only where it is given alone: every node has it.
+    pub fn open(note: &str, keys: &[String]) -> Result<Self, CheckpointError> {
+        let note = Note::from_bytes(note.as_bytes()).map_err(|_| CheckpointError::Malformed)?;
+        let checkpoint = Self::read(note.text()).ok_or(CheckpointError::Malformed)?;
+        // As files and programs hand them over, with an empty last line.
+        let keys: BTreeSet<&str> = keys.iter().map(|key| key.trim()).collect();
+        let keys = keys.into_iter().filter(|key| !key.is_empty());
+        let (mut known, mut other) = (BTreeSet::new(), None);
+        let mut verifiers: Vec<Box<dyn Verifier>> = Vec::new();
+        for key in keys {
+            let verifier = StandardVerifier::new(key).map_err(|_| CheckpointError::Key(key.to_owned()))?;
+            // Else whoever signs could name any signer as the log, which is left out below.
+            if log_of(verifier.name()) != checkpoint.origin {
+                other = Some(verifier.name().to_owned());
+                continue;
+            }
+            known.insert(verifier.name().to_owned());
+            verifiers.push(Box::new(verifier));
+        }
+        if let Some(key) = other.filter(|_| known.is_empty()) {
+            let origin = checkpoint.origin;
+            return Err(CheckpointError::OtherLog { origin, key });
+        }
+        if known.len() > 1 {
+            known.remove(&checkpoint.origin);
+        }
+        let signatures = match note.verify(&VerifierList::new(verifiers)) {
+            Ok((verified, _)) => verified,
+            Err(NoteError::UnverifiedNote) => Vec::new(),
+            Err(error) => return Err(CheckpointError::Forged(error.to_string())),
+        };
+        let signers: BTreeSet<&str> = signatures.iter().map(Signature::name).collect();
+        let signed = known
+            .iter()
+            .filter(|name| signers.contains(name.as_str()))
+            .count();
+        if signed * 2 <= known.len() {
+            let known = known.len();
+            return Err(CheckpointError::Unsigned { signed, known });
+        }
+        Ok(checkpoint)
+    }
+
+    /// Reads a note whoever signed it: for what needs no trust.
+    pub fn read_unverified(note: &str) -> Result<Self, CheckpointError> {
+        let note = Note::from_bytes(note.as_bytes()).map_err(|_| CheckpointError::Malformed)?;
+        Self::read(note.text()).ok_or(CheckpointError::Malformed)
+    }
+
+    fn read(text: &[u8]) -> Option<Self> {
+        let head = TreeHead::from_bytes(text).ok()?;
+        let mut lines = head.extension().lines();
+        let mut value = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ');
+        let (entry, time_ms, places) = (value("entry")?, value("time_ms")?, value("places")?);
+        let (first, gone_until_ms) = (value("first")?, value("gone_until_ms")?);
+        let (mut backup, mut continues) = (None, Vec::new());
+        for line in lines {
+            match line.split_once(' ') {
+                Some(("backup", hash)) => backup = BASE64_STANDARD.decode(hash).ok(),
+                Some(("continues", continued)) => {
+                    let (log, records) = continued.rsplit_once(':')?;
+                    continues.push(Continued {
+                        log: log.to_owned(),
+                        records: records.parse().ok()?,
+                    });
+                }
+                _ => {}
+            }
+        }
+        Some(Self {
+            backup: backup.and_then(|hash| hash.try_into().ok()),
+            continues,
+            origin: head.origin().to_owned(),
+            entry: entry.parse().ok()?,
+            roots: KeptRoots {
+                time_ms: time_ms.parse().ok()?,
+                size: head.size(),
+                first: first.parse().ok()?,
+                gone_until_ms: gone_until_ms.parse().ok()?,
+                tree: head.hash().0,
+                places: BASE64_STANDARD.decode(places).ok()?.try_into().ok()?,
+            },
+        })
+    }
+
+    /// The note with these signatures.
+    pub fn note(&self, signatures: &[Signature]) -> String {
+        let note = Note::new(&self.text(), signatures).expect("the text is short and well-formed");
+        String::from_utf8(note.to_bytes()).expect("a note is text")
+    }
+
+    /// What is signed.
+    pub(super) fn text(&self) -> Vec<u8> {
+        let KeptRoots {
+            time_ms,
+            size,
+            first,
+            gone_until_ms,
+            tree,
+            places,
+        } = self.roots;
+        let places = BASE64_STANDARD.encode::<[u8; HASH_BYTES]>(places);
+        let mut extension = format!(
+            "entry {}\ntime_ms {time_ms}\nplaces {places}\nfirst {first}\ngone_until_ms {gone_until_ms}\n",
+            self.entry
+        );
+        if let Some(backup) = self.backup {
+            extension += &format!("backup {}\n", BASE64_STANDARD.encode(backup));
+        }
+        for Continued { log, records } in &self.continues {
+            extension += &format!("continues {log}:{records}\n");
+        }
+        TreeHead::new(&self.origin, size, Hash(tree), &extension)
+            .expect("the origin and these lines are well-formed")
+            .to_bytes()
+    }
+}
+
+impl CheckpointKey {
+    /// The key of the log with this name. Every unsealed node has it, with the keyring.
+    pub fn of_log(keyring: &Keyring, log: &str) -> Self {
+        Self::from_seed(keyring, log, keyring.checkpoint_seed())
+    }
+
+    /// Those that signed as the log before their keys leaked and were replaced.
+    pub fn former_of_log(keyring: &Keyring, log: &str) -> Vec<Self> {
+        let seeds = keyring.former_checkpoint_seeds().into_iter();
+        seeds.map(|seed| Self::from_seed(keyring, log, seed)).collect()
+    }
+
+    /// No key signs for two logs.
+    fn from_seed(keyring: &Keyring, log: &str, seed: Key) -> Self {
+        let seed = if log == log_name(keyring) {
+            seed
+        } else {
+            seed.mac(&[b"conclave checkpoint key 2\0", log.as_bytes()]).into()
+        };
+        Self::new(log.to_owned(), &seed)
+    }
+
+    /// The key that follows from a seed. The name has neither spaces nor a plus.
+    pub fn new(name: String, seed: &Key) -> Self {
+        let key = SigningKey::from_bytes(seed.as_bytes());
+        Self { name, key }
+    }
+
+    /// What a verifier is given.
+    pub fn verifier_key(&self) -> String {
+        signed_note::new_ed25519_verifier_key(&self.name, &self.key.verifying_key())
+    }
+
+    /// Signs a checkpoint.
+    pub fn sign(&self, checkpoint: &Checkpoint) -> Signature {
+        /// Ed25519, in signed notes.
+        const ALGORITHM: u8 = 1;
+        let key = [&[ALGORITHM][..], self.key.verifying_key().as_bytes()].concat();
+        let id = signed_note::key_id(&self.name, &key);
+        let signature: ed25519_dalek::Signature = self.key.sign(&checkpoint.text());
+        Signature::new(self.name.clone(), id, signature.to_vec()).expect("a key's name is valid")
+    }
+}
+
+/// The first name of a cluster's log of records, which its streams keep.
+pub fn log_name(keyring: &Keyring) -> String {
+    let id: String = keyring.id().iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("conclave/{id}")
+}
+
+/// The name of a node's key in a log with this name.
+pub(super) fn node_key_name(log: &str, node: &str) -> String {
+    format!("{log}/{node}")
+}
+
+/// The log that a key's name belongs to: its own, or that of one of its nodes.
+fn log_of(key_name: &str) -> &str {
+    let end = key_name.match_indices('/').nth(1);
+    end.map_or(key_name, |(end, _)| &key_name[..end])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROOTS: KeptRoots = KeptRoots {
+        time_ms: 1_797_600_000_000,
+        size: 4711,
+        first: 300,
+        gone_until_ms: 1_797_000_000_000,
+        tree: [1; 32],
+        places: [2; 32],
+    };
+
+    fn of_node(keyring: &Keyring, node: &str) -> CheckpointKey {
+        CheckpointKey::new(node_key_name(&log_name(keyring), node), &Key::random())
+    }
+
+    fn of_log(keyring: &Keyring) -> CheckpointKey {
+        CheckpointKey::of_log(keyring, &log_name(keyring))
+    }
+
+    fn open(note: &str, keys: &[&CheckpointKey]) -> Result<Checkpoint, CheckpointError> {
+        let keys: Vec<String> = keys.iter().map(|key| key.verifier_key()).collect();
+        Checkpoint::open(note, &keys)
+    }
+
+    fn unsigned(opened: Result<Checkpoint, CheckpointError>) -> (usize, usize) {
+        match opened {
+            Err(CheckpointError::Unsigned { signed, known }) => (signed, known),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn it_is_believed_with_its_key_only() {
+        let (keyring, other) = (Keyring::generate(), Keyring::generate());
+        let (key, other) = (of_log(&keyring), of_log(&other));
+        let checkpoint = Checkpoint::new(&Log::first(&keyring), 12, ROOTS);
+        let note = checkpoint.note(&[key.sign(&checkpoint)]);
+        assert_eq!(open(&note, &[&key, &key]).unwrap(), checkpoint);
+        let of_backup = checkpoint.clone().of_backup([3; 32]);
+        let signed = of_backup.note(&[key.sign(&of_backup)]);
+        assert_eq!(open(&signed, &[&key]).unwrap(), of_backup);
+        let of_other = open(&note, &[&other]);
+        assert!(
+            matches!(of_other, Err(CheckpointError::OtherLog { .. })),
+            "{of_other:?}"
+        );
+        let altered = note.replace("4711", "4712");
+        assert!(matches!(open(&altered, &[&key]), Err(CheckpointError::Forged(_))));
+        assert!(matches!(
+            open("garbage", &[&key]),
+            Err(CheckpointError::Malformed)
+        ));
+        assert!(matches!(
+            Checkpoint::open(&note, &["garbage".to_owned()]),
+            Err(CheckpointError::Key(_))
+        ));
+    }
+
+    #[test]
+    fn a_majority_of_the_nodes_has_to_sign() {
+        let keyring = Keyring::generate();
+        let log = of_log(&keyring);
+        let of_node = |node| of_node(&keyring, node);
+        let (one, two, three) = (of_node("one"), of_node("two"), of_node("three"));
+        let all = [&log, &one, &two, &three];
+        let checkpoint = Checkpoint::new(&Log::first(&keyring), 12, ROOTS);
+        let signed_by = |keys: &[&CheckpointKey]| {
+            let signatures: Vec<Signature> = keys.iter().map(|key| key.sign(&checkpoint)).collect();
+            checkpoint.note(&signatures)
+        };
+        assert!(open(&signed_by(&all), &all).is_ok());
+        assert!(open(&signed_by(&[&one, &three]), &all).is_ok());
+        // Whoever controls one node has the log's key and that node's.
+        assert_eq!(unsigned(open(&signed_by(&[&log, &one]), &all)), (1, 3));
+        assert_eq!(unsigned(open(&signed_by(&[&log]), &all)), (0, 3));
+
+        // Two nodes lost their disks. All keys together verify what was signed before and since.
+        let (new_two, new_three) = (of_node("two"), of_node("three"));
+        let since = signed_by(&[&log, &one, &new_two, &new_three]);
+        assert_eq!(unsigned(open(&since, &all)), (1, 3));
+        let ever = [&log, &one, &two, &three, &new_two, &new_three];
+        assert!(open(&since, &ever).is_ok() && open(&signed_by(&all), &ever).is_ok());
+    }
+
+    /// A node that names another one as the log would have the log's key, which it has too, count in its place.
+    #[test]
+    fn nobody_else_passes_for_the_log() {
+        let keyring = Keyring::generate();
+        let log = of_log(&keyring);
+        let of_node = |node| of_node(&keyring, node);
+        let (liar, two, three) = (of_node("liar"), of_node("two"), of_node("three"));
+        let log_name = log_name(&keyring);
+        for origin in [
+            node_key_name(&log_name, "two"),
+            "conclave".to_owned(),
+            format!("{log_name}/"),
+        ] {
+            let made_up = Checkpoint {
+                origin,
+                ..Checkpoint::new(&Log::first(&keyring), 12, ROOTS)
+            };
+            let note = made_up.note(&[log.sign(&made_up), liar.sign(&made_up)]);
+            for keys in [&[&log, &liar, &two, &three][..], &[&log, &liar]] {
+                let refused = open(&note, keys);
+                assert!(
+                    matches!(refused, Err(CheckpointError::OtherLog { .. })),
+                    "{refused:?}"
+                );
+            }
+        }
+    }
+
+    /// A history that one node made up: what the others signed of their own cannot be carried over.
+    #[test]
+    fn another_history_gathers_no_majority() {
+        let keyring = Keyring::generate();
+        let log = of_log(&keyring);
+        let of_node = |node| of_node(&keyring, node);
+        let (liar, two, three) = (of_node("liar"), of_node("two"), of_node("three"));
+        let all = [&log, &liar, &two, &three];
+        let real = Checkpoint::new(&Log::first(&keyring), 12, ROOTS);
+        let made_up = Checkpoint::new(
+            &Log::first(&keyring),
+            12,
+            KeptRoots {
+                tree: [3; 32],
+                ..ROOTS
+            },
+        );
+        let mut signatures = vec![log.sign(&made_up), liar.sign(&made_up)];
+        assert_eq!(unsigned(open(&made_up.note(&signatures), &all)), (1, 3));
+        signatures.extend([two.sign(&real), three.sign(&real)]);
+        let forged = open(&made_up.note(&signatures), &all);
+        assert!(matches!(forged, Err(CheckpointError::Forged(_))), "{forged:?}");
+    }
+
+    /// Whoever verifies what was signed before a restore and since has the keys of both logs, whatever the nodes are
+    /// called.
+    #[test]
+    fn keys_of_a_log_from_before_a_restore_do_not_count() {
+        let keyring = Keyring::generate();
+        let first = Log::first(&keyring);
+        let restored = Log {
+            name: "conclave/00112233445566778899aabbccddeeff".to_owned(),
+            continues: vec![Continued {
+                log: first.name.clone(),
+                records: 4000,
+            }],
+        };
+        let nodes = |log: &Log, names: [&str; 3]| {
+            let key = |node| CheckpointKey::new(node_key_name(&log.name, node), &Key::random());
+            names.map(key)
+        };
+        let before = nodes(&first, ["one", "two", "three"]);
+        for names in [["one", "two", "three"], ["dr-1", "dr-2", "dr-3"]] {
+            let since = nodes(&restored, names);
+            let keys = [
+                &of_log(&keyring),
+                &before[0],
+                &before[1],
+                &before[2],
+                &CheckpointKey::of_log(&keyring, &restored.name),
+                &since[0],
+                &since[1],
+                &since[2],
+            ];
+            for (log, signers) in [(&first, &before), (&restored, &since)] {
+                let checkpoint = Checkpoint::new(log, 12, ROOTS);
+                let signed_by = |signers: &[CheckpointKey]| {
+                    let signatures: Vec<Signature> =
+                        signers.iter().map(|key| key.sign(&checkpoint)).collect();
+                    open(&checkpoint.note(&signatures), &keys)
+                };
+                assert_eq!(signed_by(&signers[..2]).unwrap(), checkpoint);
+                assert_eq!(unsigned(signed_by(&signers[..1])), (1, 3));
+            }
+        }
+        assert_ne!(
+            of_log(&keyring).verifier_key().split('+').next_back(),
+            CheckpointKey::of_log(&keyring, &restored.name)
+                .verifier_key()
+                .split('+')
+                .next_back(),
+            "no key signs for two logs"
+        );
+    }
+
+    #[test]
+    fn a_rotation_keeps_the_logs_key() {
+        let keyring = Keyring::generate();
+        let next = keyring.with_next_term();
+        assert_eq!(of_log(&keyring).verifier_key(), of_log(&next).verifier_key());
+    }
+}

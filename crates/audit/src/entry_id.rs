@@ -1,0 +1,38 @@
+//! The id of an audit entry as text, which is also the cursor of listings.
+
+use conclave_cluster::model::AuditKey;
+
+/// Where a record lies, as text: its id.
+pub fn written(key: &AuditKey) -> String {
+    format!("{}-{}-{}", key.index, key.position, key.step)
+}
+
+/// The inverse.
+pub fn read(text: &str) -> Option<AuditKey> {
+    let mut parts = text.split('-');
+    let key = AuditKey {
+        index: parts.next()?.parse().ok()?,
+        position: parts.next()?.parse().ok()?,
+        step: parts.next()?.parse().ok()?,
+    };
+    parts.next().is_none().then_some(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn cursors_come_back(index: u64, position: u32, step: u16) {
+            let key = AuditKey { index, position, step };
+            prop_assert_eq!(read(&written(&key)), Some(key));
+        }
+
+        #[test]
+        fn garbage_is_no_cursor(text in "[^0-9]*") {
+            prop_assert_eq!(read(&text), None);
+        }
+    }
+}

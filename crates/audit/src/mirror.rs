@@ -1,0 +1,560 @@
+//! A mirror of the log: a folder with the newest checkpoint and the tree in tiles, as C2SP's tlog-tiles has them.
+//! Any static web server can serve it, and whoever verifies with it asks the cluster nothing.
+//!
+//! The invariant: the checkpoint is replaced last, and only by one that continues it. By then every tile that its
+//! tree needs, and the cluster still has, is on the disk, and was checked against the one above it. What a run that
+//! was cut off left behind is checked again by the next.
+
+use super::{
+    Checkpoint, CheckpointError, no_later_one,
+    tile_path::{FULL_WIDTH, tile_path},
+};
+use conclave_cluster::audit::{HASH_BYTES, KeptRoots, TILE_HASHES, TILE_HEIGHT};
+use futures::stream::{self, StreamExt, TryStreamExt};
+use serde::Serialize;
+use std::{
+    collections::HashMap,
+    fs::{self, File, TryLockError},
+    io::{self, ErrorKind},
+    path::PathBuf,
+};
+use tlog_tiles::{Hash, HashReader, Tile};
+
+/// A folder that is one, or becomes one.
+pub struct Mirror {
+    folder: PathBuf,
+}
+
+/// What a mirror was brought up to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub struct Mirrored {
+    /// How many records the log has.
+    pub size: u64,
+    /// How many tiles are new.
+    pub new_tiles: u64,
+}
+
+/// Why a mirror stays as it is, or cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum MirrorError {
+    #[error(transparent)]
+    File(#[from] io::Error),
+    #[error("the mirror's checkpoint: {0}")]
+    Checkpoint(#[from] CheckpointError),
+    #[error("the folder has no checkpoint: no run of `conclave audit mirror` has ended")]
+    Empty,
+    #[error("another `conclave audit mirror` fills this folder")]
+    Busy,
+    #[error("{0} is not what the checkpoint's tree has there")]
+    WrongTile(String),
+    #[error("the tiles do not give the checkpoint's root: one is missing or was altered")]
+    WrongTiles,
+    #[error(
+        "the mirror lacks {0}: it was begun after those records were pruned, or the file was removed. An older mirror may have it"
+    )]
+    Incomplete(String),
+    #[error("the mirror has only {size} records: bring it up to date first")]
+    Behind { size: u64 },
+    #[error(
+        "the log does not continue this mirror: records were altered or removed since, or it is another log. The \
+         mirror stays as it is. Keep both checkpoints, they prove it.\n\nIn the mirror:\n{mirrored}\nOf the log \
+         now:\n{offered}"
+    )]
+    NotContinued { mirrored: String, offered: String },
+}
+
+/// A checkpoint as it was signed, and what it says.
+struct Signed {
+    note: String,
+    says: Checkpoint,
+}
+
+/// The tiles of [`ends`], each checked against a root of the tree.
+struct Ends {
+    size: u64,
+    tiles: HashMap<Tile, Vec<u8>>,
+}
+
+/// Levels of tiles that a tree can have.
+const LEVELS: u8 = (u64::BITS / TILE_HEIGHT as u32) as u8;
+/// Tiles that are fetched at once.
+const FETCHED_AT_ONCE: usize = 16;
+
+const CHECKPOINT: &str = "checkpoint";
+const LOCK: &str = ".lock";
+/// Files are written here, and put in their place when they are whole.
+const UNFINISHED: &str = ".unfinished";
+
+impl Mirror {
+    /// The mirror in this folder.
+    pub fn new(folder: PathBuf) -> Self {
+        Self { folder }
+    }
+
+    /// Brings it up to the log as it is now, if a majority of the nodes signed that whose verifier keys are given.
+    /// `fetch` gets a part of the log by its path.
+    pub async fn update<E: From<MirrorError>>(
+        self,
+        keys: &[String],
+        fetch: impl AsyncFn(String) -> Result<Vec<u8>, E>,
+    ) -> Result<Mirrored, E> {
+        let _lock = self.lock()?;
+        let before = self.checkpoint()?;
+        let now = Signed::read(fetch(CHECKPOINT.to_owned()).await?)?;
+        Checkpoint::open(&now.note, keys).map_err(MirrorError::from)?;
+        let (old_size, size) = (before.as_ref().map_or(0, Signed::size), now.size());
+        let mut tiles = HashMap::new();
+        for tile in ends(old_size, size) {
+            tiles.insert(tile, fetch(tile_path(&tile)).await?);
+        }
+        let ends = Ends::check(&now.says.roots, tiles)?;
+        check_continuation(before, &now, &ends)?;
+        let mut new_tiles = 0;
+        for (tile, hashes) in &ends.tiles {
+            new_tiles += u64::from(self.write(tile, hashes)?);
+        }
+        // From the top, so that the tile above is there.
+        for level in (0..LEVELS).rev() {
+            let gone = if level == 0 { now.says.roots.first } else { 0 };
+            let first = full_tiles(old_size.max(gone), level);
+            let missing = stream::iter(first..full_tiles(size, level)).map(|number| {
+                let tile = Tile::new(TILE_HEIGHT, level, number, FULL_WIDTH, false);
+                self.fetch_missing(tile, size, &fetch)
+            });
+            let mut missing = missing.buffered(FETCHED_AT_ONCE);
+            while let Some(found) = missing.try_next().await? {
+                if let Some((tile, hashes)) = found {
+                    new_tiles += u64::from(self.write(&tile, &hashes)?);
+                }
+            }
+        }
+        self.replace_checkpoint(&now.note)?;
+        Ok(Mirrored { size, new_tiles })
+    }
+
+    /// The root that the log had when it was of this size, by a mirror whose checkpoint a majority of the given
+    /// verifier keys signed.
+    pub fn root(&self, size: u64, keys: &[String]) -> Result<[u8; HASH_BYTES], MirrorError> {
+        let signed = self.checkpoint()?.ok_or(MirrorError::Empty)?;
+        let mirrored = Checkpoint::open(&signed.note, keys)?.roots;
+        if size > mirrored.size {
+            let size = mirrored.size;
+            return Err(MirrorError::Behind { size });
+        }
+        let read = |tile: Tile| {
+            let path = tile_path(&tile);
+            match fs::read(self.folder.join(&path)) {
+                Ok(hashes) => Ok((tile, hashes)),
+                Err(error) if error.kind() == ErrorKind::NotFound => Err(MirrorError::Incomplete(path)),
+                Err(error) => Err(error.into()),
+            }
+        };
+        let tiles: Result<_, MirrorError> = ends(size, mirrored.size).map(read).collect();
+        Ends::check(&mirrored, tiles?)?.root(size)
+    }
+
+    /// A full tile, unless it is there. One that a run left behind that was cut off may be there in part.
+    async fn fetch_missing<E: From<MirrorError>>(
+        &self,
+        tile: Tile,
+        size: u64,
+        fetch: &impl AsyncFn(String) -> Result<Vec<u8>, E>,
+    ) -> Result<Option<(Tile, Vec<u8>)>, E> {
+        let expected = self.hash_above(&tile, size)?;
+        let is_right = |hashes: &[u8]| {
+            hashes.len() == FULL_WIDTH as usize * HASH_BYTES && Tile::subtree_hash(hashes).0[..] == expected
+        };
+        let path = tile_path(&tile);
+        if fs::read(self.folder.join(&path)).is_ok_and(|hashes| is_right(&hashes)) {
+            return Ok(None);
+        }
+        let hashes = fetch(path.clone()).await?;
+        if is_right(&hashes) {
+            Ok(Some((tile, hashes)))
+        } else {
+            Err(MirrorError::WrongTile(path).into())
+        }
+    }
+
+    /// The hash that the tile above has of a full one.
+    fn hash_above(&self, tile: &Tile, size: u64) -> Result<Vec<u8>, MirrorError> {
+        let above = tile.parent(1, size).ok_or(MirrorError::WrongTiles)?;
+        let hashes = fs::read(self.folder.join(tile_path(&above)))?;
+        let hash = hash_of(tile, &hashes).ok_or(MirrorError::WrongTiles)?;
+        Ok(hash.to_vec())
+    }
+
+    /// Its checkpoint, once a run has ended.
+    fn checkpoint(&self) -> Result<Option<Signed>, MirrorError> {
+        match fs::read(self.folder.join(CHECKPOINT)) {
+            Ok(note) => Signed::read(note).map(Some),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// One run at a time fills it.
+    fn lock(&self) -> Result<File, MirrorError> {
+        fs::create_dir_all(&self.folder)?;
+        let lock = File::create(self.folder.join(LOCK))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(lock),
+            Err(TryLockError::WouldBlock) => Err(MirrorError::Busy),
+            Err(TryLockError::Error(error)) => Err(error.into()),
+        }
+    }
+
+    /// Writes a tile that was checked, unless it is there: of the checkpoint's tree nothing is touched. Answers
+    /// whether it was written.
+    fn write(&self, tile: &Tile, hashes: &[u8]) -> Result<bool, MirrorError> {
+        let path = self.folder.join(tile_path(tile));
+        if fs::read(&path).is_ok_and(|present| present == hashes) {
+            return Ok(false);
+        }
+        if let Some(folder) = path.parent() {
+            fs::create_dir_all(folder)?;
+        }
+        let unfinished = self.folder.join(UNFINISHED);
+        fs::write(&unfinished, hashes)?;
+        fs::rename(unfinished, path)?;
+        Ok(true)
+    }
+
+    /// Makes the mirror that of another checkpoint, once all of its tiles are on the disk.
+    fn replace_checkpoint(&self, note: &str) -> Result<(), MirrorError> {
+        let (folder, unfinished) = (File::open(&self.folder)?, self.folder.join(UNFINISHED));
+        fs::write(&unfinished, note)?;
+        // All at once: there may be a million tiles, and folders of them.
+        rustix::fs::syncfs(&folder).map_err(io::Error::from)?;
+        fs::rename(unfinished, self.folder.join(CHECKPOINT))?;
+        Ok(folder.sync_all()?)
+    }
+}
+
+impl Ends {
+    /// Checks those at the right end by the root that follows from them, and each full one by the one above it.
+    /// (The library's `TileHashReader` leaves some full ones unchecked, as Go's did: CVE-2026-56865.)
+    fn check(roots: &KeptRoots, tiles: HashMap<Tile, Vec<u8>>) -> Result<Self, MirrorError> {
+        let size = roots.size;
+        let ends = Self { size, tiles };
+        let is_right = |(tile, hashes): (&Tile, &Vec<u8>)| {
+            hashes.len() == tile.width() as usize * HASH_BYTES
+                && (tile.width() < FULL_WIDTH
+                    || ends.hash_above(tile) == Some(&Tile::subtree_hash(hashes).0[..]))
+        };
+        if ends.tiles.iter().all(is_right) && ends.root(size)? == roots.tree {
+            Ok(ends)
+        } else {
+            Err(MirrorError::WrongTiles)
+        }
+    }
+
+    /// The root that the tree had when it was of the earlier size, or has now.
+    fn root(&self, size: u64) -> Result<[u8; HASH_BYTES], MirrorError> {
+        let root = tlog_tiles::tree_hash(size, self);
+        root.map(|root| root.0).map_err(|_| MirrorError::WrongTiles)
+    }
+
+    fn hash_above(&self, tile: &Tile) -> Option<&[u8]> {
+        hash_of(tile, self.tiles.get(&tile.parent(1, self.size)?)?)
+    }
+}
+
+impl HashReader for Ends {
+    fn read_hashes(&self, indexes: &[u64]) -> Result<Vec<Hash>, tlog_tiles::Error> {
+        let read = |&index: &u64| {
+            let tile = Tile::from_index(TILE_HEIGHT, index).parent(0, self.size);
+            let found = tile.and_then(|tile| self.tiles.get_key_value(&tile));
+            let (tile, hashes) = found.ok_or(tlog_tiles::Error::IndexesNotInTree)?;
+            tile.hash_at_index(hashes, index)
+        };
+        indexes.iter().map(read).collect()
+    }
+}
+
+impl Signed {
+    /// Who verifies with the mirror looks at the signatures.
+    fn read(note: Vec<u8>) -> Result<Self, MirrorError> {
+        let note = String::from_utf8(note).map_err(|_| CheckpointError::Malformed)?;
+        let says = Checkpoint::read_unverified(&note)?;
+        Ok(Self { note, says })
+    }
+
+    fn size(&self) -> u64 {
+        self.says.roots.size
+    }
+}
+
+/// That the log as it is now begins with what is mirrored.
+fn check_continuation(before: Option<Signed>, now: &Signed, ends: &Ends) -> Result<(), MirrorError> {
+    let Some(before) = before else {
+        return Ok(());
+    };
+    let is_continued = no_later_one(&now.says, &before.says).is_none()
+        && ends.root(before.size())? == before.says.roots.tree;
+    if is_continued {
+        Ok(())
+    } else {
+        Err(MirrorError::NotContinued {
+            mirrored: before.note,
+            offered: now.note.clone(),
+        })
+    }
+}
+
+/// The hash that the tile above, which has these, has of a full one.
+fn hash_of<'h>(tile: &Tile, above: &'h [u8]) -> Option<&'h [u8]> {
+    let from = (tile.level_index() % TILE_HASHES) as usize * HASH_BYTES;
+    above.get(from..from + HASH_BYTES)
+}
+
+/// How many tiles of a level are full.
+fn full_tiles(size: u64, level: u8) -> u64 {
+    (size >> (level * TILE_HEIGHT)) / TILE_HASHES
+}
+
+/// The tiles at the right end of the tree, from which its root follows; and those in which it ended when it was of an
+/// earlier size, with those above them, from which the root follows that it had then.
+fn ends(old_size: u64, size: u64) -> impl Iterator<Item = Tile> {
+    let tile_of = move |record: u64, level: u8| {
+        let number = full_tiles(record, level);
+        let hashes = (size >> (level * TILE_HEIGHT)).saturating_sub(number * TILE_HASHES);
+        let width = hashes.min(TILE_HASHES) as u32;
+        (width > 0).then(|| Tile::new(TILE_HEIGHT, level, number, width, false))
+    };
+    (0..LEVELS).flat_map(move |level| {
+        let ended_within = old_size.trailing_zeros() < u32::from((level + 1) * TILE_HEIGHT);
+        let now = tile_of(size, level);
+        let then = tile_of(old_size, level).filter(|tile| ended_within && Some(*tile) != now);
+        now.into_iter().chain(then)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{CheckpointKey, log_name, tile_at};
+    use conclave_cluster::audit::leaf_hash;
+    use conclave_seal::Keyring;
+    use std::{cell::RefCell, path::Path};
+    use tempfile::TempDir;
+
+    /// A log as a cluster serves it.
+    struct Log {
+        keyring: Keyring,
+        leaves: Vec<[u8; HASH_BYTES]>,
+        /// The first record that is left.
+        first: u64,
+        asked: RefCell<Vec<String>>,
+    }
+
+    impl Log {
+        fn new(size: usize) -> Self {
+            let mut log = Self {
+                keyring: Keyring::generate(),
+                leaves: Vec::new(),
+                first: 0,
+                asked: RefCell::default(),
+            };
+            log.grow(size, "record");
+            log
+        }
+
+        fn grow(&mut self, size: usize, records: &str) {
+            let new = self.leaves.len()..size;
+            self.leaves
+                .extend(new.map(|number| leaf_hash(format!("{records} {number}").as_bytes())));
+        }
+
+        fn note(&self) -> String {
+            let roots = KeptRoots {
+                time_ms: 1,
+                size: self.leaves.len() as u64,
+                first: self.first,
+                gone_until_ms: 0,
+                tree: root(&self.leaves),
+                places: [0; HASH_BYTES],
+            };
+            let checkpoint = Checkpoint::new(&crate::Log::first(&self.keyring), 1, roots);
+            checkpoint.note(&[self.key().sign(&checkpoint)])
+        }
+
+        fn key(&self) -> CheckpointKey {
+            CheckpointKey::of_log(&self.keyring, &log_name(&self.keyring))
+        }
+
+        fn verifier_key(&self) -> String {
+            self.key().verifier_key()
+        }
+
+        async fn serve(&self, path: String) -> Result<Vec<u8>, MirrorError> {
+            self.asked.borrow_mut().push(path.clone());
+            if path == CHECKPOINT {
+                return Ok(self.note().into_bytes());
+            }
+            let tile = tile_at(&path).expect("a path of a tile");
+            let span = 1 << (tile.level() * TILE_HEIGHT);
+            let from = tile.level_index() as usize * FULL_WIDTH as usize * span;
+            let leaves = &self.leaves[from..from + tile.width() as usize * span];
+            Ok(leaves.chunks(span).flat_map(root).collect())
+        }
+
+        async fn mirror(&self, folder: &Path) -> Result<Mirrored, MirrorError> {
+            let mirror = Mirror::new(folder.to_owned());
+            let keys = [self.verifier_key()];
+            mirror.update(&keys, async |path| self.serve(path).await).await
+        }
+
+        /// That the folder alone shows each leaf, and every root that there was.
+        #[track_caller]
+        fn check(&self, folder: &Path) {
+            let (size, keys) = (self.leaves.len(), [self.verifier_key()]);
+            let mirror = Mirror::new(folder.to_owned());
+            for size in [1, size / 3 + 1, size / 2 + 1, size] {
+                let found = mirror.root(size as u64, &keys).expect("a root");
+                assert_eq!(found, root(&self.leaves[..size]), "{size}");
+            }
+            let tiles = (0..size).step_by(FULL_WIDTH as usize).flat_map(|first| {
+                let (number, width) = (first as u64 / TILE_HASHES, FULL_WIDTH.min((size - first) as u32));
+                let tile = Tile::new(TILE_HEIGHT, 0, number, width, false);
+                fs::read(folder.join(tile_path(&tile))).expect("a tile")
+            });
+            assert!(tiles.eq(self.leaves.iter().flatten().copied()));
+        }
+    }
+
+    /// RFC 9162, section 2.1.1, as it stands there.
+    fn root(leaves: &[[u8; HASH_BYTES]]) -> [u8; HASH_BYTES] {
+        match leaves {
+            [leaf] => *leaf,
+            _ => {
+                let (left, right) = leaves.split_at(leaves.len().next_power_of_two() / 2);
+                tlog_tiles::node_hash(Hash(root(left)), Hash(root(right))).0
+            }
+        }
+    }
+
+    fn folder() -> TempDir {
+        tempfile::tempdir().expect("a temporary folder")
+    }
+
+    #[tokio::test]
+    async fn it_grows_with_the_log() {
+        let (mut log, folder) = (Log::new(1), folder());
+        for size in [1, 2, 256, 257, 300, 768, 65_536, 66_000] {
+            log.grow(size, "record");
+            let mirrored = log.mirror(folder.path()).await.expect("it grows");
+            assert_eq!(mirrored.size, size as u64);
+            log.check(folder.path());
+        }
+    }
+
+    #[tokio::test]
+    async fn only_what_is_new_is_fetched() {
+        let (mut log, folder) = (Log::new(700), folder());
+        log.mirror(folder.path()).await.expect("it is made");
+        log.grow(701, "record");
+        log.asked.take();
+        let mirrored = log.mirror(folder.path()).await.expect("it grows");
+        assert_eq!(mirrored.new_tiles, 1);
+        let asked = log.asked.take();
+        assert_eq!(asked, [CHECKPOINT, "tile/0/002.p/189", "tile/1/000.p/2"]);
+        // Of pruned records only the tile in which the mirrored log ended, which shows that it is continued.
+        log.grow(3_000, "record");
+        log.first = 2_000;
+        log.mirror(folder.path()).await.expect("it grows");
+        let mut leaves = log.asked.take();
+        leaves.retain(|path| path.starts_with("tile/0/"));
+        leaves.sort();
+        let wanted = ["002", "007", "008", "009", "010", "011.p/184"].map(|tile| format!("tile/0/{tile}"));
+        assert_eq!(leaves, wanted);
+    }
+
+    #[tokio::test]
+    async fn a_wrong_tile_is_found_and_a_run_that_was_cut_off_is_finished() {
+        let (mut log, folder) = (Log::new(300), folder());
+        log.mirror(folder.path()).await.expect("it is made");
+        let before = fs::read(folder.path().join(CHECKPOINT)).expect("a checkpoint");
+        log.grow(1_500, "record");
+        let mut failed = 0;
+        for cut_off in [false, true] {
+            for tile in 1.. {
+                log.asked.take();
+                let spoiled = async |path: String| -> Result<Vec<u8>, MirrorError> {
+                    let mut answer = log.serve(path).await?;
+                    let is_it = log.asked.borrow().len() == tile + 1;
+                    if is_it && cut_off {
+                        return Err(io::Error::from(ErrorKind::TimedOut).into());
+                    }
+                    answer[0] ^= u8::from(is_it);
+                    Ok(answer)
+                };
+                let mirror = Mirror::new(folder.path().to_owned());
+                if mirror.update(&[log.verifier_key()], spoiled).await.is_ok() {
+                    break;
+                }
+                failed += 1;
+                let now = fs::read(folder.path().join(CHECKPOINT)).expect("a checkpoint");
+                assert!(now == before, "it is replaced last");
+            }
+            log.check(folder.path());
+            // As a power cut may leave it.
+            fs::write(folder.path().join(CHECKPOINT), &before).expect("it is written");
+            fs::write(folder.path().join("tile/0/003"), "part").expect("it is written");
+        }
+        assert!(failed > 6, "{failed}");
+        log.mirror(folder.path()).await.expect("it is finished");
+        log.check(folder.path());
+
+        fs::write(folder.path().join("tile/0/005.p/220"), [0; 220 * HASH_BYTES]).expect("it is written");
+        let root = Mirror::new(folder.path().to_owned()).root(1_499, &[log.verifier_key()]);
+        assert!(matches!(root, Err(MirrorError::WrongTiles)), "{root:?}");
+    }
+
+    #[tokio::test]
+    async fn a_fork_is_refused_with_both_checkpoints() {
+        let (mut log, folder) = (Log::new(600), folder());
+        log.mirror(folder.path()).await.expect("it is made");
+        let mirrored = log.note();
+        log.leaves.truncate(599);
+        let shorter = log.note();
+        let refused = log.mirror(folder.path()).await.expect_err("it is shorter");
+        assert!(refused.to_string().contains(&mirrored) && refused.to_string().contains(&shorter));
+        log.grow(2_000, "another record");
+        let refused = log.mirror(folder.path()).await.expect_err("it is another past");
+        assert!(refused.to_string().contains(&mirrored) && refused.to_string().contains(&log.note()));
+        let refused = Log::new(700).mirror(folder.path()).await;
+        assert!(matches!(refused, Err(MirrorError::NotContinued { .. })));
+        log.leaves.truncate(599);
+        log.grow(600, "record");
+        log.check(folder.path());
+    }
+
+    /// By a tile that is not the log's, shown once, with the hashes that the mirror has.
+    #[tokio::test]
+    async fn a_fork_is_not_hidden_by_a_forged_tile() {
+        let (mut log, folder) = (Log::new(200), folder());
+        log.mirror(folder.path()).await.expect("it is made");
+        let mirrored = std::mem::take(&mut log.leaves);
+        log.grow(350, "another record");
+        let forged = async |path: String| -> Result<Vec<u8>, MirrorError> {
+            let mut answer = log.serve(path.clone()).await?;
+            let asked = log.asked.borrow().iter().filter(|asked| **asked == path).count();
+            if path == "tile/0/000" && asked == 1 {
+                answer[..200 * HASH_BYTES].copy_from_slice(mirrored.as_flattened());
+            }
+            Ok(answer)
+        };
+        let mirror = Mirror::new(folder.path().to_owned());
+        let refused = mirror.update(&[log.verifier_key()], forged).await;
+        assert!(matches!(refused, Err(MirrorError::WrongTiles)), "{refused:?}");
+    }
+
+    #[tokio::test]
+    async fn one_run_at_a_time_fills_it() {
+        let (log, folder) = (Log::new(1), folder());
+        let _running = Mirror::new(folder.path().to_owned()).lock().expect("it is free");
+        let refused = log.mirror(folder.path()).await;
+        assert!(matches!(refused, Err(MirrorError::Busy)));
+    }
+}

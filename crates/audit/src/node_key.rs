@@ -1,0 +1,327 @@
+//! The key with which one node signs checkpoints: a file in its data directory, made there and never sent anywhere.
+//!
+//! It is sealed with the keyring, so that a stolen disk signs nothing. Beside the key stands the last tree that it
+//! signed: it signs one history only, whatever state the node was given since. That each tree begins with the one
+//! before is proven, not looked up: rows of a state that somebody made up need not fit together.
+
+use super::{
+    checkpoint::{Checkpoint, CheckpointKey, node_key_name},
+    log::Log,
+};
+use conclave_cluster::{
+    audit::HASH_BYTES,
+    model::{Sealed, SecretId},
+};
+use conclave_raft::{codec, storage::durable_directory::replace_file};
+use conclave_seal::{Binding, Key, Keyring, Kind, OpenError};
+use signed_note::Signature;
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+use tlog_tiles::Hash;
+use zeroize::Zeroizing;
+
+const LOG_TARGET: &str = "conclave::audit::node_key";
+
+/// A node's own key.
+pub struct NodeKey {
+    data_dir: PathBuf,
+    seed: Key,
+    key: CheckpointKey,
+    last: Option<SignedTree>,
+}
+
+/// Why nothing was signed.
+#[derive(Debug, thiserror::Error)]
+pub enum SignError {
+    /// The log does not begin with what was signed before.
+    #[error("the audit's first {size} records are not those that this node knew")]
+    AnotherHistory { size: u64 },
+    /// So long ago was it signed that nothing shows any more whether the log begins with it.
+    #[error("the cluster has forgotten what shows that it continues an audit of {size} records")]
+    Forgotten { size: u64 },
+    /// The file, or the state, cannot be read or written.
+    #[error(transparent)]
+    Unusable(#[from] io::Error),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct SignedTree {
+    size: u64,
+    root: [u8; HASH_BYTES],
+}
+
+const BINDING: Binding = Binding {
+    secret: SecretId([0; 16]),
+    kind: Kind::SigningKey,
+    sealed_revision: None,
+};
+
+impl NodeKey {
+    /// Its name in the data directory.
+    pub const FILE: &str = "audit.key";
+
+    /// Opens the key with which the node of this name signs a log. Where there is none, or none that opens, it gets a
+    /// new one.
+    pub fn open(data_dir: &Path, log: &Log, node: &str, keyring: &Keyring) -> io::Result<Self> {
+        let path = data_dir.join(Self::FILE);
+        let (seed, last) = match fs::read(&path) {
+            Ok(bytes) => match read(keyring, &bytes) {
+                Ok((seed, last)) => (Some(seed), last),
+                // The keyring that has it is on its way.
+                Err(error @ OpenError::UnknownTerm(_)) => return Err(io::Error::other(error)),
+                Err(error) => {
+                    tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "this node's audit key is replaced");
+                    (None, None)
+                }
+            },
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (None, None),
+            Err(error) => return Err(error),
+        };
+        let is_new = seed.is_none();
+        let seed = seed.unwrap_or_else(Key::random);
+        let key = Self {
+            data_dir: data_dir.to_owned(),
+            key: CheckpointKey::new(node_key_name(&log.name, node), &seed),
+            seed,
+            last,
+        };
+        if is_new {
+            key.write(keyring)?;
+        }
+        Ok(key)
+    }
+
+    /// What a verifier is given.
+    pub fn verifier_key(&self) -> String {
+        self.key.verifier_key()
+    }
+
+    /// Removes a node's key, so that it gets a new one.
+    pub fn discard(data_dir: &Path) -> io::Result<()> {
+        fs::remove_file(data_dir.join(Self::FILE))
+    }
+
+    /// Signs checkpoints, the oldest first. The node's tree has `size` records; `prove` proves by it that the second
+    /// number of records begins with the first.
+    ///
+    /// # Errors
+    /// The tree does not continue what this key signed before, or these checkpoints do not continue each other.
+    pub fn sign(
+        &mut self,
+        keyring: &Keyring,
+        checkpoints: &[Checkpoint],
+        size: u64,
+        prove: impl Fn(u64, u64) -> io::Result<Option<Vec<[u8; HASH_BYTES]>>>,
+    ) -> Result<Vec<Signature>, SignError> {
+        let before = self.last;
+        for tree in checkpoints.iter().map(SignedTree::of) {
+            if let Some(last) = self.last {
+                last.check_continuation(&tree, size, &prove)
+                    .inspect_err(|_| self.last = before)?;
+            }
+            // After a crash some are signed again that are older than the last.
+            self.last = self.last.filter(|last| last.size > tree.size).or(Some(tree));
+        }
+        // On disk before anybody sees a signature.
+        if !checkpoints.is_empty() {
+            self.write(keyring)?;
+        }
+        Ok(checkpoints
+            .iter()
+            .map(|checkpoint| self.key.sign(checkpoint))
+            .collect())
+    }
+
+    fn write(&self, keyring: &Keyring) -> io::Result<()> {
+        let last = self.last.unwrap_or(SignedTree {
+            size: 0,
+            root: [0; HASH_BYTES],
+        });
+        let size = last.size.to_be_bytes();
+        let plain = Zeroizing::new([&self.seed.as_bytes()[..], &size, &last.root].concat());
+        let sealed = codec::encode(&keyring.seal(&BINDING, &plain));
+        replace_file(&self.data_dir, Self::FILE, &sealed)
+    }
+}
+
+impl SignedTree {
+    fn of(checkpoint: &Checkpoint) -> Self {
+        Self {
+            size: checkpoint.roots.size,
+            root: checkpoint.roots.tree,
+        }
+    }
+
+    /// That the smaller of two trees is the beginning of the other.
+    fn check_continuation(
+        &self,
+        other: &Self,
+        size: u64,
+        prove: impl Fn(u64, u64) -> io::Result<Option<Vec<[u8; HASH_BYTES]>>>,
+    ) -> Result<(), SignError> {
+        let (old, new) = if self.size <= other.size {
+            (self, other)
+        } else {
+            (other, self)
+        };
+        let another = SignError::AnotherHistory { size: old.size };
+        if new.size > size || old.size == new.size && old.root != new.root {
+            return Err(another);
+        }
+        if old == new {
+            return Ok(());
+        }
+        let proof = prove(old.size, new.size)?.ok_or(SignError::Forgotten { size: old.size })?;
+        let proof = proof.into_iter().map(Hash).collect();
+        tlog_tiles::check_tree(&proof, new.size, Hash(new.root), old.size, Hash(old.root))
+            .map_err(|_| another)
+    }
+}
+
+/// What lies in the file: a seed, and the size and root of the last tree that was signed; no records: none was.
+fn read(keyring: &Keyring, bytes: &[u8]) -> Result<(Key, Option<SignedTree>), OpenError> {
+    let sealed: Sealed = codec::decode(bytes).map_err(|_| OpenError::Malformed)?;
+    let plain = keyring.open(&BINDING, &sealed)?;
+    let parts = || {
+        let (seed, rest) = plain.split_at_checked(32)?;
+        let (size, root) = rest.split_first_chunk()?;
+        let (size, root) = (u64::from_be_bytes(*size), root.try_into().ok()?);
+        let last = Some(SignedTree { size, root }).filter(|_| size > 0);
+        Some((Key::from_slice(seed)?, last))
+    };
+    parts().ok_or(OpenError::Malformed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_cluster::audit::KeptRoots;
+    use std::os::unix::fs::PermissionsExt;
+    use tlog_tiles::HashReader;
+
+    /// The hashes of a log.
+    struct Log(Vec<Hash>);
+
+    impl HashReader for Log {
+        fn read_hashes(&self, positions: &[u64]) -> Result<Vec<Hash>, tlog_tiles::Error> {
+            Ok(positions
+                .iter()
+                .map(|&position| self.0[position as usize])
+                .collect())
+        }
+    }
+
+    impl Log {
+        /// A history of so many records.
+        fn new(history: u8, size: u64) -> Self {
+            let mut log = Self(Vec::new());
+            for number in 0..size {
+                let hashes = tlog_tiles::stored_hashes(number, &[history, number as u8], &log);
+                log.0.extend(hashes.unwrap());
+            }
+            log
+        }
+
+        fn prove(&self, old_size: u64, size: u64) -> Vec<[u8; HASH_BYTES]> {
+            let proof = tlog_tiles::prove_tree(size, old_size, self).unwrap();
+            proof.into_iter().map(|hash| hash.0).collect()
+        }
+
+        fn checkpoint(&self, keyring: &Keyring, size: u64) -> Checkpoint {
+            let roots = KeptRoots {
+                time_ms: 1,
+                size,
+                first: 0,
+                gone_until_ms: 0,
+                tree: tlog_tiles::tree_hash(size, self).unwrap().0,
+                places: [0; HASH_BYTES],
+            };
+            Checkpoint::new(&super::Log::first(keyring), size, roots)
+        }
+    }
+
+    #[test]
+    fn it_is_made_once_and_signs_one_history_only() {
+        let (folder, keyring) = (tempfile::tempdir().unwrap(), Keyring::generate());
+        let open = || NodeKey::open(folder.path(), &super::Log::first(&keyring), "n1", &keyring).unwrap();
+        let verifier_key = open().verifier_key();
+        assert!(verifier_key.starts_with(&format!("{}/n1+", super::Log::first(&keyring).name)));
+        let mode = fs::metadata(folder.path().join(NodeKey::FILE))
+            .unwrap()
+            .permissions()
+            .mode();
+        assert_eq!(mode & 0o777, 0o600);
+
+        let (ours, other) = (Log::new(1, 12), Log::new(2, 12));
+        // Roots and proofs come from rows that somebody may have made up, each from others.
+        let sign = |roots: &Log, proofs: Option<&Log>, size, sizes: &[u64]| {
+            let mut key = open();
+            assert_eq!(key.verifier_key(), verifier_key);
+            let wanted: Vec<Checkpoint> = sizes
+                .iter()
+                .map(|&size| roots.checkpoint(&keyring, size))
+                .collect();
+            let prove = |old_size, size| Ok(proofs.map(|log| log.prove(old_size, size)));
+            match key.sign(&keyring, &wanted, size, prove) {
+                Ok(signatures) => {
+                    for (signature, checkpoint) in signatures.into_iter().zip(&wanted) {
+                        let note = checkpoint.note(&[signature]);
+                        assert!(Checkpoint::open(&note, std::slice::from_ref(&verifier_key)).is_ok());
+                    }
+                    "signed".to_owned()
+                }
+                Err(error) => error.to_string(),
+            }
+        };
+        let another = |size| SignError::AnotherHistory { size }.to_string();
+        assert_eq!(sign(&ours, Some(&ours), 5, &[3, 5]), "signed");
+        // Again after a crash, and one that is new.
+        assert_eq!(sign(&ours, Some(&ours), 7, &[3, 5, 7]), "signed");
+        for proofs in [&ours, &other] {
+            assert_eq!(sign(&other, Some(proofs), 9, &[9]), another(7));
+            assert_eq!(sign(&other, Some(proofs), 9, &[7]), another(7));
+        }
+        // A log that is shorter than what was signed.
+        assert_eq!(sign(&ours, Some(&ours), 6, &[6]), another(6));
+        let forgotten = SignError::Forgotten { size: 7 }.to_string();
+        assert_eq!(sign(&ours, None, 9, &[9]), forgotten);
+        assert_eq!(sign(&ours, Some(&ours), 9, &[9]), "signed");
+    }
+
+    #[test]
+    fn it_does_not_open_without_its_keyring_nor_with_other_bytes() {
+        let (folder, keyring) = (tempfile::tempdir().unwrap(), Keyring::generate());
+        let open = |keyring: &Keyring| {
+            NodeKey::open(folder.path(), &super::Log::first(keyring), "n1", keyring)
+                .map(|key| key.verifier_key())
+        };
+        let lost = open(&keyring).unwrap();
+        assert_ne!(open(&Keyring::generate()).unwrap(), lost);
+        let first = open(&keyring).unwrap();
+        assert_ne!(first, lost);
+        let next = keyring.with_next_term();
+        assert_eq!(open(&next).unwrap(), first);
+        // What was sealed under a term that is not known yet is not thrown away.
+        let mut key = NodeKey::open(folder.path(), &super::Log::first(&next), "n1", &next).unwrap();
+        let checkpoint = Log::new(1, 1).checkpoint(&next, 1);
+        key.sign(&next, &[checkpoint], 1, |_, _| Ok(None)).unwrap();
+        assert!(open(&keyring).is_err());
+        assert_eq!(open(&next).unwrap(), first);
+
+        fs::write(folder.path().join(NodeKey::FILE), b"garbage").unwrap();
+        assert_ne!(open(&keyring).unwrap(), first);
+    }
+
+    #[test]
+    fn the_layout_is_fixed() {
+        let keyring = Keyring::generate();
+        let plain = [&[7; 32][..], &9_u64.to_be_bytes(), &[8; HASH_BYTES]].concat();
+        let written = codec::encode(&keyring.seal(&BINDING, &plain));
+        let (seed, last) = read(&keyring, &written).unwrap();
+        assert!(seed == Key::from([7; 32]));
+        let root = [8; HASH_BYTES];
+        assert_eq!(last, Some(SignedTree { size: 9, root }));
+    }
+}

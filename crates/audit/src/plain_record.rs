@@ -1,0 +1,416 @@
+//! What the edge says of a caller, how it is committed to and sealed, and how it is opened again.
+
+use super::{Doubt, claim::Claim, words::action_word};
+use conclave_cluster::{
+    command::{Activation, Operation, Put, Step},
+    model::{Action, AuditRecord, AuditStub, Sealed, SecretId, Token},
+};
+use conclave_identity::{Caller, Decision};
+use conclave_proto::audit_entry::AskedPath;
+use conclave_raft::identity::RaftId;
+use conclave_seal::{Binding, Keyring, Kind, OpenError, mac_once};
+use conclave_types::name::{FullName, NamespacePath, SecretName, StoreName, StorePath};
+use serde::{Deserialize, Serialize};
+use std::{borrow::Cow, fmt::Write};
+use subtle::ConstantTimeEq;
+use zeroize::Zeroizing;
+
+/// Who asked, from where, by which API, about what. Written as canonical JSON (RFC 8785): its fields stand
+/// here in the order of their names, and numbers are whole and small. Fields that do not
+/// apply are absent. A new one borrows its texts: each request has one.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlainRecord<Text = String> {
+    /// What was asked for, in the words of the clear part; absent in format 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub action: Option<Text>,
+    /// By which API.
+    pub api: Text,
+    /// What was asked for in the words of that API, where it has paths.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub asked: Option<AskedPath>,
+    /// For how many looks it stands, where that is not in clear.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempts: Option<u32>,
+    /// Who decided about the call, and how, where somebody was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decision: Option<Decision>,
+    /// What was done, where the action alone does not say it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detail: Option<Text>,
+    /// The tailnet node that it called from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<Text>,
+    /// Format of this record: 2. Of format 1 were those that do not say what was asked for.
+    pub format: u32,
+    /// The secret's name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<Text>,
+    /// The namespace of what it was about; empty for the root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<Text>,
+    /// Name of the node that it called.
+    pub node: Text,
+    /// A digest of what the command names and who proposes it, as [`Claim`] makes it; absent in format 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<Text>,
+    /// The caller, as `type:name`.
+    pub principal: Text,
+    /// The connection's other end, `address:port`.
+    pub remote: Text,
+    /// The request's id.
+    pub request_id: Text,
+    /// The store of what it was about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<Text>,
+}
+
+/// One that is to be sealed.
+pub type NewRecord<'a> = PlainRecord<Cow<'a, str>>;
+
+/// What a record is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Subject<'a> {
+    /// One secret.
+    Secret(&'a FullName),
+    /// A whole store.
+    Store(&'a StorePath),
+    /// Something else, in words that name no secret.
+    Other(&'a str),
+    /// Several of these, which share one record.
+    Several,
+}
+
+/// A [`Subject`] that outlives its request.
+#[derive(Clone, PartialEq, Eq)]
+pub enum KeptSubject {
+    /// One secret.
+    Secret(FullName),
+    /// A whole store.
+    Store(StorePath),
+    /// Something else, in words that name no secret.
+    Other(String),
+    /// Several of these.
+    Several,
+}
+
+/// Bytes of the salt, which stands before the record where both are sealed.
+const SALT_BYTES: usize = 32;
+/// Room for a salt and most records, so that the buffer seldom moves.
+const SALTED_BYTES: usize = 1024;
+/// The longest address with its port, an IPv6 one with a scope.
+const ADDRESS_BYTES: usize = 58;
+/// The detail of a version that was made and left inactive by choice.
+const NOT_ACTIVATED: &str = "not activated";
+
+impl<'a> NewRecord<'a> {
+    /// The record of what `caller` asks of the node with this name.
+    pub fn new(caller: &'a Caller, node: &'a str, subject: Subject<'a>) -> Self {
+        let (namespace, store) = match subject {
+            Subject::Secret(FullName { namespace, store, .. })
+            | Subject::Store(StorePath { namespace, store }) => (Some(namespace), Some(store)),
+            Subject::Other(_) | Subject::Several => (None, None),
+        };
+        let mut remote = String::with_capacity(ADDRESS_BYTES);
+        write!(remote, "{}", caller.remote).expect("writing into memory cannot fail");
+        Self {
+            action: None,
+            api: caller.api.as_str().into(),
+            asked: caller.asked.as_deref().cloned(),
+            attempts: None,
+            decision: caller.decision.as_deref().cloned(),
+            detail: match subject {
+                Subject::Other(detail) => Some(detail.into()),
+                Subject::Several => Some("several".into()),
+                Subject::Secret(_) | Subject::Store(_) => None,
+            },
+            device: caller.device.as_deref().map(Cow::from),
+            format: 2,
+            name: match subject {
+                Subject::Secret(name) => Some(name.name.as_str().into()),
+                Subject::Store(_) | Subject::Other(_) | Subject::Several => None,
+            },
+            namespace: namespace.map(|namespace| namespace.as_str().into()),
+            node: node.into(),
+            operation: None,
+            principal: caller.principal.as_str().into(),
+            remote: remote.into(),
+            request_id: (&*caller.request_id).into(),
+            store: store.map(|store| store.as_str().into()),
+        }
+    }
+
+    /// The same for so many looks.
+    pub fn standing_for(self, attempts: u32) -> Self {
+        let attempts = Some(attempts);
+        Self { attempts, ..self }
+    }
+
+    /// The step that does this in the caller's name. What is sealed says what that is, so that nobody without keys can
+    /// have something else done in the same name. `node` is the Raft id of the node that proposes it.
+    pub fn step(
+        mut self,
+        keyring: &Keyring,
+        caller: &Caller,
+        action: Action,
+        operation: Operation,
+        node: Option<RaftId>,
+    ) -> Step {
+        if let Operation::Put(Put {
+            activation: Activation::Never,
+            ..
+        }) = &operation
+        {
+            self.detail = Some(NOT_ACTIVATED.into());
+        }
+        let principal = keyring.principal(&caller.principal);
+        let claim = node.and_then(|node| Claim::of(&operation, node, principal));
+        self.action = Some(action_word(action).into());
+        self.operation = claim.map(|claim| claim.digest().into());
+        Step {
+            preconditions: Vec::new(),
+            operation,
+            audit: Some(self.seal(keyring, action, principal)),
+        }
+    }
+
+    /// Commits to it under a fresh salt and seals both.
+    fn seal(&self, keyring: &Keyring, action: Action, principal: Token) -> AuditStub {
+        let mut committed = [0; 32];
+        let sealed = keyring.seal_salted(&BINDING, |salt| {
+            let mut salted = Zeroizing::new(Vec::with_capacity(SALTED_BYTES));
+            salted.extend_from_slice(salt);
+            serde_json::to_writer(&mut *salted, self).expect("strings and a number always have a JSON form");
+            committed = commitment(*salt, &salted[SALT_BYTES..]);
+            salted
+        });
+        AuditStub {
+            action,
+            principal,
+            commitment: committed,
+            sealed,
+        }
+    }
+}
+
+impl PlainRecord {
+    /// Opens a record and checks it against its commitment.
+    pub fn open(keyring: &Keyring, sealed: &Sealed, committed: &[u8; 32]) -> Result<Self, OpenError> {
+        let (_, json) = Self::open_text(keyring, sealed, committed)?;
+        serde_json::from_str(&json).map_err(|_| OpenError::Malformed)
+    }
+
+    /// The same as it was committed to: the salt, and the canonical JSON.
+    pub fn open_text(
+        keyring: &Keyring,
+        sealed: &Sealed,
+        committed: &[u8; 32],
+    ) -> Result<([u8; SALT_BYTES], String), OpenError> {
+        let plaintext = keyring.open(&BINDING, sealed)?;
+        let (salt, json) = plaintext
+            .split_first_chunk::<SALT_BYTES>()
+            .ok_or(OpenError::Malformed)?;
+        let equal: bool = commitment(*salt, json).ct_eq(committed).into();
+        if !equal {
+            return Err(OpenError::WrongDigest);
+        }
+        let json = str::from_utf8(json).map_err(|_| OpenError::Malformed)?;
+        Ok((*salt, json.to_owned()))
+    }
+
+    /// Why this is not what the record says of its caller, as far as that shows without keys. Of format 1 nothing does.
+    pub(super) fn doubt(&self, record: &AuditRecord) -> Option<Doubt> {
+        let is_other = |action: &&String| action.as_str() != action_word(record.action);
+        if let Some(action) = self.action.as_ref().filter(is_other) {
+            return Some(Doubt::OtherAction(action.clone()));
+        }
+        let is_other = |digest: &String| !Claim::fits(record, digest);
+        self.operation
+            .as_ref()
+            .is_some_and(is_other)
+            .then_some(Doubt::OtherRequest)
+    }
+
+    /// Whether a version was made that was not to become active, whatever the action's name suggests.
+    pub fn leaves_inactive(&self) -> bool {
+        self.detail.as_deref() == Some(NOT_ACTIVATED)
+    }
+
+    /// The name of the secret that it is about, if it is about one.
+    pub fn full_name(&self) -> Option<FullName> {
+        let name = SecretName::new(self.name.as_deref()?).ok()?;
+        Some(self.store_path()?.secret(name))
+    }
+
+    /// The store that it is about, or in which its secret lies.
+    pub fn store_path(&self) -> Option<StorePath> {
+        Some(StorePath {
+            namespace: NamespacePath::new(self.namespace.as_deref()?).ok()?,
+            store: StoreName::new(self.store.as_deref()?).ok()?,
+        })
+    }
+
+    /// Whether it is about this secret.
+    pub fn is_about(&self, name: &FullName) -> bool {
+        self.name.as_deref() == Some(name.name.as_str())
+            && self.store.as_deref() == Some(name.store.as_str())
+            && self.namespace.as_deref() == Some(name.namespace.as_str())
+    }
+}
+
+impl KeptSubject {
+    /// As a record takes it.
+    pub fn subject(&self) -> Subject<'_> {
+        match self {
+            Self::Secret(name) => Subject::Secret(name),
+            Self::Store(store) => Subject::Store(store),
+            Self::Other(words) => Subject::Other(words),
+            Self::Several => Subject::Several,
+        }
+    }
+}
+
+impl From<Subject<'_>> for KeptSubject {
+    fn from(subject: Subject<'_>) -> Self {
+        match subject {
+            Subject::Secret(name) => Self::Secret(name.clone()),
+            Subject::Store(store) => Self::Store(store.clone()),
+            Subject::Other(words) => Self::Other(words.to_owned()),
+            Subject::Several => Self::Several,
+        }
+    }
+}
+
+/// A record belongs to no secret: it may be about none, and stays when its secret goes.
+const BINDING: Binding = Binding {
+    secret: SecretId([0; 16]),
+    kind: Kind::AuditRecord,
+    sealed_revision: None,
+};
+
+/// HMAC-SHA-256 with the salt as its key: it binds, and without the salt reveals nothing.
+pub(super) fn commitment(salt: [u8; SALT_BYTES], json: &[u8]) -> [u8; 32] {
+    mac_once(&salt, json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_identity::{Dialect, Effect};
+    use proptest::prelude::*;
+
+    fn caller() -> Caller {
+        Caller {
+            principal: "email:alice@example.org".parse().unwrap(),
+            account: None,
+            device: None,
+            grants: Default::default(),
+            basis: Default::default(),
+            decision: None,
+            asked: None,
+            remote: "192.0.2.7:4711".parse().unwrap(),
+            api: Dialect::Setec,
+            request_id: "r-1".into(),
+        }
+    }
+
+    #[test]
+    fn the_canonical_form_is_fixed() {
+        let (caller, name) = (caller(), FullName::setec("prod/db").unwrap());
+        let record = PlainRecord {
+            action: Some("get".into()),
+            operation: Some("00ff".into()),
+            ..PlainRecord::new(&caller, "n1", Subject::Secret(&name))
+        };
+        assert_eq!(
+            serde_json::to_string(&record).unwrap(),
+            r#"{"action":"get","api":"setec","format":2,"name":"prod/db","namespace":"","node":"n1","operation":"00ff","principal":"email:alice@example.org","remote":"192.0.2.7:4711","request_id":"r-1","store":"secret"}"#
+        );
+        // As it was made before.
+        let first = r#"{"api":"setec","format":1,"name":"prod/db","namespace":"","node":"n1","principal":"email:alice@example.org","remote":"192.0.2.7:4711","request_id":"r-1","store":"secret"}"#;
+        let first: PlainRecord = serde_json::from_str(first).unwrap();
+        assert!(first.is_about(&name) && first.action.is_none());
+    }
+
+    proptest! {
+        #[test]
+        fn it_is_written_in_canonical_form(text: String, other: Option<String>, attempts: Option<u32>) {
+            let decision = Decision {
+                decided_by: text.clone(),
+                decision_id: text.clone(),
+                effect: Effect::Deny,
+                obligations: other.iter().cloned().collect(),
+                purpose: text.clone(),
+                resource_ref: text.clone(),
+                subject: text.clone(),
+            };
+            let asked = AskedPath {
+                namespace: other.clone(),
+                operation: text.clone(),
+                path: text.clone(),
+                policies: attempts.map(|_| text.clone()).into_iter().collect(),
+                token: other.clone(),
+            };
+            let record = PlainRecord {
+                action: other.clone(),
+                api: text.clone(),
+                asked: attempts.map(|_| asked),
+                attempts,
+                decision: attempts.map(|_| decision),
+                detail: other.clone(),
+                device: Some(text.clone()),
+                format: 1,
+                name: other.clone(),
+                namespace: Some(text.clone()),
+                node: text.clone(),
+                operation: other.clone(),
+                principal: text.clone(),
+                remote: text.clone(),
+                request_id: text,
+                store: other,
+            };
+            let canonical = serde_json_canonicalizer::to_vec(&record).unwrap();
+            prop_assert_eq!(serde_json::to_vec(&record).unwrap(), canonical);
+        }
+    }
+
+    #[test]
+    fn opens_only_with_its_own_commitment() {
+        let (keyring, caller) = (Keyring::generate(), caller());
+        let record = PlainRecord::new(&caller, "n1", Subject::Other("status"));
+        let stub = record.seal(&keyring, Action::Operate, Token::NONE);
+        let again = record.seal(&keyring, Action::Operate, Token::NONE);
+        assert_ne!(stub.commitment, again.commitment, "each has a salt of its own");
+        let opened = PlainRecord::open(&keyring, &stub.sealed, &stub.commitment).unwrap();
+        let written = serde_json::to_string(&record).unwrap();
+        assert_eq!(serde_json::to_string(&opened).unwrap(), written);
+        let other = PlainRecord::open(&keyring, &stub.sealed, &again.commitment);
+        assert_eq!(other.err(), Some(OpenError::WrongDigest));
+        assert!(PlainRecord::open(&Keyring::generate(), &stub.sealed, &stub.commitment).is_err());
+    }
+
+    /// As another program computes it: HMAC-SHA-256 with the salt as key over the canonical record.
+    #[test]
+    fn the_commitment_is_fixed() {
+        let made = commitment([7; SALT_BYTES], br#"{"format":1}"#);
+        let written: String = made.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(
+            written,
+            "70725e33cf3bcad3e9cb6cb311df79e1930b4944cf4912633f69e1ffd698ebeb"
+        );
+    }
+
+    #[test]
+    fn the_sealed_bytes_show_nothing_in_clear() {
+        let keyring = Keyring::generate();
+        let stub =
+            PlainRecord::new(&caller(), "n1", Subject::Several).seal(&keyring, Action::Get, Token::NONE);
+        let bytes = conclave_raft::codec::encode(&stub);
+        for marker in ["alice", "192.0.2.7", "setec", "several"] {
+            assert!(
+                !bytes
+                    .windows(marker.len())
+                    .any(|window| window == marker.as_bytes())
+            );
+        }
+    }
+}

@@ -1,0 +1,343 @@
+//! Equal looks of one caller that share a record: at one secret's metadata, or one store's list, from one address and
+//! device, by one API. The first few get a record each. What is beyond is counted, and shares one record every ten
+//! seconds.
+//!
+//! The invariant: no look is answered before the cluster has recorded that this caller looked at this from there. So a
+//! look is only counted where an equal one was recorded within the window, and is recorded alone where none was. Whoever
+//! looks with somebody else's certificate from elsewhere leaves records of his own.
+//!
+//! Shared records have a budget that fills slowly, as those of refusals: who looks at one thing for days is recorded
+//! every five minutes in the end.
+
+use super::{SharedRecord, SharedRecords, Subject, Verdict, shared_records::Budget};
+use conclave_cluster::model::{Action, Place};
+use conclave_identity::{Caller, Decision, Dialect};
+use conclave_types::grants::Principal;
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// Counts looks per caller and what they are at.
+#[derive(Default)]
+pub struct SharedLooks(BTreeMap<(Looker, Place), Looked>);
+
+/// What a record says of its caller, but for what differs with each connection and request.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Looker {
+    principal: Principal,
+    device: Option<String>,
+    address: IpAddr,
+    api: Dialect,
+}
+
+/// Looks that share a record.
+pub struct SharedLook {
+    /// What all of them were at.
+    pub place: Place,
+    /// Who looked, and how often.
+    pub record: SharedRecord,
+}
+
+struct Looked {
+    own: Budget,
+    shared: Budget,
+    /// When it was last certain that the cluster has a record of an equal look. `None`: it has none that counts.
+    recorded: Option<Instant>,
+    /// Since when looks are counted together, and which.
+    pending: Option<(Instant, SharedRecord)>,
+}
+
+impl SharedLooks {
+    /// Equal looks that get a record of their own at once; one more does in each five minutes.
+    const OWN: u32 = 10;
+    const WINDOW: Duration = SharedRecords::WINDOW;
+
+    /// Counts a look, unless it has to be recorded alone. Then [`Self::note_recorded`] is to be told once it was.
+    pub fn count(
+        &mut self,
+        caller: &Caller,
+        action: Action,
+        (subject, place): (Subject<'_>, Place),
+        now: Instant,
+    ) -> Verdict {
+        // Whoever decided about it looks for that very decision.
+        let is_decided_elsewhere = |decision: &Arc<Decision>| decision.is_of_others();
+        if caller.decision.as_ref().is_some_and(is_decided_elsewhere) {
+            return Verdict::Record;
+        }
+        let has_room = self.0.len() < SharedRecords::LIMIT;
+        let looked = match self.0.entry((Looker::of(caller), place)) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) if has_room => entry.insert(Looked::new(now)),
+            Entry::Vacant(_) => return Verdict::Record,
+        };
+        if looked.own.take(now) || !looked.is_recorded(now) {
+            return Verdict::Record;
+        }
+        match &mut looked.pending {
+            Some((_, record)) => record.add(1, subject),
+            none => *none = Some((now, SharedRecord::of(caller, action, subject))),
+        }
+        Verdict::Counted
+    }
+
+    /// The cluster has recorded that this caller looked there.
+    pub fn note_recorded(&mut self, caller: &Caller, place: Place, now: Instant) {
+        if let Some(looked) = self.0.get_mut(&(Looker::of(caller), place)) {
+            looked.recorded = Some(now);
+        }
+    }
+
+    /// Takes what is to be written of windows that have ended.
+    pub fn take_ended(&mut self, now: Instant) -> Vec<SharedLook> {
+        let mut taken = Vec::new();
+        self.0.retain(|(_, place), looked| {
+            let record = looked.take_ended(now);
+            taken.extend(record.map(|record| SharedLook {
+                place: *place,
+                record,
+            }));
+            !looked.rests(now)
+        });
+        taken
+    }
+
+    /// Takes all that is to be written, before the node stops.
+    pub fn take_all(&mut self) -> Vec<SharedLook> {
+        let looks = std::mem::take(&mut self.0).into_iter();
+        let pending = looks.filter_map(|((_, place), looked)| {
+            let (_, record) = looked.pending?;
+            Some(SharedLook { place, record })
+        });
+        pending.collect()
+    }
+
+    /// Puts back what could not be written, to be tried with the next. Until something is recorded again, each look is
+    /// recorded alone, or not answered.
+    pub fn put_back(&mut self, SharedLook { place, record }: SharedLook, now: Instant) {
+        let key = (Looker::of(&record.caller), place);
+        let looked = self.0.entry(key).or_insert_with(|| Looked::new(now));
+        looked.shared.give_back();
+        looked.recorded = None;
+        match &mut looked.pending {
+            Some((_, pending)) => pending.add(record.attempts, record.subject.subject()),
+            none => *none = Some((now, record)),
+        }
+    }
+
+    /// How many looks are counted and not yet recorded.
+    pub fn attempts(&self) -> u64 {
+        let pending = self.0.values().filter_map(|looked| looked.pending.as_ref());
+        pending.map(|(_, record)| u64::from(record.attempts)).sum()
+    }
+}
+
+impl Looker {
+    fn of(caller: &Caller) -> Self {
+        Self {
+            principal: caller.principal.clone(),
+            device: caller.device.clone(),
+            address: caller.remote.ip(),
+            api: caller.api,
+        }
+    }
+}
+
+impl Looked {
+    fn new(now: Instant) -> Self {
+        Self {
+            own: Budget::full(SharedLooks::OWN, now),
+            shared: Budget::full(SharedRecords::SHARED, now),
+            recorded: None,
+            pending: None,
+        }
+    }
+
+    /// Whether an equal look was recorded within the window, which is open as long as looks are counted.
+    fn is_recorded(&self, now: Instant) -> bool {
+        self.recorded.is_some_and(|recorded| {
+            self.pending.is_some() || now.saturating_duration_since(recorded) < SharedLooks::WINDOW
+        })
+    }
+
+    fn take_ended(&mut self, now: Instant) -> Option<SharedRecord> {
+        let (began, _) = self.pending.as_ref()?;
+        let has_ended = now.saturating_duration_since(*began) >= SharedLooks::WINDOW;
+        if !has_ended || !self.shared.take(now) {
+            return None;
+        }
+        // The next window follows this one: its record is one of an equal look as well.
+        self.recorded = self.recorded.map(|_| now);
+        self.pending.take().map(|(_, record)| record)
+    }
+
+    /// Nothing of it is worth remembering.
+    fn rests(&mut self, now: Instant) -> bool {
+        !self.is_recorded(now) && self.pending.is_none() && self.own.is_full(now) && self.shared.is_full(now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_identity::Effect;
+    use conclave_seal::Keyring;
+    use conclave_types::name::FullName;
+
+    /// One caller who looks at one secret.
+    struct Alice {
+        looks: SharedLooks,
+        caller: Caller,
+        name: FullName,
+        place: Place,
+        now: Instant,
+    }
+
+    impl Alice {
+        fn new() -> Self {
+            let name = FullName::setec("app").unwrap();
+            Self {
+                looks: SharedLooks::default(),
+                caller: Caller {
+                    principal: "cn:alice".parse().unwrap(),
+                    account: None,
+                    device: None,
+                    grants: Default::default(),
+                    basis: Default::default(),
+                    decision: None,
+                    asked: None,
+                    remote: "192.0.2.7:4711".parse().unwrap(),
+                    api: Dialect::Setec,
+                    request_id: "r-1".into(),
+                },
+                place: Keyring::generate().place(&name),
+                name,
+                now: Instant::now(),
+            }
+        }
+
+        /// Looks once; what has to be recorded alone is.
+        fn look(&mut self) -> Verdict {
+            let subject = (Subject::Secret(&self.name), self.place);
+            let verdict = self.looks.count(&self.caller, Action::Info, subject, self.now);
+            if verdict == Verdict::Record {
+                self.looks.note_recorded(&self.caller, self.place, self.now);
+            }
+            verdict
+        }
+    }
+
+    #[test]
+    fn a_look_is_counted_only_where_an_equal_one_was_recorded() {
+        let mut alice = Alice::new();
+        let alone = (0..100).filter(|_| alice.look() == Verdict::Record).count();
+        assert_eq!((alone as u32, alice.looks.attempts()), (SharedLooks::OWN, 90));
+
+        // What could not be written is kept, and nothing is answered for its sake.
+        alice.now += SharedLooks::WINDOW;
+        let unwritten = alice.looks.take_ended(alice.now).pop().unwrap();
+        assert_eq!(unwritten.record.attempts, 90);
+        assert_eq!(alice.look(), Verdict::Counted, "its record is on its way");
+        alice.looks.put_back(unwritten, alice.now);
+        assert_eq!(alice.look(), Verdict::Record);
+        assert_eq!(alice.look(), Verdict::Counted);
+        assert_eq!(alice.looks.take_all()[0].record.attempts, 92);
+    }
+
+    #[test]
+    fn each_look_is_recorded_that_somebody_else_decided_about() {
+        let mut alice = Alice::new();
+        let mut decided_by = |who: &str| {
+            alice.caller.decision = Some(Arc::new(Decision {
+                decided_by: who.to_owned(),
+                decision_id: "d-1".to_owned(),
+                effect: Effect::Permit,
+                obligations: Vec::new(),
+                purpose: "read_metadata".to_owned(),
+                resource_ref: "openbao+kv2://secret/app".to_owned(),
+                subject: "alice".to_owned(),
+            }));
+            (0..100).filter(|_| alice.look() == Verdict::Record).count()
+        };
+        assert_eq!(decided_by("pdp.example"), 100);
+        assert_eq!(decided_by(Decision::GRANTS), SharedLooks::OWN as usize);
+    }
+
+    #[test]
+    fn who_looks_from_elsewhere_under_the_same_name_has_records_of_his_own() {
+        let mut alice = Alice::new();
+        while alice.look() == Verdict::Record {}
+        let hers = alice.caller.clone();
+        let elsewhere: [fn(&mut Caller); 3] = [
+            |caller| caller.remote = "192.0.2.8:4711".parse().unwrap(),
+            |caller| caller.device = Some("another".to_owned()),
+            |caller| caller.api = Dialect::Conclave,
+        ];
+        for change in elsewhere {
+            alice.caller = hers.clone();
+            change(&mut alice.caller);
+            assert_eq!(alice.look(), Verdict::Record);
+            while alice.look() == Verdict::Record {}
+        }
+        // Only the port is another with each connection.
+        alice.caller = hers;
+        alice.caller.remote.set_port(4712);
+        assert_eq!(alice.look(), Verdict::Counted);
+
+        alice.now += SharedLooks::WINDOW;
+        let unwritten = alice.looks.take_ended(alice.now);
+        let mut attempts: Vec<u32> = unwritten.iter().map(|look| look.record.attempts).collect();
+        attempts.sort_unstable();
+        assert_eq!(attempts, [1, 1, 1, 2]);
+        // Put back, each stands for its own again.
+        for look in unwritten {
+            alice.looks.put_back(look, alice.now);
+        }
+        assert_eq!((alice.looks.0.len(), alice.looks.attempts()), (4, 5));
+    }
+
+    #[test]
+    fn who_looks_seldom_has_a_record_of_each() {
+        let mut alice = Alice::new();
+        for _ in 0..100 {
+            assert_eq!(alice.look(), Verdict::Record);
+            alice.now += SharedLooks::WINDOW;
+            assert!(alice.looks.take_ended(alice.now).is_empty());
+        }
+    }
+
+    #[test]
+    fn who_looks_all_day_writes_few_records_with_the_right_count() {
+        const SECONDS: u64 = 24 * 60 * 60;
+        let mut alice = Alice::new();
+        let (mut records, mut looks) = (0, 0);
+        for _ in 0..SECONDS {
+            for _ in 0..3 {
+                if alice.look() == Verdict::Record {
+                    records += 1;
+                    looks += 1;
+                }
+            }
+            alice.now += Duration::from_secs(1);
+            for shared in alice.looks.take_ended(alice.now) {
+                records += 1;
+                looks += u64::from(shared.record.attempts);
+            }
+        }
+        assert_eq!(looks + alice.looks.attempts(), 3 * SECONDS);
+        assert!(records < 1000, "{records} records");
+    }
+
+    #[test]
+    fn what_rests_is_forgotten() {
+        let mut alice = Alice::new();
+        alice.look();
+        alice.now += Duration::from_secs(600);
+        assert!(alice.looks.take_ended(alice.now).is_empty());
+        assert!(alice.looks.0.is_empty());
+    }
+}

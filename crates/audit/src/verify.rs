@@ -1,0 +1,566 @@
+//! Verifies a bundle without a cluster: against a checkpoint that the given keys signed, record by record.
+//!
+//! The invariant: a bundle without a fault holds every record of what it says to be about, as it was written. Each
+//! record has a proof of its own, so that a wrong one is named and the others still count. What a bundle is about
+//! is no part of any proof: whoever verifies has to look whether it is what they asked for.
+
+use super::{
+    PlainRecord,
+    checkpoint::{Checkpoint, CheckpointError},
+    log::Continued,
+    plain_record::commitment,
+    words::{action_word, outcome_word},
+};
+use conclave_cluster::{
+    audit::{HASH_BYTES, PlaceLeaf, PlacePath, PlaceProof, leaf_hash, read_preimage},
+    model::{AuditRecord, Place},
+};
+use conclave_proto::bundle::{Beginning, End, FORMAT, Preimage, ProvenRecord};
+use conclave_types::name::FullName;
+use jiff::Timestamp;
+use std::{
+    cmp::Ordering,
+    collections::{BTreeSet, HashSet},
+    io, mem,
+    ops::{Range, RangeInclusive},
+};
+use tlog_tiles::Hash;
+
+/// Reads a bundle line by line.
+pub struct Verifier {
+    beginning: Beginning,
+    checkpoint: Checkpoint,
+    secret: Option<FullName>,
+    /// Numbers in the tree; in a bundle about one secret, the running count of its records.
+    positions: BTreeSet<u64>,
+    /// What records commit to, of which none stands twice: the beginnings, which are enough.
+    commitments: HashSet<u128>,
+    first: Option<Seen>,
+    last: Option<Seen>,
+    /// Records from before and from after the time that was asked for: one of each at most, as neighbours.
+    neighbours: [u64; 2],
+    /// Leaf and claimed position of records that are not in the tree.
+    altered: Vec<(u64, Option<u64>)>,
+    faults: Vec<Fault>,
+    has_ended: bool,
+}
+
+/// What a bundle turned out to be.
+#[derive(Debug)]
+pub struct Report {
+    /// The tree that it was proven against.
+    pub checkpoint: Checkpoint,
+    /// What it says to be about: all records, or those about a secret, of a time.
+    pub secret: Option<String>,
+    /// In milliseconds since 1970.
+    pub since_ms: Option<u64>,
+    /// In milliseconds since 1970, excluded.
+    pub until_ms: Option<u64>,
+    /// Numbers in the tree, where it is a part of an archive.
+    pub leaves: Option<Range<u64>>,
+    /// How many records it has, without their neighbours.
+    pub records: u64,
+    /// What was pruned, where that is allowed.
+    pub allowed: Option<Fault>,
+    /// What is wrong with it; nothing, if all of it is proven.
+    pub faults: Vec<Fault>,
+}
+
+/// What is wrong with a bundle. A position is a record's number in the tree, or, in a bundle about one secret, the
+/// running count of its records.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Fault {
+    #[error("line {line} is not part of a bundle: {reason}")]
+    Malformed { line: u64, reason: String },
+    #[error("record {leaf} was altered: the cluster never recorded it so")]
+    Altered { leaf: u64 },
+    #[error("record {leaf} was altered: its {field} is not the recorded one")]
+    FieldAltered { leaf: u64, field: &'static str },
+    #[error("record {leaf} does not say who, from where, and about what")]
+    Unopened { leaf: u64 },
+    #[error("record {leaf} is forged: what it says of its caller belongs to another record")]
+    Forged { leaf: u64 },
+    #[error("record {leaf} was added: the log had only {size} records")]
+    Added { leaf: u64, size: u64 },
+    #[error("record {leaf} was added: it is there already")]
+    Repeated { leaf: u64 },
+    #[error("record {leaf} was added: the recorded one is there too, and says something else")]
+    MadeUp { leaf: u64 },
+    #[error("record {leaf} was moved: it belongs further up")]
+    Moved { leaf: u64 },
+    #[error("{}", missing(.0))]
+    Missing(RangeInclusive<u64>),
+    #[error("of those about this secret, counted from its first, {}", missing(.0))]
+    MissingAbout(RangeInclusive<u64>),
+    #[error("record {leaf} is not shown to be about this secret")]
+    OtherSecret { leaf: u64 },
+    #[error("record {leaf} is from another time than was asked for")]
+    OtherTime { leaf: u64 },
+    #[error("record {leaf} belongs into another part of the archive")]
+    OtherPart { leaf: u64 },
+    #[error("record {leaf} is of a kind that this version does not know")]
+    Unknown { leaf: u64 },
+    #[error("records up to {} are gone: pruned, or older than the tree", written(*.until_ms))]
+    Gone { until_ms: u64 },
+    #[error("{}: not archived yet, or removed", missing(.0))]
+    NotArchived(RangeInclusive<u64>),
+    #[error("{}: pruned before they were archived, or moved away", missing(.0))]
+    BeforeArchive(RangeInclusive<u64>),
+    #[error("nothing shows that there is no record after the last one")]
+    EndUnproven,
+    #[error("the bundle was cut off")]
+    CutOff,
+    #[error("the log does not continue the earlier checkpoint: records were altered or removed since")]
+    NotContinued,
+    #[error("the checkpoint to be continued is the later one")]
+    Earlier,
+    #[error("nothing shows that the log continues the earlier checkpoint: export with --previous")]
+    ContinuationUnproven,
+    #[error(
+        "nothing shows that the log continues the earlier checkpoint: the archive has not all records of that time; compare \
+         it with a mirror"
+    )]
+    BeginningMissing,
+    #[error("the mirror has another past: two were signed")]
+    OtherThanMirrored,
+}
+
+/// Why a bundle could not be verified at all.
+#[derive(Debug, thiserror::Error)]
+pub enum VerifyError {
+    #[error(transparent)]
+    File(#[from] io::Error),
+    #[error("this is no bundle: {0}")]
+    NoBundle(String),
+    #[error("the bundle has format {0}, and this version knows {FORMAT}")]
+    Format(u32),
+    #[error("the bundle's checkpoint: {0}")]
+    Checkpoint(#[from] CheckpointError),
+}
+
+/// So many faults are named.
+const FAULTS_MAX: usize = 1000;
+
+#[derive(Clone, Copy)]
+struct Seen {
+    position: u64,
+    time_ms: u64,
+    place: Option<Place>,
+    leaf_hash: [u8; HASH_BYTES],
+    /// Of the record before it about the same place.
+    previous_leaf: [u8; HASH_BYTES],
+}
+
+impl Verifier {
+    /// Begins with the first line. `previous` is a checkpoint that the log must continue.
+    pub fn begin(line: &str, keys: &[String], previous: Option<&Checkpoint>) -> Result<Self, VerifyError> {
+        let beginning: Beginning = serde_json::from_str(line).map_err(|error| no_bundle(&error))?;
+        if beginning.conclave_audit_bundle != FORMAT {
+            return Err(VerifyError::Format(beginning.conclave_audit_bundle));
+        }
+        let checkpoint = Checkpoint::open(&beginning.checkpoint, keys)?;
+        Self::of(beginning, checkpoint, previous)
+    }
+
+    /// Begins without a look at who signed, for whoever writes a bundle and wants to know whether it is whole.
+    pub fn of_own(beginning: Beginning) -> Result<Self, VerifyError> {
+        let checkpoint = Checkpoint::read_unverified(&beginning.checkpoint)?;
+        Self::of(beginning, checkpoint, None)
+    }
+
+    fn of(
+        beginning: Beginning,
+        checkpoint: Checkpoint,
+        previous: Option<&Checkpoint>,
+    ) -> Result<Self, VerifyError> {
+        let secret = beginning.secret.as_deref().map(FullName::setec).transpose();
+        let secret = secret.map_err(|error| VerifyError::NoBundle(format!("secret: {error}")))?;
+        let is_about_more = secret.is_some() || beginning.since_ms.or(beginning.until_ms).is_some();
+        if beginning.leaves.is_some() && is_about_more {
+            let both = "it is about numbers, and about a secret or a time as well";
+            return Err(VerifyError::NoBundle(both.to_owned()));
+        }
+        let broken = previous.and_then(|previous| broken_continuation(&beginning, &checkpoint, previous));
+        Ok(Self {
+            beginning,
+            checkpoint,
+            secret,
+            positions: BTreeSet::new(),
+            commitments: HashSet::new(),
+            first: None,
+            last: None,
+            neighbours: [0; 2],
+            altered: Vec::new(),
+            faults: broken.into_iter().collect(),
+            has_ended: false,
+        })
+    }
+
+    /// Reads the next line, which has this number.
+    pub fn read(&mut self, number: u64, line: &str) {
+        let malformed = |reason: &str| Fault::Malformed {
+            line: number,
+            // It has words of whoever wrote the line.
+            reason: reason.escape_debug().to_string(),
+        };
+        if self.has_ended {
+            return self.fault(malformed("it follows the end"));
+        }
+        if let Ok(End { records }) = serde_json::from_str(line) {
+            self.has_ended = records >= self.positions.len() as u64;
+            return;
+        }
+        match serde_json::from_str(line) {
+            Ok(record) => self.add(&record),
+            Err(error) => self.fault(malformed(&error.to_string())),
+        }
+    }
+
+    /// Whether the last line was read.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    /// The last record was added.
+    pub fn end(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// Ends after the last line. What the cluster says to have pruned is a fault unless that is allowed.
+    pub fn finish(mut self, allow_pruned: bool) -> Report {
+        if !self.has_ended {
+            self.fault(Fault::CutOff);
+        }
+        // Beside the real one an altered record was added; else it stands in the real one's place.
+        for (leaf, position) in mem::take(&mut self.altered) {
+            let is_added = position.is_some_and(|position| !self.positions.insert(position));
+            self.fault(if is_added {
+                Fault::MadeUp { leaf }
+            } else {
+                Fault::Altered { leaf }
+            });
+        }
+        let positions: Vec<u64> = self.positions.iter().copied().collect();
+        for neighbours in positions.windows(2) {
+            if neighbours[0] + 1 < neighbours[1] {
+                self.fault(self.missing(neighbours[0] + 1..=neighbours[1] - 1));
+            }
+        }
+        let mut allowed = None;
+        match self.first.and_then(|first| self.missing_before(&first)) {
+            gone @ Some(Fault::Gone { .. }) if allow_pruned => allowed = gone,
+            missing => missing.into_iter().for_each(|fault| self.fault(fault)),
+        }
+        let is_the_end = self.last.is_some_and(|last| self.is_the_end(&last));
+        match (is_the_end, self.signed_end(), positions.last()) {
+            (true, ..) => {}
+            (false, Some(end), Some(last)) if last + 1 < end => {
+                self.fault(Fault::Missing(last + 1..=end - 1))
+            }
+            // An altered one stands there.
+            (false, Some(end), Some(last)) if last + 1 == end => {}
+            (false, ..) => self.fault(Fault::EndUnproven),
+        }
+        Report {
+            checkpoint: self.checkpoint,
+            secret: self.beginning.secret,
+            since_ms: self.beginning.since_ms,
+            until_ms: self.beginning.until_ms,
+            leaves: self.beginning.leaves,
+            records: (positions.len() as u64).saturating_sub(self.neighbours.iter().sum()),
+            allowed,
+            faults: self.faults,
+        }
+    }
+
+    /// Adds the next record.
+    pub fn add(&mut self, line: &ProvenRecord) {
+        let (leaf, size) = (line.leaf, self.checkpoint.roots.size);
+        if leaf >= size {
+            return self.fault(Fault::Added { leaf, size });
+        }
+        let leaf_hash = leaf_hash(&line.preimage);
+        let proof = line.proof.iter().map(|hash| Hash(hash.0)).collect();
+        let root = Hash(self.checkpoint.roots.tree);
+        let is_in_tree = tlog_tiles::check_record(&proof, size, root, leaf, Hash(leaf_hash)).is_ok();
+        if !is_in_tree {
+            let claimed = read_preimage(&line.preimage).map(|(_, record)| record.place_count);
+            let position = if self.secret.is_some() {
+                claimed
+            } else {
+                Some(leaf)
+            };
+            self.altered.push((leaf, position));
+            return;
+        }
+        let Some((_, record)) = read_preimage(&line.preimage) else {
+            return self.fault(Fault::Unknown { leaf });
+        };
+        let is_of_the_part = |leaves: &Range<u64>| leaves.contains(&leaf);
+        if !self.beginning.leaves.as_ref().is_none_or(is_of_the_part) {
+            return self.fault(Fault::OtherPart { leaf });
+        }
+        self.check_what_is_shown(line, &record);
+        self.check_time(leaf, record.time_ms);
+        if self.secret.is_some() && !self.is_about_the_secret(line, &record) {
+            return self.fault(Fault::OtherSecret { leaf });
+        }
+        let seen = Seen {
+            position: if self.secret.is_some() {
+                record.place_count
+            } else {
+                leaf
+            },
+            time_ms: record.time_ms,
+            place: record.place,
+            leaf_hash,
+            previous_leaf: record.previous_leaf,
+        };
+        if self.check_order(leaf, seen) {
+            self.check_caller(line, &record);
+        }
+    }
+
+    /// What it says of its caller is said of nobody else's record. (Somebody with a node's certificate and no keys can
+    /// have that of another record written beside his own command.)
+    fn check_caller(&mut self, line: &ProvenRecord, record: &AuditRecord) {
+        let leaf = line.leaf;
+        let plain = line.opening.as_ref();
+        let plain = plain.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
+        let is_doubtful = plain.is_some_and(|plain| plain.doubt(record).is_some());
+        let beginning = record.commitment.first_chunk().copied().map(u128::from_be_bytes);
+        let is_new = record.commitment == [0; HASH_BYTES]
+            || beginning.is_none_or(|beginning| self.commitments.insert(beginning));
+        if is_doubtful || !is_new {
+            self.fault(Fault::Forged { leaf });
+        }
+    }
+
+    /// What stands beside the proven bytes, to be read, says what they say.
+    fn check_what_is_shown(&mut self, line: &ProvenRecord, record: &AuditRecord) {
+        let leaf = line.leaf;
+        let is_opened = match &line.opening {
+            Some(opening) => commitment(opening.salt.0, opening.plain.as_bytes()) == record.commitment,
+            None => {
+                // What the cluster writes itself has nothing sealed.
+                if record.commitment != [0; HASH_BYTES] && self.outside(record.time_ms).is_none() {
+                    self.fault(Fault::Unopened { leaf });
+                }
+                true
+            }
+        };
+        for (is_recorded, field) in [
+            (line.time_ms == record.time_ms, "time"),
+            (line.action == action_word(record.action), "action"),
+            (line.outcome == outcome_word(record.outcome), "outcome"),
+            (is_opened, "opening (who, from where, about what)"),
+        ] {
+            if !is_recorded {
+                self.fault(Fault::FieldAltered { leaf, field });
+            }
+        }
+    }
+
+    /// Only neighbours are from another time.
+    fn check_time(&mut self, leaf: u64, time_ms: u64) {
+        let Some(side) = self.outside(time_ms) else {
+            return;
+        };
+        self.neighbours[side] += 1;
+        if self.neighbours[side] > 1 {
+            self.fault(Fault::OtherTime { leaf });
+        }
+    }
+
+    /// By its name, which only its opening shows, and by its place, which is the same for all.
+    fn is_about_the_secret(&self, line: &ProvenRecord, record: &AuditRecord) -> bool {
+        let plain = line.opening.as_ref();
+        let plain = plain.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
+        let name = self.secret.as_ref();
+        let is_named = plain.is_some_and(|plain| name.is_some_and(|name| plain.is_about(name)));
+        let is_at_place = self.last.is_none_or(|last| last.place == record.place);
+        is_named && is_at_place && record.place.is_some()
+    }
+
+    /// Each position once, one after the other. Answers whether this one is new.
+    fn check_order(&mut self, leaf: u64, seen: Seen) -> bool {
+        let is_new = self.positions.insert(seen.position);
+        if self.last.is_none_or(|last| last.position < seen.position) {
+            self.last = Some(seen);
+        } else {
+            self.fault(if is_new {
+                Fault::Moved { leaf }
+            } else {
+                Fault::Repeated { leaf }
+            });
+        }
+        if self.first.is_none_or(|first| seen.position < first.position) {
+            self.first = Some(seen);
+        }
+        is_new
+    }
+
+    /// What the bundle is about, and lies before its first record.
+    fn missing_before(&self, first: &Seen) -> Option<Fault> {
+        let roots = &self.checkpoint.roots;
+        let until_ms = roots.gone_until_ms;
+        let since_ms = self.beginning.since_ms.unwrap_or(0);
+        // An altered one may stand before it.
+        let position = self
+            .positions
+            .first()
+            .map_or(first.position, |position| *position);
+        if let Some(leaves) = &self.beginning.leaves {
+            let is_missing = position > leaves.start;
+            return is_missing.then(|| Fault::Missing(leaves.start..=position - 1));
+        }
+        let lowest = if self.secret.is_some() { 1 } else { roots.first };
+        if first.time_ms < since_ms {
+            None
+        } else if position > lowest {
+            match self.pruned_before(first) {
+                Some(pruned_ms) if pruned_ms < since_ms => None,
+                Some(until_ms) => Some(Fault::Gone { until_ms }),
+                None => Some(self.missing(lowest..=position - 1)),
+            }
+        } else {
+            let is_gone = self.secret.is_none() && until_ms > 0 && since_ms <= until_ms;
+            is_gone.then_some(Fault::Gone { until_ms })
+        }
+    }
+
+    /// When the record about the same secret was made that came before this one, if it was pruned.
+    fn pruned_before(&self, first: &Seen) -> Option<u64> {
+        let Preimage(pruned) = self.beginning.pruned.as_ref()?;
+        let (_, record) = read_preimage(pruned).filter(|_| leaf_hash(pruned) == first.previous_leaf)?;
+        Some(record.time_ms).filter(|time_ms| *time_ms <= self.checkpoint.roots.gone_until_ms)
+    }
+
+    fn missing(&self, positions: RangeInclusive<u64>) -> Fault {
+        match self.secret {
+            None => Fault::Missing(positions),
+            Some(_) => Fault::MissingAbout(positions),
+        }
+    }
+
+    /// Where a bundle about all records has to end, if that does not depend on their times.
+    fn signed_end(&self) -> Option<u64> {
+        let Beginning { leaves, until_ms, .. } = &self.beginning;
+        let end = leaves
+            .as_ref()
+            .map_or(self.checkpoint.roots.size, |leaves| leaves.end);
+        (self.secret.is_none() && until_ms.is_none()).then_some(end)
+    }
+
+    /// Whether nothing that the bundle is about can lie after this record.
+    fn is_the_end(&self, last: &Seen) -> bool {
+        if self
+            .beginning
+            .until_ms
+            .is_some_and(|until_ms| last.time_ms >= until_ms)
+        {
+            return true;
+        }
+        let roots = &self.checkpoint.roots;
+        let Some(place) = last.place.filter(|_| self.secret.is_some()) else {
+            return self.secret.is_none() && last.position + 1 == self.signed_end().unwrap_or(roots.size);
+        };
+        let path = PlacePath::of(place);
+        let proof = PlaceProof {
+            siblings: self.beginning.place_proof.iter().map(|hash| hash.0).collect(),
+            found: Some(PlaceLeaf::new(path, last.position, &last.leaf_hash)),
+        };
+        proof.root(path) == Some(roots.places)
+    }
+
+    /// On which side a time lies of the one that was asked for: 0 before, 1 after.
+    fn outside(&self, time_ms: u64) -> Option<usize> {
+        let Beginning {
+            since_ms, until_ms, ..
+        } = self.beginning;
+        match (since_ms, until_ms) {
+            (Some(since_ms), _) if time_ms < since_ms => Some(0),
+            (_, Some(until_ms)) if time_ms >= until_ms => Some(1),
+            _ => None,
+        }
+    }
+
+    fn fault(&mut self, fault: Fault) {
+        if self.faults.len() < FAULTS_MAX {
+            self.faults.push(fault);
+        }
+    }
+}
+
+impl Report {
+    /// That of a part of an archive, together with that of the part that comes next.
+    pub fn followed_by(mut self, next: Self) -> Self {
+        let parts = self.leaves.zip(next.leaves.clone());
+        self.faults.extend(parts.as_ref().and_then(|(leaves, following)| {
+            match leaves.end.cmp(&following.start) {
+                Ordering::Less => Some(Fault::Missing(leaves.end..=following.start - 1)),
+                Ordering::Equal => None,
+                Ordering::Greater => Some(Fault::Repeated {
+                    leaf: following.start,
+                }),
+            }
+        }));
+        self.faults.extend(next.faults);
+        Self {
+            records: self.records + next.records,
+            allowed: self.allowed.or(next.allowed),
+            leaves: parts.map(|(leaves, following)| leaves.start..following.end),
+            faults: self.faults,
+            ..next
+        }
+    }
+}
+
+fn no_bundle(reason: &serde_json::Error) -> VerifyError {
+    // It has words of whoever wrote the line.
+    VerifyError::NoBundle(reason.to_string().escape_debug().to_string())
+}
+
+/// What is wrong, if a checkpoint cannot be a later one of the same log, or of one that goes on from it, whatever the
+/// records are.
+pub fn no_later_one(now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
+    let goes_on = |before: &Continued| before.log == previous.origin && previous.roots.size <= before.records;
+    if previous.origin != now.origin && !now.continues.iter().any(goes_on) {
+        Some(Fault::NotContinued)
+    } else if previous.roots.size > now.roots.size {
+        Some(Fault::Earlier)
+    } else {
+        None
+    }
+}
+
+/// What is wrong, if it is not shown that the log continues an earlier checkpoint.
+fn broken_continuation(beginning: &Beginning, now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
+    if let Some(fault) = no_later_one(now, previous) {
+        return Some(fault);
+    }
+    let (old, new) = (&previous.roots, &now.roots);
+    let proof = match &beginning.continues {
+        Some(continues) if continues.size == old.size => {
+            continues.proof.iter().map(|hash| Hash(hash.0)).collect()
+        }
+        _ if old.size == new.size => Vec::new(),
+        _ => return Some(Fault::ContinuationUnproven),
+    };
+    let checked = tlog_tiles::check_tree(&proof, new.size, Hash(new.tree), old.size, Hash(old.tree));
+    checked.is_err().then_some(Fault::NotContinued)
+}
+
+/// A time in milliseconds since 1970, for people.
+pub fn written(time_ms: u64) -> String {
+    let time = i64::try_from(time_ms).ok();
+    let time = time.and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok());
+    time.map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
+}
+
+fn missing(positions: &RangeInclusive<u64>) -> String {
+    match (positions.start(), positions.end()) {
+        (first, last) if first == last => format!("record {first} is missing"),
+        (first, last) => format!("records {first} to {last} are missing"),
+    }
+}

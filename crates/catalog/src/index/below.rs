@@ -1,0 +1,257 @@
+//! Names below a folder of a store, from one name on, so many at a time.
+
+use super::{
+    shelf::Shelf,
+    sorted::{behind, behind_all_below},
+};
+use conclave_types::name::SecretName;
+
+/// How far down a folder is looked into.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Depth {
+    /// What lies directly in it: names without the folder's, and folders with a `/` at their end. A name that ends in `/`
+    /// shows only as a folder.
+    Folder,
+    /// Each name below it, without the folder's.
+    All,
+}
+
+/// What lies below a folder of a store, in byte order.
+///
+/// It takes as long as there are entries asked for, and names that are not shown.
+pub struct Below<'f> {
+    /// What all names begin with that are looked at.
+    prefix: &'f str,
+    /// What entries do not repeat of them.
+    folder: &'f str,
+    depth: Depth,
+    /// Whether names with a `/` after the prefix are skipped.
+    skips_subfolders: bool,
+    /// The next name to look at is this or a later one.
+    from: String,
+    /// What was found so far.
+    pub entries: Vec<String>,
+}
+
+impl<'f> Below<'f> {
+    /// Nothing yet of a folder, which is empty or ends in `/`: what comes behind the entry `after`.
+    pub fn new(folder: &'f str, depth: Depth, after: &str) -> Self {
+        let from = match after.split_once('/') {
+            // Whatever lies in that folder is behind it, and not shown again.
+            Some((passed, _)) if depth == Depth::Folder => behind_folder(&format!("{folder}{passed}/")),
+            _ if after.is_empty() => folder.to_owned(),
+            _ => behind(&format!("{folder}{after}")),
+        };
+        Self {
+            prefix: folder,
+            folder,
+            depth,
+            skips_subfolders: false,
+            from,
+            entries: Vec::new(),
+        }
+    }
+
+    /// Nothing yet of all names that begin so: what comes behind the name `after`.
+    pub fn beginning(prefix: &'f str, after: &str) -> Self {
+        Self {
+            prefix,
+            folder: "",
+            depth: Depth::All,
+            skips_subfolders: false,
+            from: prefix.to_owned().max(behind(after)),
+            entries: Vec::new(),
+        }
+    }
+
+    /// The same without the names in subfolders of the prefix. Each subfolder costs one lookup, whatever its size.
+    pub fn without_subfolders(self) -> Self {
+        Self {
+            skips_subfolders: true,
+            ..self
+        }
+    }
+
+    /// Goes on until so many entries are found or so many names looked at. Answers whether anything may be left.
+    pub fn look(
+        &mut self,
+        shelf: &Shelf,
+        entries_max: usize,
+        mut names_max: usize,
+        mut is_shown: impl FnMut(&SecretName) -> bool,
+    ) -> bool {
+        while self.entries.len() < entries_max {
+            let mut entered = None;
+            for found in shelf.by_name.from(&self.from) {
+                let name = found.name.as_str();
+                if !name.starts_with(self.prefix) {
+                    return false;
+                }
+                let rest = &name[self.folder.len()..];
+                if names_max == 0 {
+                    // This one was not looked at.
+                    name.clone_into(&mut self.from);
+                    return true;
+                }
+                names_max -= 1;
+                if self.skips_subfolders
+                    && let Some(slash) = name[self.prefix.len()..].find('/')
+                {
+                    entered = Some(behind_folder(&name[..=self.prefix.len() + slash]));
+                    break;
+                }
+                let entry = match self.depth {
+                    Depth::Folder => rest.split_inclusive('/').next().unwrap_or_default(),
+                    Depth::All => rest,
+                };
+                if entry.is_empty() || !is_shown(&found.name) {
+                    continue;
+                }
+                self.entries.push(entry.to_owned());
+                if self.depth == Depth::Folder && entry.ends_with('/') {
+                    entered = Some(behind_folder(&format!("{}{entry}", self.folder)));
+                    break;
+                }
+                if self.entries.len() == entries_max {
+                    entered = Some(behind(name));
+                    break;
+                }
+            }
+            match entered {
+                Some(from) => self.from = from,
+                None => return false,
+            }
+        }
+        true
+    }
+}
+
+fn behind_folder(folder: &str) -> String {
+    behind_all_below(folder).expect("it ends in a slash")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::index::entry::{Entry, Said};
+    use conclave_cluster::model::SecretId;
+    use conclave_types::name::StorePath;
+    use proptest::prelude::*;
+    use std::{collections::BTreeSet, sync::Arc};
+
+    #[test]
+    fn a_folder_shows_what_lies_directly_below_it() {
+        let names = shelf(&["a", "a-b", "a/", "a/b", "a/b/c", "a//d", "a0", "b/c/d", "/x"]);
+        let below = |folder, after| all_below(&names, folder, Depth::Folder, after, |_| true);
+        assert_eq!(below("", ""), ["/", "a", "a-b", "a/", "a0", "b/"]);
+        assert_eq!(below("", "a-b"), ["a/", "a0", "b/"]);
+        assert_eq!(below("", "a/"), ["a0", "b/"]);
+        assert_eq!(below("", "a/zzz"), ["a0", "b/"]);
+        assert_eq!(below("a/", ""), ["/", "b", "b/"]);
+        assert_eq!(below("a/", "b"), ["b/"]);
+        assert_eq!(below("c/", ""), [""; 0]);
+        let shown = all_below(&names, "", Depth::Folder, "", |name| name.ends_with('d'));
+        assert_eq!(shown, ["a/", "b/"]);
+
+        let all = |folder, after| all_below(&names, folder, Depth::All, after, |_| true);
+        assert_eq!(
+            all("", ""),
+            ["/x", "a", "a-b", "a/", "a//d", "a/b", "a/b/c", "a0", "b/c/d"]
+        );
+        assert_eq!(all("a/", ""), ["/d", "b", "b/c"]);
+        assert_eq!(all("a/", "b"), ["b/c"]);
+        assert_eq!(all("", "a/b/"), ["a/b/c", "a0", "b/c/d"]);
+    }
+
+    #[test]
+    fn names_are_found_by_how_they_begin() {
+        let names = shelf(&["a", "a/b", "ab", "b", "é/a"]);
+        let beginning = |prefix, after| {
+            let mut below = Below::beginning(prefix, after);
+            while below.look(&names, 1 + below.entries.len(), 2, |_| true) {}
+            below.entries
+        };
+        assert_eq!(beginning("", ""), ["a", "a/b", "ab", "b", "é/a"]);
+        assert_eq!(beginning("a", ""), ["a", "a/b", "ab"]);
+        assert_eq!(beginning("a", "a"), ["a/b", "ab"]);
+        assert_eq!(beginning("é", "a"), ["é/a"]);
+        assert_eq!(beginning("a", "b"), [""; 0]);
+    }
+
+    #[test]
+    fn subfolders_can_be_skipped() {
+        let names = shelf(&["a", "a/b", "a/b/c", "a/b/d", "a/b0", "a/c/d", "a/e", "b"]);
+        let direct = |prefix, after| {
+            let mut below = Below::beginning(prefix, after).without_subfolders();
+            while below.look(&names, usize::MAX, 2, |_| true) {}
+            below.entries
+        };
+        assert_eq!(direct("", ""), ["a", "b"]);
+        assert_eq!(direct("a/", ""), ["a/b", "a/b0", "a/e"]);
+        assert_eq!(direct("a/", "a/b/c"), ["a/b0", "a/e"]);
+    }
+
+    fn shelf(names: &[&str]) -> Shelf {
+        let entries = (0_u8..).zip(names).map(|(number, name)| {
+            let name = SecretName::new(*name).expect("it is one");
+            let secret = SecretId([number; 16]);
+            Arc::new(Entry::new(
+                secret,
+                StorePath::setec().into(),
+                name,
+                0,
+                Said::default(),
+            ))
+        });
+        Shelf::of(&entries.collect::<Vec<_>>())
+    }
+
+    /// Everything, looked for by ever so many names at once.
+    fn all_below(
+        names: &Shelf,
+        folder: &str,
+        depth: Depth,
+        after: &str,
+        is_shown: impl Fn(&str) -> bool,
+    ) -> Vec<String> {
+        let mut found = (1..4).map(|at_once| {
+            let mut below = Below::new(folder, depth, after);
+            let is_shown = |name: &SecretName| is_shown(name.as_str());
+            while below.look(names, usize::MAX, at_once, is_shown) {}
+            below.entries
+        });
+        let entries = found.next().unwrap();
+        assert!(found.all(|others| others == entries));
+        entries
+    }
+
+    proptest! {
+        /// All entries, in byte order, and from each on the same ones.
+        #[test]
+        fn pages_follow_one_another(
+            texts in prop::collection::btree_set("[a/é0-]{1,6}", 0..30),
+            folder in prop::sample::select(vec!["", "a/", "a/a/", "/", "é/"]),
+            depth in prop::sample::select(vec![Depth::Folder, Depth::All]),
+            hidden in "[a/é0-]",
+        ) {
+            let names = shelf(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+            let is_shown = |name: &str| !name.ends_with(&hidden);
+            let expected: BTreeSet<&str> = texts
+                .iter()
+                .filter(|name| is_shown(name))
+                .filter_map(|name| name.strip_prefix(folder))
+                .filter(|rest| !rest.is_empty())
+                .map(|rest| match depth {
+                    Depth::Folder => rest.split_inclusive('/').next().unwrap(),
+                    Depth::All => rest,
+                })
+                .collect();
+            let below = |after: &str| all_below(&names, folder, depth, after, is_shown);
+            let all = below("");
+            prop_assert_eq!(&all, &expected.into_iter().collect::<Vec<_>>());
+            for (number, after) in all.iter().enumerate() {
+                prop_assert_eq!(below(after), &all[number + 1..]);
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! What the index costs: `cargo test --release --lib index::figures -- --ignored --nocapture`
+
+use super::{
+    OrderBy, Part, Selection,
+    entry::{Entry, Said},
+    names::Names,
+    selection::Sight,
+};
+use conclave_cluster::model::SecretId;
+use conclave_types::{
+    grants::Reach,
+    name::{SecretName, StorePath},
+};
+use std::{
+    fs,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+const SECRETS: u64 = 100_000;
+/// What a page may take.
+const PAGE_MAX: Duration = Duration::from_millis(5);
+
+#[test]
+#[ignore = "it measures, which takes a machine that does nothing else"]
+fn a_page_of_many_secrets_is_quick() {
+    let store = Arc::new(StorePath::setec());
+    let before_bytes = resident_bytes();
+    let entries = (0..SECRETS).map(|number| {
+        let name = SecretName::new(format!(
+            "team-{}/app-{}/secret-{number}",
+            number % 7,
+            number % 1_000
+        ));
+        let said = Said {
+            tags: vec![Box::<str>::from(if number % 2 == 0 { "even" } else { "odd" })].into(),
+            changed_ms: number * 104_729 % SECRETS,
+            ..Said::default()
+        };
+        let secret = SecretId(u128::from(number).to_be_bytes());
+        let made_ms = number * 7_919 % SECRETS;
+        Entry::new(secret, store.clone(), name.expect("it is one"), made_ms, said)
+    });
+    let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
+    let paths = names.store(&store).expect("it has secrets").present.paths();
+    let each = (resident_bytes() - before_bytes) / SECRETS;
+    println!("{each} bytes for each secret with a tag, its name included");
+
+    let take = |what: &str, selection: Selection| {
+        let mut took: Vec<Duration> = (0..100)
+            .map(|_| {
+                let begun = Instant::now();
+                let mut sight = Sight {
+                    reach: Reach::All,
+                    is_shown: &mut |_| true,
+                };
+                assert!(!paths.select(&selection, &mut sight).0.is_empty());
+                begun.elapsed()
+            })
+            .collect();
+        took.sort_unstable();
+        println!("{what}: {:?}, at most {:?}", took[50], took[99]);
+        assert!(took[50] <= PAGE_MAX, "{what}");
+    };
+    for order in [OrderBy::Name, OrderBy::Made, OrderBy::Updated] {
+        for is_descending in [false, true] {
+            for skip in [0, SECRETS as usize - 100] {
+                let part = Part {
+                    order,
+                    is_descending,
+                    skip,
+                    limit: 100,
+                };
+                let all = Selection {
+                    part,
+                    ..Selection::default()
+                };
+                take(&format!("{part:?}"), all.clone());
+                let tagged = Selection {
+                    tags: vec!["odd".to_owned()],
+                    part: Part {
+                        skip: skip / 3,
+                        ..part
+                    },
+                    ..all
+                };
+                take(&format!("with a tag, {:?}", tagged.part), tagged);
+            }
+        }
+    }
+    let one = Selection {
+        name: Some("secret-54321".to_owned()),
+        part: Part {
+            limit: 20,
+            ..Part::default()
+        },
+        ..Selection::default()
+    };
+    take("an exact name", one);
+}
+
+/// The memory of this process that is in use.
+fn resident_bytes() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").expect("Linux has it");
+    let line = status
+        .lines()
+        .find(|line| line.starts_with("VmRSS:"))
+        .expect("Linux says it");
+    let kib = line
+        .split_whitespace()
+        .nth(1)
+        .and_then(|kib| kib.parse::<u64>().ok());
+    kib.expect("a number") * 1024
+}

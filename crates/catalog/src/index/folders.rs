@@ -1,0 +1,106 @@
+//! Folders and tags of a store: what secrets are found by.
+
+use super::{entry::Entry, paths::Paths, selection::Sight, sorted::behind};
+
+/// So many secrets of a folder are passed one by one before it is looked for the next one.
+const STEPS: usize = 16;
+
+impl Paths {
+    /// The folders directly in a folder, which is empty or ends in `/`, in byte order: those in which a wanted secret lies,
+    /// however far down.
+    pub fn folders(&self, folder: &str, mut is_wanted: impl FnMut(&Entry) -> bool) -> Vec<String> {
+        let mut folders: Vec<String> = Vec::new();
+        let mut from = behind(folder);
+        'all: loop {
+            let mut steps = STEPS;
+            let mut passed = None;
+            for entry in self.by_folder.from(&from) {
+                let Some(rest) = entry.path().0.strip_prefix(folder) else {
+                    break 'all;
+                };
+                let name = rest.split('/').next().unwrap_or_default();
+                if folders.last().is_some_and(|last| last == name) {
+                    steps -= 1;
+                    if steps == 0 {
+                        passed = Some(format!("{folder}{name}0"));
+                        break;
+                    }
+                } else if is_wanted(entry) {
+                    folders.push(name.to_owned());
+                    steps = STEPS;
+                }
+            }
+            match passed {
+                Some(next) => from = next,
+                None => break,
+            }
+        }
+        // They lie in the order of their paths, where a slash follows each: `a-/` is before `a/`.
+        folders.sort_unstable();
+        folders
+    }
+
+    /// The tags of what the caller sees, in byte order.
+    pub fn tags_seen(&self, sight: &mut Sight<'_>) -> Vec<String> {
+        let tags = self.tags();
+        let seen = tags.filter(|(_, entries)| entries.entries().any(|entry| sight.shows(entry)));
+        seen.map(|(tag, _)| tag.to_owned()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::index::entry::Said;
+    use conclave_cluster::model::SecretId;
+    use conclave_types::name::{SecretName, StorePath};
+    use proptest::prelude::*;
+    use std::{collections::BTreeSet, sync::Arc};
+
+    proptest! {
+        #[test]
+        fn folders_are_those_in_which_a_wanted_secret_lies(
+            names in prop::collection::btree_set("[ab]{1,2}(/[ab-]{1,2}){0,3}", 0..60),
+            folder in prop::sample::select(vec!["", "a/", "a/b/", "b/"]),
+            unwanted in "[ab]",
+        ) {
+            let entries = (0_u8..).zip(&names).map(|(number, name)| {
+                let name = SecretName::new(name.as_str()).unwrap();
+                let store = StorePath::setec().into();
+                Arc::new(Entry::new(SecretId([number; 16]), store, name, 0, Said::default()))
+            });
+            let paths = Paths::of(&entries.collect::<Vec<_>>());
+            let is_wanted = |name: &str| !name.ends_with(&unwanted);
+            let expected: BTreeSet<&str> = names
+                .iter()
+                .filter(|name| is_wanted(name))
+                .filter_map(|name| Some(name.strip_prefix(folder)?.split_once('/')?.0))
+                .collect();
+            let found = paths.folders(folder, |entry| is_wanted(entry.name.as_str()));
+            prop_assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
+        }
+    }
+
+    /// A folder of many is passed in one step.
+    #[test]
+    fn a_folder_costs_the_same_however_much_is_in_it() {
+        let entries = (0_u32..5_000).map(|number| {
+            let name = SecretName::new(format!("{}/secret-{number}", number % 2)).unwrap();
+            let secret = SecretId(u128::from(number).to_be_bytes());
+            Arc::new(Entry::new(
+                secret,
+                StorePath::setec().into(),
+                name,
+                0,
+                Said::default(),
+            ))
+        });
+        let paths = Paths::of(&entries.collect::<Vec<_>>());
+        let mut looked = 0;
+        let folders = paths.folders("", |_| {
+            looked += 1;
+            true
+        });
+        assert_eq!((folders, looked), (vec!["0".to_owned(), "1".to_owned()], 2));
+    }
+}

@@ -1,0 +1,153 @@
+//! All secrets that have a name, by store and by id.
+
+use super::{
+    entry::Entry,
+    shelf::Shelf,
+    sorted::{Key, Order, Sorted},
+};
+use conclave_cluster::model::SecretId;
+use conclave_types::name::StorePath;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// Which secret has which name. There may be millions: trees grow in small steps, while a hash table would be copied into
+/// one twice as large.
+#[derive(Default)]
+pub struct Names {
+    stores: BTreeMap<Arc<StorePath>, Store>,
+    by_secret: Sorted<BySecret>,
+}
+
+/// The secrets of a store.
+#[derive(Default)]
+pub struct Store {
+    /// Those that are there. No two have the same name.
+    pub present: Shelf,
+    /// Those that are deleted recoverably.
+    pub deleted: Shelf,
+}
+
+struct BySecret;
+
+impl Order for BySecret {
+    fn key(entry: &Entry) -> Key<'_> {
+        Key::of_secret(entry.secret)
+    }
+}
+
+impl Names {
+    /// All of these.
+    pub fn of(entries: &[Arc<Entry>]) -> Self {
+        let mut stores: BTreeMap<Arc<StorePath>, [Vec<&Arc<Entry>>; 2]> = BTreeMap::new();
+        for entry in entries {
+            let shelves = stores.entry(entry.store.clone()).or_default();
+            shelves[usize::from(entry.deletion().is_some())].push(entry);
+        }
+        let stores = stores.into_iter().map(|(path, [present, deleted])| {
+            let store = Store {
+                present: Shelf::of(present),
+                deleted: Shelf::of(deleted),
+            };
+            (path, store)
+        });
+        Self {
+            stores: stores.collect(),
+            by_secret: Sorted::of(entries),
+        }
+    }
+
+    /// Says something of a secret, instead of what was said before. Whoever had its name loses it.
+    pub fn insert(&mut self, entry: Entry) {
+        let former = self.by_secret.with(&Key::of_secret(entry.secret));
+        if former.is_some_and(|former| former.is_same_as(&entry)) {
+            return;
+        }
+        self.remove(entry.secret);
+        let store = self
+            .stores
+            .get(&entry.store)
+            .filter(|_| entry.deletion().is_none());
+        let holder = store.and_then(|store| store.present.by_name.at(entry.name.as_str()).next());
+        if let Some(holder) = holder.map(|holder| holder.secret) {
+            self.remove(holder);
+        }
+        let entry = Arc::new(entry);
+        let store = self.stores.entry(entry.store.clone()).or_default();
+        store.shelf_of(&entry).insert(&entry);
+        self.by_secret.insert(&entry);
+    }
+
+    /// Takes a secret out, if it is there.
+    pub fn remove(&mut self, secret: SecretId) {
+        let Some(entry) = self.by_secret.with(&Key::of_secret(secret)).cloned() else {
+            return;
+        };
+        self.by_secret.remove(&entry);
+        if let Some(store) = self.stores.get_mut(&entry.store) {
+            store.shelf_of(&entry).remove(&entry);
+            if store.present.is_empty() && store.deleted.is_empty() {
+                self.stores.remove(&entry.store);
+            }
+        }
+    }
+
+    /// The secrets of a store, if it has any.
+    pub fn store(&self, path: &StorePath) -> Option<&Store> {
+        self.stores.get(path)
+    }
+
+    /// A store as others share it.
+    pub fn shared(&self, path: StorePath) -> Arc<StorePath> {
+        match self.stores.get_key_value(&path) {
+            Some((path, _)) => path.clone(),
+            None => Arc::new(path),
+        }
+    }
+
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        self.by_secret.len()
+    }
+}
+
+impl Store {
+    fn shelf_of(&mut self, entry: &Entry) -> &mut Shelf {
+        if entry.deletion().is_some() {
+            &mut self.deleted
+        } else {
+            &mut self.present
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::index::entry::Said;
+    use conclave_types::name::SecretName;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn behaves_as_two_maps(steps in prop::collection::vec((0_u8..6, prop::option::of("[ab]{1,2}")), 0..60)) {
+            let (mut names, mut model) = (Names::default(), BTreeMap::<String, SecretId>::new());
+            for (secret, name) in steps {
+                let secret = SecretId([secret; 16]);
+                model.retain(|_, held| *held != secret);
+                match name {
+                    Some(name) => {
+                        let store = names.shared(StorePath::setec());
+                        let named = SecretName::new(name.as_str()).unwrap();
+                        names.insert(Entry::new(secret, store, named, 0, Said::default()));
+                        model.insert(name, secret);
+                    }
+                    None => names.remove(secret),
+                }
+                let store = names.store(&StorePath::setec());
+                let entries = store.into_iter().flat_map(|store| store.present.by_name.entries());
+                let listed: Vec<_> = entries.map(|entry| (entry.name.as_str().to_owned(), entry.secret)).collect();
+                prop_assert_eq!(&listed, &model.clone().into_iter().collect::<Vec<_>>());
+                prop_assert_eq!(names.len(), model.len());
+            }
+        }
+    }
+}

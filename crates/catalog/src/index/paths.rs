@@ -1,0 +1,145 @@
+//! Secrets whose names are paths, which APIs with folders can say: in every order in which those list them, and by what is
+//! said of them.
+
+use super::{
+    entry::Entry,
+    selection::OrderBy,
+    sorted::{ByFolder, ByLast, ByMade, ByUpdated, Order, Sorted},
+};
+use conclave_types::name::Folder;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// Those of one [shelf](super::shelf).
+pub struct Paths {
+    /// By their names without a folder.
+    pub by_last: Sorted<ByLast>,
+    /// By the folders that they lie in.
+    pub by_folder: Sorted<ByFolder>,
+    by_made: Sorted<ByMade>,
+    by_updated: Sorted<ByUpdated>,
+    marked: BTreeMap<Mark, Sorted<ByLast>>,
+}
+
+/// What is said of some secrets, so that they are found by it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mark {
+    /// Their versions end by themselves.
+    Ephemeral,
+    /// They are of this kind.
+    Kind(Box<str>),
+    /// They have this tag.
+    Tag(Box<str>),
+}
+
+/// Secrets in some order.
+pub type Entries<'s> = Box<dyn DoubleEndedIterator<Item = &'s Arc<Entry>> + 's>;
+
+impl Mark {
+    /// Whether it is on a secret.
+    pub fn is_on(&self, entry: &Entry) -> bool {
+        entry.said().is_some_and(|said| match self {
+            Self::Ephemeral => said.is_ephemeral(),
+            Self::Kind(kind) => said.kind == *kind,
+            Self::Tag(tag) => said.tags.contains(tag),
+        })
+    }
+
+    /// All that are on a secret.
+    fn of(entry: &Entry) -> impl Iterator<Item = Self> {
+        entry.said().into_iter().flat_map(|said| {
+            let ephemeral = said.is_ephemeral().then_some(Self::Ephemeral);
+            let kind = (!said.kind.is_empty()).then(|| Self::Kind(said.kind.clone()));
+            let tags = said.tags.iter().cloned().map(Self::Tag);
+            ephemeral.into_iter().chain(kind).chain(tags)
+        })
+    }
+}
+
+impl Paths {
+    /// Those of these whose names are paths.
+    pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
+        let paths: Vec<&Arc<Entry>> = entries.into_iter().filter(|entry| is_path(entry)).collect();
+        let mut marked: BTreeMap<Mark, Vec<&Arc<Entry>>> = BTreeMap::new();
+        for entry in &paths {
+            Mark::of(entry).for_each(|mark| marked.entry(mark).or_default().push(entry));
+        }
+        Self {
+            by_last: Sorted::of(paths.iter().copied()),
+            by_folder: Sorted::of(paths.iter().copied()),
+            by_made: Sorted::of(paths.iter().copied()),
+            by_updated: Sorted::of(paths.iter().copied()),
+            marked: marked
+                .into_iter()
+                .map(|(mark, entries)| (mark, Sorted::of(entries)))
+                .collect(),
+        }
+    }
+
+    /// Adds a secret, if its name is a path.
+    pub fn insert(&mut self, entry: &Arc<Entry>) {
+        if !is_path(entry) {
+            return;
+        }
+        self.by_last.insert(entry);
+        self.by_folder.insert(entry);
+        self.by_made.insert(entry);
+        self.by_updated.insert(entry);
+        for mark in Mark::of(entry) {
+            self.marked.entry(mark).or_default().insert(entry);
+        }
+    }
+
+    /// Takes a secret out.
+    pub fn remove(&mut self, entry: &Entry) {
+        self.by_last.remove(entry);
+        self.by_folder.remove(entry);
+        self.by_made.remove(entry);
+        self.by_updated.remove(entry);
+        for mark in Mark::of(entry) {
+            if let Some(marked) = self.marked.get_mut(&mark) {
+                marked.remove(entry);
+                if marked.is_empty() {
+                    self.marked.remove(&mark);
+                }
+            }
+        }
+    }
+
+    /// Secrets that have a mark.
+    pub fn marked(&self, mark: &Mark) -> Option<&Sorted<ByLast>> {
+        self.marked.get(mark)
+    }
+
+    /// All tags, in byte order, each with its secrets.
+    pub fn tags(&self) -> impl Iterator<Item = (&str, &Sorted<ByLast>)> {
+        let first = Mark::Tag(Box::default());
+        self.marked
+            .range(first..)
+            .filter_map(|(mark, entries)| match mark {
+                Mark::Tag(tag) => Some((&**tag, entries)),
+                Mark::Ephemeral | Mark::Kind(_) => None,
+            })
+    }
+
+    /// All of them, in an order.
+    pub fn ordered(&self, by: OrderBy) -> Entries<'_> {
+        match by {
+            OrderBy::Name => Box::new(self.by_last.entries()),
+            OrderBy::Made => Box::new(self.by_made.entries()),
+            OrderBy::Updated => Box::new(self.by_updated.entries()),
+        }
+    }
+}
+
+/// Compares two secrets by their places in an order.
+pub fn compare(by: OrderBy, a: &Entry, b: &Entry) -> std::cmp::Ordering {
+    match by {
+        OrderBy::Name => ByLast::key(a).cmp(&ByLast::key(b)),
+        OrderBy::Made => ByMade::key(a).cmp(&ByMade::key(b)),
+        OrderBy::Updated => ByUpdated::key(a).cmp(&ByUpdated::key(b)),
+    }
+}
+
+fn is_path(entry: &Entry) -> bool {
+    Folder::of(&entry.name).is_some()
+}

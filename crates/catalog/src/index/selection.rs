@@ -1,0 +1,620 @@
+//! Finding secrets by what is said of them: a page of them in some order, and how many there are in all.
+//!
+//! What is kept together is counted without a look at each secret: those of one name, folder, tag or kind. So is what a
+//! caller may see, where that is everything or a folder. Only several conditions at once, or rights that are no folder,
+//! have a look at each secret of the smallest set.
+
+use super::{
+    entry::Entry,
+    paths::{Entries, Mark, Paths, compare},
+    sorted::Sorted,
+};
+use conclave_types::{
+    grants::Reach,
+    name::{Folder, SecretName},
+};
+use std::sync::Arc;
+
+/// Which secrets of a store are asked for. By default all that are there. Those whose names are no paths are left out.
+#[derive(Clone, Default)]
+#[cfg_attr(test, derive(Debug))]
+pub struct Selection {
+    /// Those of this name, in any folder.
+    pub name: Option<String>,
+    /// Those directly in this folder.
+    pub folder: Option<Folder>,
+    /// Those that have all of these tags.
+    pub tags: Vec<String>,
+    /// By their kind.
+    pub kind: Option<Kind>,
+    /// Whether their versions end by themselves.
+    pub is_ephemeral: Option<bool>,
+    /// Those that are deleted recoverably, instead of those that are there.
+    pub is_deleted: bool,
+    /// Which of them.
+    pub part: Part,
+}
+
+/// What a secret is taken for.
+#[derive(Clone)]
+#[cfg_attr(test, derive(Debug))]
+pub enum Kind {
+    /// For this.
+    Is(String),
+    /// For none of these.
+    IsNoneOf(Vec<String>),
+}
+
+/// A part of a list.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Part {
+    /// By what it is ordered.
+    pub order: OrderBy,
+    /// Whether the last comes first.
+    pub is_descending: bool,
+    /// So many stand before it.
+    pub skip: usize,
+    /// So many are on it at most.
+    pub limit: usize,
+}
+
+/// What a list is ordered by. Where that is equal, by name and then by folder.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum OrderBy {
+    /// By name without its folder.
+    #[default]
+    Name,
+    /// By the time when it was made.
+    Made,
+    /// By the time of its last change, new versions aside.
+    Updated,
+}
+
+/// What a caller sees of a store's names.
+pub struct Sight<'s> {
+    /// Where that is easily said.
+    pub reach: Reach,
+    /// Whether it sees one of them.
+    pub is_shown: &'s mut dyn FnMut(&SecretName) -> bool,
+}
+
+/// A condition whose secrets are kept together.
+enum Set {
+    Named(String),
+    In(String),
+    Below(String),
+    Marked(Mark),
+}
+
+impl Paths {
+    /// A page of the secrets that are asked for, and how many there are in all.
+    pub fn select(&self, selection: &Selection, sight: &mut Sight<'_>) -> (Vec<Arc<Entry>>, usize) {
+        let part = &selection.part;
+        let mut sets = selection.sets();
+        sets.extend(sight.set());
+        let counted = sets.iter().map(|set| (set.count(self), set));
+        let smallest = counted.min_by_key(|(count, _)| *count);
+        let is_covered = !selection.has_checks() && !sight.is_partial();
+        match smallest {
+            None if is_covered => (part.of_ordered(self.in_order(part)), self.by_last.len()),
+            Some((0, _)) => (Vec::new(), 0),
+            Some((total, set)) if is_covered && sets.len() == 1 => {
+                // Of many, a page is soon together in the right order; few are soon ordered.
+                let passed = part
+                    .skip
+                    .saturating_add(part.limit)
+                    .saturating_mul(self.by_last.len())
+                    / total;
+                let entries = if passed < total {
+                    part.of_ordered(self.in_order(part).filter(|entry| set.contains(entry)))
+                } else {
+                    part.of(set.entries(self).collect())
+                };
+                (entries, total)
+            }
+            smallest => {
+                let mut is_wanted = |entry: &&Arc<Entry>| {
+                    sets.iter().all(|set| set.contains(entry))
+                        && selection.checks(entry)
+                        && (!sight.is_partial() || (sight.is_shown)(&entry.name))
+                };
+                let Some((_, set)) = smallest else {
+                    let found: Vec<&Arc<Entry>> = self.in_order(part).filter(&mut is_wanted).collect();
+                    return (part.of_ordered(found.iter().copied()), found.len());
+                };
+                let found: Vec<&Arc<Entry>> = set.entries(self).filter(&mut is_wanted).collect();
+                let total = found.len();
+                (part.of(found), total)
+            }
+        }
+    }
+
+    fn in_order(&self, part: &Part) -> Entries<'_> {
+        let entries = self.ordered(part.order);
+        if part.is_descending {
+            Box::new(entries.rev())
+        } else {
+            entries
+        }
+    }
+}
+
+impl Selection {
+    fn sets(&self) -> Vec<Set> {
+        let tags = self.tags.iter().map(|tag| Mark::Tag(tag.as_str().into()));
+        let kind = self.kind.iter().filter_map(|kind| match kind {
+            Kind::Is(kind) => Some(Mark::Kind(kind.as_str().into())),
+            Kind::IsNoneOf(_) => None,
+        });
+        let ephemeral = self.is_ephemeral.filter(|is_ephemeral| *is_ephemeral);
+        let marks = tags.chain(kind).chain(ephemeral.map(|_| Mark::Ephemeral));
+        let name = self.name.iter().cloned().map(Set::Named);
+        let folder = self
+            .folder
+            .iter()
+            .map(|folder| Set::In(folder.prefix().to_owned()));
+        name.chain(folder).chain(marks.map(Set::Marked)).collect()
+    }
+
+    /// Whether a secret is asked for, on whichever page.
+    pub fn filter(&self) -> impl Fn(&Entry) -> bool {
+        let sets = self.sets();
+        move |entry| sets.iter().all(|set| set.contains(entry)) && self.checks(entry)
+    }
+
+    /// Whether anything is asked for that is in none of the sets.
+    fn has_checks(&self) -> bool {
+        matches!(self.kind, Some(Kind::IsNoneOf(_))) || self.is_ephemeral == Some(false)
+    }
+
+    fn checks(&self, entry: &Entry) -> bool {
+        let Some(said) = entry.said() else { return true };
+        let is_kind = match &self.kind {
+            Some(Kind::IsNoneOf(kinds)) => !kinds.iter().any(|kind| **kind == *said.kind),
+            Some(Kind::Is(_)) | None => true,
+        };
+        is_kind && !(self.is_ephemeral == Some(false) && said.is_ephemeral())
+    }
+}
+
+impl Sight<'_> {
+    /// Whether a look at each name is needed.
+    pub fn is_partial(&self) -> bool {
+        matches!(self.reach, Reach::Some)
+    }
+
+    fn set(&self) -> Option<Set> {
+        match &self.reach {
+            Reach::Below(folder) => Some(Set::Below(folder.clone())),
+            Reach::All | Reach::Some => None,
+        }
+    }
+
+    /// Whether the caller sees a secret.
+    pub fn shows(&mut self, entry: &Entry) -> bool {
+        match &self.reach {
+            Reach::All => true,
+            Reach::Below(folder) => entry.name.as_str().starts_with(folder),
+            Reach::Some => (self.is_shown)(&entry.name),
+        }
+    }
+}
+
+impl Set {
+    fn count(&self, paths: &Paths) -> usize {
+        match self {
+            Self::Marked(mark) => paths.marked(mark).map_or(0, Sorted::len),
+            // No secret is looked at for that.
+            Self::Named(_) | Self::In(_) | Self::Below(_) => self.entries(paths).count(),
+        }
+    }
+
+    fn entries<'s>(&self, paths: &'s Paths) -> Entries<'s> {
+        match self {
+            Self::Named(name) => Box::new(paths.by_last.at(name)),
+            Self::In(folder) => Box::new(paths.by_folder.at(folder)),
+            Self::Below(folder) => Box::new(paths.by_folder.below(folder)),
+            Self::Marked(mark) => match paths.marked(mark) {
+                Some(entries) => Box::new(entries.entries()),
+                None => Box::new(std::iter::empty()),
+            },
+        }
+    }
+
+    fn contains(&self, entry: &Entry) -> bool {
+        match self {
+            Self::Named(name) => entry.path().1 == name,
+            Self::In(folder) => entry.path().0 == folder,
+            Self::Below(folder) => entry.name.as_str().starts_with(folder),
+            Self::Marked(mark) => mark.is_on(entry),
+        }
+    }
+}
+
+impl Part {
+    /// This page of secrets that are in its order.
+    fn of_ordered<'e>(&self, entries: impl Iterator<Item = &'e Arc<Entry>>) -> Vec<Arc<Entry>> {
+        entries.skip(self.skip).take(self.limit).cloned().collect()
+    }
+
+    /// This page of secrets that are in no order.
+    fn of(&self, mut entries: Vec<&Arc<Entry>>) -> Vec<Arc<Entry>> {
+        let compare = |a: &&Arc<Entry>, b: &&Arc<Entry>| {
+            let order = compare(self.order, a, b);
+            if self.is_descending {
+                order.reverse()
+            } else {
+                order
+            }
+        };
+        if self.skip >= entries.len() {
+            return Vec::new();
+        }
+        // Those on other pages need no order among themselves.
+        entries.select_nth_unstable_by(self.skip, compare);
+        let mut from_here = entries.split_off(self.skip);
+        if self.limit < from_here.len() {
+            from_here.select_nth_unstable_by(self.limit, compare);
+            from_here.truncate(self.limit);
+        }
+        from_here.sort_unstable_by(compare);
+        from_here.into_iter().cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        index::{
+            entry::{LOOKS, Said},
+            names::Names,
+        },
+        metadata::Removal,
+    };
+    use conclave_cluster::model::{SecretId, SecretSettings};
+    use conclave_types::{
+        grants::{Action, Grants, WrittenGrant},
+        name::StorePath,
+    };
+    use proptest::{prelude::*, sample::select};
+
+    /// A secret as the listing below knows it, which looks at each of them each time.
+    #[derive(Clone, Debug)]
+    struct Known {
+        name: String,
+        made_ms: u64,
+        changed_ms: u64,
+        tags: Vec<&'static str>,
+        kind: &'static str,
+        is_ephemeral: bool,
+        deleted_ms: Option<u64>,
+    }
+
+    impl Known {
+        fn entry(&self, secret: SecretId) -> Entry {
+            let said = Said {
+                tags: self.tags.iter().map(|tag| (*tag).into()).collect(),
+                kind: self.kind.into(),
+                changed_ms: self.changed_ms,
+                settings: SecretSettings {
+                    default_disclosures: self.is_ephemeral.then_some(1),
+                    ..SecretSettings::default()
+                },
+                deletion: self.deleted_ms.map(|since_ms| Removal {
+                    since_ms,
+                    until_ms: u64::MAX,
+                }),
+                ..Said::default()
+            };
+            let name = SecretName::new(self.name.as_str()).expect("it is one");
+            Entry::new(secret, StorePath::setec().into(), name, self.made_ms, said)
+        }
+
+        fn folder_and_name(&self) -> Option<(String, &str)> {
+            let parts: Vec<&str> = self.name.split('/').collect();
+            let (name, folders) = parts.split_last()?;
+            let is_path = !parts.iter().any(|part| ["", ".", ".."].contains(part));
+            is_path.then(|| (format!("/{}", folders.join("/")), *name))
+        }
+    }
+
+    fn known() -> impl Strategy<Value = Known> {
+        let name = select(vec![
+            "a", "b", "a/a", "a/b", "b/a", "a/b/a", "a/a/b", "a-/a", "a//b", "/a", "a/.",
+        ]);
+        let tags = prop::sample::subsequence(vec!["x", "y", "z"], 0..3);
+        let times = (0_u64..4, 0_u64..6, prop::option::weighted(0.2, 0_u64..6));
+        (name, times, tags, select(vec!["", "", "k", "l"]), any::<bool>()).prop_map(
+            |(name, (made_ms, changed_ms, deleted_ms), tags, kind, is_ephemeral)| Known {
+                name: name.to_owned(),
+                made_ms,
+                changed_ms,
+                tags,
+                kind,
+                is_ephemeral,
+                deleted_ms,
+            },
+        )
+    }
+
+    fn part() -> impl Strategy<Value = Part> {
+        let order = select(vec![OrderBy::Name, OrderBy::Made, OrderBy::Updated]);
+        (order, any::<bool>(), 0_usize..4, 1_usize..6).prop_map(|(order, is_descending, skip, limit)| Part {
+            order,
+            is_descending,
+            skip,
+            limit,
+        })
+    }
+
+    fn selection() -> impl Strategy<Value = Selection> {
+        let kinds = vec![
+            Kind::Is("k".to_owned()),
+            Kind::IsNoneOf(vec!["k".to_owned(), "m".to_owned()]),
+        ];
+        (
+            prop::option::weighted(0.3, select(vec!["a", "b", "c"])),
+            prop::option::weighted(0.3, select(vec!["/", "/a", "/a/b", "/c"])),
+            prop::sample::subsequence(vec!["x", "y"], 0..=2),
+            prop::option::weighted(0.3, select(kinds)),
+            prop::option::weighted(0.3, any::<bool>()),
+            prop::bool::weighted(0.2),
+            part(),
+        )
+            .prop_map(
+                |(name, folder, tags, kind, is_ephemeral, is_deleted, part)| Selection {
+                    name: name.map(str::to_owned),
+                    folder: folder.map(|folder| Folder::new(folder).expect("it is one")),
+                    tags: tags.into_iter().map(str::to_owned).collect(),
+                    kind,
+                    is_ephemeral,
+                    is_deleted,
+                    part,
+                },
+            )
+    }
+
+    fn is_asked(selection: &Selection, known: &Known) -> bool {
+        let Some((folder, name)) = known.folder_and_name() else {
+            return false;
+        };
+        selection.name.as_ref().is_none_or(|asked| asked == name)
+            && selection
+                .folder
+                .as_ref()
+                .is_none_or(|asked| asked.to_string() == folder)
+            && selection
+                .tags
+                .iter()
+                .all(|tag| known.tags.contains(&tag.as_str()))
+            && selection
+                .is_ephemeral
+                .is_none_or(|asked| asked == known.is_ephemeral)
+            && selection.is_deleted == known.deleted_ms.is_some()
+            && match &selection.kind {
+                None => true,
+                Some(Kind::Is(kind)) => kind == known.kind,
+                Some(Kind::IsNoneOf(kinds)) => !kinds.iter().any(|kind| kind == known.kind),
+            }
+    }
+
+    fn seeing(patterns: &[&str]) -> Grants {
+        let written = WrittenGrant {
+            action: vec!["info".to_owned()],
+            secret: patterns.iter().map(|pattern| (*pattern).to_owned()).collect(),
+            namespace: String::new(),
+            store: None,
+            mount: None,
+        };
+        Grants::from_written(&[written]).expect("it is a rule")
+    }
+
+    fn id(number: usize) -> SecretId {
+        SecretId((number as u128).to_be_bytes())
+    }
+
+    fn selected(names: &Names, selection: &Selection, grants: &Grants) -> (Vec<SecretId>, usize) {
+        let store = StorePath::setec();
+        let mut is_shown = |name: &SecretName| grants.allows(Action::Info, &store.secret(name.clone()));
+        let mut sight = Sight {
+            reach: grants.reach(Action::Info, &store),
+            is_shown: &mut is_shown,
+        };
+        let Some(found) = names.store(&store) else {
+            return (Vec::new(), 0);
+        };
+        let shelf = if selection.is_deleted {
+            &found.deleted
+        } else {
+            &found.present
+        };
+        let (entries, total) = shelf.paths().select(selection, &mut sight);
+        (entries.iter().map(|entry| entry.secret).collect(), total)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(1_000))]
+
+        #[test]
+        fn pages_and_totals_are_those_of_a_look_at_everything(
+            all in prop::collection::vec(known(), 0..16),
+            later in prop::collection::vec((0_usize..16, prop::option::of(known())), 0..8),
+            asked in prop::collection::vec(selection(), 1..6),
+            patterns in select(vec![&["*"][..], &["a/*"], &["a/*", "b"], &["*a"], &[]]),
+        ) {
+            // No two that are there have the same name.
+            let mut secrets: Vec<Option<Known>> = Vec::new();
+            let put = |secrets: &mut Vec<Option<Known>>, number: usize, known: Option<Known>| {
+                for other in secrets.iter_mut() {
+                    let is_taken = |other: &Known| known.as_ref().is_some_and(|known| {
+                        known.name == other.name && known.deleted_ms.is_none() && other.deleted_ms.is_none()
+                    });
+                    if other.as_ref().is_some_and(is_taken) {
+                        *other = None;
+                    }
+                }
+                secrets[number] = known;
+            };
+            for (number, known) in all.into_iter().enumerate() {
+                secrets.push(None);
+                put(&mut secrets, number, Some(known));
+            }
+            let entries = secrets.iter().enumerate();
+            let entries = entries.filter_map(|(number, known)| Some(known.as_ref()?.entry(id(number))));
+            let mut names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
+            // From now on the orders follow each change.
+            selected(&names, &Selection::default(), &seeing(&["*"]));
+            for (number, known) in later {
+                if number >= secrets.len() {
+                    continue;
+                }
+                match &known {
+                    Some(known) => names.insert(known.entry(id(number))),
+                    None => names.remove(id(number)),
+                }
+                put(&mut secrets, number, known);
+            }
+            prop_assert_eq!(names.len(), secrets.iter().flatten().count());
+
+            let grants = seeing(patterns);
+            for selection in asked {
+                let mut expected: Vec<(usize, &Known)> = secrets
+                    .iter()
+                    .enumerate()
+                    .filter_map(|(number, known)| Some((number, known.as_ref()?)))
+                    .filter(|(_, known)| {
+                        let name = SecretName::new(known.name.as_str()).unwrap();
+                        is_asked(&selection, known)
+                            && grants.allows(Action::Info, &StorePath::setec().secret(name))
+                    })
+                    .collect();
+                let part = selection.part;
+                expected.sort_by_key(|(number, known)| {
+                    let time_ms = match part.order {
+                        OrderBy::Name => 0,
+                        OrderBy::Made => known.made_ms,
+                        OrderBy::Updated => known.deleted_ms.unwrap_or(known.changed_ms.max(known.made_ms)),
+                    };
+                    let (_, name) = known.folder_and_name().unwrap();
+                    // With the slash at its end.
+                    let folder = known.name.strip_suffix(name).unwrap().to_owned();
+                    (time_ms, name.to_owned(), folder, *number)
+                });
+                if part.is_descending {
+                    expected.reverse();
+                }
+                let total = expected.len();
+                let on_page = expected.into_iter().skip(part.skip).take(part.limit);
+                let on_page: Vec<SecretId> = on_page.map(|(number, _)| id(number)).collect();
+                prop_assert_eq!(selected(&names, &selection, &grants), (on_page, total));
+            }
+        }
+    }
+
+    /// Looks at a secret: what listings cost. Whatever is asked for, a page needs few of them.
+    #[test]
+    fn a_page_of_many_looks_at_few() {
+        const SECRETS: usize = 20_000;
+        let entries = (0..SECRETS).map(|number| {
+            let known = Known {
+                name: format!("app-{}/secret-{number}", number % 10),
+                made_ms: (number * 7_919 % SECRETS) as u64,
+                changed_ms: (number * 104_729 % SECRETS) as u64,
+                tags: if number % 2 == 0 { vec!["even"] } else { Vec::new() },
+                kind: if number % 1_000 == 0 { "certificate" } else { "" },
+                is_ephemeral: false,
+                deleted_ms: None,
+            };
+            known.entry(id(number))
+        });
+        let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
+        let looks = |selection: &Selection, grants: &Grants| {
+            let before = LOOKS.get();
+            let (found, total) = selected(&names, selection, grants);
+            (found.len(), total, LOOKS.get() - before)
+        };
+        let everything = seeing(&["*"]);
+        // The first to ask has them ordered.
+        looks(&Selection::default(), &everything);
+        let part = Part {
+            limit: 100,
+            ..Part::default()
+        };
+        let one = Selection {
+            name: Some("secret-12345".to_owned()),
+            part,
+            ..Selection::default()
+        };
+        let (found, total, looked) = looks(&one, &everything);
+        assert_eq!((found, total), (1, 1));
+        assert!(looked < 500, "{looked} for one name");
+
+        let orders = [OrderBy::Name, OrderBy::Made, OrderBy::Updated];
+        for (order, is_descending) in orders
+            .into_iter()
+            .flat_map(|order| [(order, false), (order, true)])
+        {
+            let of = |selection: Selection| Selection {
+                part: Part {
+                    order,
+                    is_descending,
+                    skip: 30,
+                    ..part
+                },
+                ..selection
+            };
+            let all = of(Selection::default());
+            let tagged = of(Selection {
+                tags: vec!["even".to_owned()],
+                ..Selection::default()
+            });
+            let folder = Folder::new("/app-3").expect("it is one");
+            let in_folder = of(Selection {
+                folder: Some(folder),
+                ..Selection::default()
+            });
+            for (selection, grants, all) in [
+                (&all, &everything, SECRETS),
+                (&tagged, &everything, SECRETS / 2),
+                (&in_folder, &everything, SECRETS / 10),
+                (&all, &seeing(&["app-3/*"]), SECRETS / 10),
+            ] {
+                let (found, total, looked) = looks(selection, grants);
+                assert_eq!((found, total), (100, all));
+                assert!(looked < SECRETS / 4, "{looked} for a page in order of {order:?}");
+            }
+        }
+    }
+
+    /// In an order that puts equal times by name, whichever way it goes.
+    #[test]
+    fn a_descending_order_is_the_other_one_reversed() {
+        let known = |name: &str| Known {
+            name: name.to_owned(),
+            made_ms: 1,
+            changed_ms: 0,
+            tags: Vec::new(),
+            kind: "",
+            is_ephemeral: false,
+            deleted_ms: None,
+        };
+        let names = ["b/x", "a", "c/x"];
+        let entries = (0..)
+            .zip(names)
+            .map(|(number, name)| known(name).entry(id(number)));
+        let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
+        let mut selection = Selection {
+            part: Part {
+                order: OrderBy::Made,
+                limit: 10,
+                ..Part::default()
+            },
+            ..Selection::default()
+        };
+        let everything = seeing(&["*"]);
+        assert_eq!(selected(&names, &selection, &everything).0, [id(1), id(0), id(2)]);
+        selection.part.is_descending = true;
+        assert_eq!(selected(&names, &selection, &everything).0, [id(2), id(0), id(1)]);
+    }
+}

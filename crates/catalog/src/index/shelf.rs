@@ -1,0 +1,139 @@
+//! The secrets of one store, by their names.
+
+use super::{
+    entry::Entry,
+    paths::Paths,
+    sorted::{ByName, Sorted},
+};
+use std::sync::{Arc, OnceLock};
+
+/// Secrets of a store: those that are there, or those that are deleted recoverably.
+#[derive(Default)]
+pub struct Shelf {
+    /// All of them.
+    pub by_name: Sorted<ByName>,
+    /// From when somebody first asks. Most stores are never listed so, and these orders take a quarter of the index's memory
+    /// and most of its time.
+    paths: OnceLock<Paths>,
+}
+
+impl Shelf {
+    /// All of these.
+    pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
+        Self {
+            by_name: Sorted::of(entries),
+            paths: OnceLock::new(),
+        }
+    }
+
+    /// Adds a secret.
+    pub fn insert(&mut self, entry: &Arc<Entry>) {
+        self.by_name.insert(entry);
+        if let Some(paths) = self.paths.get_mut() {
+            paths.insert(entry);
+        }
+    }
+
+    /// Takes a secret out.
+    pub fn remove(&mut self, entry: &Entry) {
+        self.by_name.remove(entry);
+        if let Some(paths) = self.paths.get_mut() {
+            paths.remove(entry);
+        }
+    }
+
+    /// Whether it has no secret.
+    pub fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
+    }
+
+    /// Those whose names are paths. Whoever asks first waits until all are ordered.
+    pub fn paths(&self) -> &Paths {
+        self.paths.get_or_init(|| Paths::of(self.by_name.entries()))
+    }
+
+    /// How many names are no paths.
+    pub fn left_out(&self) -> usize {
+        self.by_name.len() - self.paths().by_last.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::index::{
+        OrderBy,
+        entry::{LOOKS, Said},
+    };
+    use conclave_cluster::model::SecretId;
+    use conclave_types::name::{SecretName, StorePath};
+    use proptest::prelude::*;
+
+    fn entry(number: u16, name: &str) -> Arc<Entry> {
+        let secret = SecretId(u128::from(number).to_be_bytes());
+        let said = Said {
+            tags: vec![Box::from(["even", "odd"][usize::from(number % 2)])].into(),
+            changed_ms: u64::from(number % 5),
+            ..Said::default()
+        };
+        let (store, name) = (StorePath::setec().into(), SecretName::new(name).unwrap());
+        Arc::new(Entry::new(secret, store, name, u64::from(number % 3), said))
+    }
+
+    fn all_orders(shelf: &Shelf) -> Vec<Vec<SecretId>> {
+        let paths = shelf.paths();
+        let id = |entry: &Arc<Entry>| entry.secret;
+        let orders = [OrderBy::Name, OrderBy::Made, OrderBy::Updated];
+        let mut all: Vec<Vec<SecretId>> = orders.map(|by| paths.ordered(by).map(id).collect()).into();
+        all.push(paths.by_folder.entries().map(id).collect());
+        all.extend(paths.tags().map(|(_, tagged)| tagged.entries().map(id).collect()));
+        all
+    }
+
+    proptest! {
+        #[test]
+        fn paths_are_the_same_whenever_they_were_first_asked_for(
+            steps in prop::collection::vec(("[ab]{1,2}(/[ab]{0,1}){0,2}", any::<bool>()), 1..40),
+            asked_at in any::<prop::sample::Index>(),
+        ) {
+            let (mut early, mut late) = (Shelf::default(), Shelf::default());
+            let mut there = Vec::new();
+            for (number, (name, takes_one_out)) in (0_u16..).zip(&steps) {
+                if usize::from(number) == asked_at.index(steps.len()) {
+                    early.paths();
+                }
+                let gone = (*takes_one_out && !there.is_empty()).then(|| there.swap_remove(0));
+                let new = entry(number, name);
+                for shelf in [&mut early, &mut late] {
+                    gone.iter().for_each(|gone: &Arc<Entry>| shelf.remove(gone));
+                    shelf.insert(&new);
+                }
+                there.push(new);
+            }
+            prop_assert_eq!(all_orders(&early), all_orders(&late));
+            prop_assert_eq!(early.left_out(), late.left_out());
+        }
+    }
+
+    /// Each look is one into memory that no cache has, where there are a million.
+    #[test]
+    fn ordering_looks_at_each_secret_a_few_times_and_only_when_asked() {
+        const SECRETS: u16 = 10_007;
+        let scattered = |number| {
+            format!(
+                "{}/secret-{}",
+                number % 7,
+                u32::from(number) * 7_919 % u32::from(SECRETS)
+            )
+        };
+        let entries: Vec<_> = (0..SECRETS)
+            .map(|number| entry(number, &scattered(number)))
+            .collect();
+        let before = LOOKS.get();
+        let shelf = Shelf::of(&entries);
+        assert_eq!(LOOKS.get(), before);
+        shelf.paths();
+        let each = (LOOKS.get() - before) / usize::from(SECRETS);
+        assert!(each <= 32, "{each} looks at each");
+    }
+}

@@ -1,0 +1,247 @@
+//! What the index holds, and how it follows the local state.
+
+use super::{
+    IndexError, NameIndex,
+    entry::{Entry, Said},
+    names::Names,
+};
+use crate::metadata::{Removal, SecretMetadata};
+use conclave_cluster::{
+    model::{SecretDescription, SecretId, SecretSettings},
+    node::{Change, Cluster},
+    state::StateView,
+};
+use conclave_seal::{Keyring, OpenError, SYSTEM_NAMESPACE, Sealer};
+use conclave_types::name::StorePath;
+use std::{
+    collections::BTreeSet,
+    io,
+    sync::{Arc, Weak},
+};
+use tokio::sync::broadcast::{
+    self,
+    error::{RecvError, TryRecvError},
+};
+
+const LOG_TARGET: &str = "conclave::index::state";
+
+/// The names of a node, and what has to be read before they are those of its state.
+pub struct State {
+    changes: broadcast::Receiver<Change>,
+    /// All that opened.
+    pub names: Names,
+    /// What they were opened with; `None` before they were first read.
+    keyring: Option<Arc<Keyring>>,
+    /// Secrets of which something did not open. They are tried again under another keyring.
+    unopened: BTreeSet<SecretId>,
+}
+
+impl State {
+    /// Secrets read at once while rebuilding.
+    const PAGE: usize = 1024;
+
+    /// Nothing is read yet.
+    pub fn new(cluster: &Cluster) -> Self {
+        Self {
+            changes: cluster.changes(),
+            names: Names::default(),
+            keyring: None,
+            unopened: BTreeSet::new(),
+        }
+    }
+
+    /// Whether all names anywhere opened.
+    pub fn is_complete(&self) -> bool {
+        self.unopened.is_empty()
+    }
+
+    /// Whether all was read that there was when somebody last looked.
+    pub fn is_read(&self) -> bool {
+        self.keyring.is_some()
+    }
+
+    /// Forgets that anything was read.
+    pub fn reset(&mut self) {
+        self.keyring = None;
+    }
+
+    /// Drops all that opened.
+    pub fn forget(&mut self) {
+        self.keyring = None;
+        self.names = Names::default();
+        self.unopened.clear();
+    }
+
+    /// Whether nothing has to be read. The node reports a change before it reports the entry as applied, so that what is in
+    /// the queue now covers everything that the caller waited for.
+    pub fn is_current(&self, keyring: &Keyring) -> bool {
+        self.changes.is_empty() && self.keyring.as_ref().is_some_and(|used| used.is_same_as(keyring))
+    }
+
+    /// Reads what has to be read.
+    pub fn catch_up(&mut self, cluster: &Cluster, sealer: &Sealer) -> Result<(), IndexError> {
+        let keyring = sealer.keyring()?;
+        let mut changed = BTreeSet::new();
+        let used = self.keyring.as_ref();
+        let mut rebuild = used.is_none_or(|used| used.id() != keyring.id());
+        if used.is_some_and(|used| !used.is_same_as(&keyring)) {
+            changed.append(&mut self.unopened);
+        }
+        loop {
+            match self.changes.try_recv() {
+                Ok(Change::Secret { secret, .. }) => {
+                    changed.insert(secret);
+                }
+                Ok(Change::Replaced) | Err(TryRecvError::Lagged(_)) => rebuild = true,
+                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+            }
+        }
+        // Until it is done, an error leaves nothing that looks complete.
+        self.keyring = None;
+        cluster.read("the names of secrets", |view| {
+            if rebuild {
+                return self.rebuild(view, &keyring);
+            }
+            let mut changed = changed.iter();
+            changed.try_for_each(|secret| self.update(view, &keyring, *secret))
+        })?;
+        self.keyring = Some(keyring);
+        Ok(())
+    }
+
+    fn rebuild(&mut self, view: &StateView, keyring: &Keyring) -> io::Result<()> {
+        self.names = Names::default();
+        self.unopened.clear();
+        let (mut entries, mut stores) = (Vec::new(), BTreeSet::<Arc<StorePath>>::new());
+        let mut after = None;
+        loop {
+            let page = view.secrets(after, Self::PAGE)?;
+            let Some((last, _)) = page.last() else { break };
+            after = Some(*last);
+            for (secret, record) in page {
+                let shared = |path| {
+                    let shared = stores.get(&path).cloned().unwrap_or_else(|| Arc::new(path));
+                    stores.insert(shared.clone());
+                    shared
+                };
+                let read = read(keyring, secret, &record, shared);
+                entries.extend(read.entry.map(Arc::new));
+                self.unopened.extend(read.is_unopened.then_some(secret));
+            }
+        }
+        self.names = Names::of(&entries);
+        Ok(())
+    }
+
+    fn update(&mut self, view: &StateView, keyring: &Keyring, secret: SecretId) -> io::Result<()> {
+        self.unopened.remove(&secret);
+        let Some(record) = view.secret(&secret)? else {
+            self.names.remove(secret);
+            return Ok(());
+        };
+        let read = read(keyring, secret, &record.into(), |path| self.names.shared(path));
+        match read.entry {
+            Some(entry) => self.names.insert(entry),
+            None => self.names.remove(secret),
+        }
+        self.unopened.extend(read.is_unopened.then_some(secret));
+        Ok(())
+    }
+}
+
+/// Keeps the index near the state, so that a listing finds little to do.
+pub async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Change>) {
+    loop {
+        match changes.recv().await {
+            Ok(_) | Err(RecvError::Lagged(_)) => {}
+            Err(RecvError::Closed) => return,
+        }
+        // One look serves everything that is reported by now.
+        while matches!(changes.try_recv(), Ok(_) | Err(TryRecvError::Lagged(_))) {}
+        let Some(index) = index.upgrade() else { return };
+        let caught_up =
+            tokio::task::spawn_blocking(move || index.lock().catch_up(&index.cluster, &index.sealer));
+        match caught_up.await {
+            Ok(Ok(()) | Err(IndexError::Sealed(_))) => {}
+            Ok(Err(IndexError::State(error))) => {
+                tracing::error!(target: LOG_TARGET, %error, "the index of names cannot be read")
+            }
+            Err(_) => return,
+        }
+    }
+}
+
+/// What was read of a secret.
+struct Read {
+    /// `None`: it is left out of listings.
+    entry: Option<Entry>,
+    /// Whether another keyring may open more.
+    is_unopened: bool,
+}
+
+fn read(
+    keyring: &Keyring,
+    secret: SecretId,
+    record: &SecretDescription,
+    shared: impl FnOnce(StorePath) -> Arc<StorePath>,
+) -> Read {
+    let place = record.place.or(record.deleted.map(|deletion| deletion.place));
+    let Some(place) = place.filter(|place| place.namespace != SYSTEM_NAMESPACE) else {
+        return Read {
+            entry: None,
+            is_unopened: false,
+        };
+    };
+    let name = match keyring.open_name(secret, &record.name) {
+        Ok(name) if keyring.place(&name) == place => name,
+        wrong => {
+            let reason = wrong
+                .err()
+                .map_or("its place is not its own".to_owned(), |error| error.to_string());
+            tracing::warn!(target: LOG_TARGET, %secret, reason, "a stored name is left out of listings");
+            return Read {
+                entry: None,
+                is_unopened: true,
+            };
+        }
+    };
+    let said = said(keyring, secret, record);
+    if let Err(error) = &said {
+        tracing::warn!(target: LOG_TARGET, %secret, %error, "what is said of a secret is left out of listings");
+    }
+    let is_unopened = said.is_err();
+    let store = shared(name.store_path());
+    let said = said.unwrap_or_default();
+    Read {
+        entry: Some(Entry::new(secret, store, name.name, record.made_ms, said)),
+        is_unopened,
+    }
+}
+
+/// What listings need of what is said of a secret. Nothing that only later builds can read.
+fn said(keyring: &Keyring, secret: SecretId, record: &SecretDescription) -> Result<Said, OpenError> {
+    let metadata = match &record.metadata {
+        // Almost all have none.
+        None => SecretMetadata::default(),
+        Some(sealed) => {
+            let opened = SecretMetadata::open(keyring, secret, sealed)?;
+            SecretMetadata::read(&opened).unwrap_or_default()
+        }
+    };
+    Ok(Said {
+        description: metadata.description.into(),
+        tags: metadata.tags.into_iter().map(String::into).collect(),
+        kind: metadata.kind.into(),
+        used_by: metadata.used_by.into_iter().map(String::into).collect(),
+        changed_ms: metadata.changed_ms,
+        settings: SecretSettings {
+            keep_versions: None,
+            check_and_set_required: false,
+            ..record.settings
+        },
+        deletion: record.deleted.map(|deletion| Removal {
+            since_ms: deletion.deleted_ms,
+            until_ms: deletion.until_ms,
+        }),
+    })
+}

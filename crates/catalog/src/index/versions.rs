@@ -1,0 +1,106 @@
+//! Which versions the secrets of a listing have now.
+
+use super::{
+    Entries, Found, HeldVersions, IndexError, NameIndex, Section,
+    entry::{Entry, Seen},
+};
+use conclave_cluster::{
+    model::{Place, SecretId, VersionState},
+    state::StateView,
+};
+use conclave_types::name::{FullName, SecretName, StorePath};
+use std::{io, sync::Arc};
+
+impl NameIndex {
+    /// As [`Self::page`], without the secrets whose active version is deleted, disabled or expired at this state time in
+    /// milliseconds. Reads three rows for each secret that it passes.
+    pub fn page_without_deleted(
+        &self,
+        store: &StorePath,
+        section: &Section,
+        filter: impl Fn(&FullName) -> bool,
+        now_ms: u64,
+    ) -> Result<Found<Entries>, IndexError> {
+        let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
+        let (mut rest, mut entries) = (section.clone(), Vec::new());
+        loop {
+            // Rows are read between pages, so that the index is not locked meanwhile.
+            let Found { found, is_complete } = self.page(store, &rest, &filter)?;
+            rest.after = found.entries.last().cloned().unwrap_or_default();
+            for entry in found.entries {
+                let is_deleted = match SecretName::new(format!("{}{entry}", section.folder)) {
+                    Ok(name) if !entry.ends_with('/') => {
+                        is_active_hidden(&view, &keyring.place(&store.secret(name)), now_ms)?
+                    }
+                    _ => false,
+                };
+                if !is_deleted {
+                    entries.push(entry);
+                }
+            }
+            rest.limit = section.limit - entries.len();
+            if rest.limit == 0 || !found.has_more {
+                let has_more = found.has_more;
+                return Ok(Found {
+                    found: Entries { entries, has_more },
+                    is_complete,
+                });
+            }
+        }
+    }
+
+    /// Reads again of which versions the index does not know any more how they are. What left its place meanwhile is left
+    /// out.
+    pub(super) fn see(
+        &self,
+        found: Vec<Arc<Entry>>,
+        now_ms: u64,
+    ) -> Result<impl Iterator<Item = (Arc<Entry>, Seen)> + use<>, IndexError> {
+        let view = self.cluster.view();
+        let now_ms = now_ms.max(view.time_ms());
+        let mut seen: Vec<Option<Seen>> = found.iter().map(|entry| entry.seen()).collect();
+        let mut outdated: Vec<(&Arc<Entry>, &mut Option<Seen>)> = found.iter().zip(&mut seen).collect();
+        outdated.retain(|(entry, seen)| {
+            seen.as_ref().is_none_or(|seen| {
+                now_ms >= seen.until_ms || !view.is_unwritten_since(&entry.secret, seen.entries)
+            })
+        });
+        // In the order in which they lie on the disk.
+        outdated.sort_unstable_by_key(|(entry, _)| entry.secret);
+        let ids: Vec<SecretId> = outdated.iter().map(|(entry, _)| entry.secret).collect();
+        for ((entry, seen), outline) in outdated.into_iter().zip(view.outlines(&ids, now_ms)?) {
+            let is_deleted = entry.deletion().is_some();
+            let outline = outline.filter(|outline| outline.is_deleted == is_deleted);
+            *seen = outline.map(|outline| Seen {
+                versions: HeldVersions::from(&outline),
+                count: outline.count,
+                until_ms: outline.until_ms.unwrap_or(u64::MAX),
+                entries: view.entries(),
+            });
+            if let Some(seen) = seen {
+                entry.note(seen);
+            }
+        }
+        Ok(found
+            .into_iter()
+            .zip(seen)
+            .filter_map(|(entry, seen)| Some((entry, seen?))))
+    }
+}
+
+/// Whether the active version of the secret at a place has a value that cannot be read.
+fn is_active_hidden(view: &StateView, place: &Place, now_ms: u64) -> io::Result<bool> {
+    let Some(secret) = view.place(place)?.and_then(|place| place.secret) else {
+        return Ok(false);
+    };
+    let Some(active) = view.secret(&secret)?.and_then(|record| record.active) else {
+        return Ok(false);
+    };
+    let state = view
+        .version(&secret, active)?
+        .map(|version| version.state_at(now_ms));
+    Ok(!matches!(
+        state,
+        None | Some(VersionState::Enabled | VersionState::Destroyed)
+    ))
+}

@@ -1,0 +1,247 @@
+//! What is said of a secret and its versions beside their values: one sealed record for all dialects.
+//!
+//! It is a JSON object. What this build does not know in it is kept as it came, so that a node of an earlier build that
+//! changes one field loses none that a later one wrote. `format` rises only where earlier builds would misread a field
+//! that they know: then they leave all of it alone.
+
+mod fields;
+mod version;
+
+pub use version::VersionMetadata;
+
+use conclave_cluster::model::{Sealed, SecretId};
+use conclave_seal::{Keyring, Kind, OpenError};
+use fields::Fields;
+use std::collections::BTreeMap;
+use zeroize::Zeroizing;
+
+/// What is said of a secret. It names what it is about: not to be logged.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct SecretMetadata {
+    /// In words.
+    pub description: String,
+    /// By which it is found, in the caller's order.
+    pub tags: Vec<String>,
+    /// What kind of secret a dialect takes it for.
+    pub kind: String,
+    /// Pairs of the caller's own.
+    pub custom: BTreeMap<String, String>,
+    /// How many versions are to be kept with a value, where a caller said it. The secret's settings have what is in force,
+    /// which its store may decide as well.
+    pub keep_versions: Option<u32>,
+    /// How often callers changed all this, where their API counts it.
+    pub changes: u64,
+    /// Whether whoever changes it has to say how often that was done before.
+    pub check_and_set_required: bool,
+    /// State time in milliseconds when a caller last changed what is said of the secret, or its name; 0: never since it was
+    /// made. New versions leave it.
+    pub changed_ms: u64,
+    /// How it was when it was copied from another server: whoever copies again tells by it whether somebody changed it here.
+    pub imported: String,
+    /// The products that were added as owners through Scaleway's API. Informational: it grants nothing.
+    pub used_by: Vec<String>,
+    /// Fields of later builds, as they were written.
+    pub(crate) others: BTreeMap<String, String>,
+}
+
+const DESCRIPTION: &str = "description";
+const TAGS: &str = "tags";
+const KIND: &str = "kind";
+const CUSTOM: &str = "custom";
+const KEEP_VERSIONS: &str = "keep_versions";
+const CHANGES: &str = "changes";
+const CHECK_AND_SET_REQUIRED: &str = "check_and_set_required";
+const CHANGED_MS: &str = "changed_ms";
+const IMPORTED: &str = "imported";
+const USED_BY: &str = "used_by";
+
+/// A deletion of a whole secret that can be undone.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Removal {
+    /// State time in milliseconds when it was asked for.
+    pub since_ms: u64,
+    /// State time in milliseconds until which it can be undone.
+    pub until_ms: u64,
+}
+
+/// Why a record was not read or written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum MetadataError {
+    /// It is no such record.
+    #[error("a secret's metadata cannot be read")]
+    Malformed,
+    /// Written by a later build, in a format that this one does not know.
+    #[error("a secret's metadata has format {0}, which only later versions of Conclave read")]
+    Later(u32),
+    /// It has more bytes than it may have.
+    #[error("the metadata has {size_bytes} bytes; at most {limit_bytes} are allowed")]
+    TooLarge {
+        /// Those that it has.
+        size_bytes: usize,
+        /// The most.
+        limit_bytes: usize,
+    },
+}
+
+impl SecretMetadata {
+    /// The most bytes of it, as JSON.
+    pub const LIMIT_BYTES: usize = fields::LIMIT_BYTES;
+
+    /// The key in [`Self::custom`] that names the secret's creator.
+    pub const CREATED_BY: &str = "created_by";
+    /// The key in [`Self::custom`] that holds the time of creation.
+    pub const CREATED_AT: &str = "created_at";
+    /// The key in [`Self::custom`] that names the secret's owner.
+    pub const OWNER: &str = "owner";
+
+    /// Whether nothing is said.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Seals it for its secret.
+    ///
+    /// # Errors
+    /// [`MetadataError::TooLarge`].
+    pub fn seal(&self, keyring: &Keyring, secret: SecretId) -> Result<Sealed, MetadataError> {
+        self.fields().seal(keyring, secret, Kind::Metadata)
+    }
+
+    /// Opens what is stored of a secret, to be [read](Self::read).
+    pub fn open(
+        keyring: &Keyring,
+        secret: SecretId,
+        sealed: &Sealed,
+    ) -> Result<Zeroizing<Vec<u8>>, OpenError> {
+        fields::open(keyring, secret, Kind::Metadata, sealed)
+    }
+
+    fn fields(&self) -> Fields {
+        let mut fields = Fields::with_others(&self.others);
+        fields.put(DESCRIPTION, &self.description);
+        fields.put(TAGS, &self.tags);
+        fields.put(KIND, &self.kind);
+        fields.put(CUSTOM, &self.custom);
+        fields.put(KEEP_VERSIONS, &self.keep_versions);
+        fields.put(CHANGES, &self.changes);
+        fields.put(CHECK_AND_SET_REQUIRED, &self.check_and_set_required);
+        fields.put(CHANGED_MS, &self.changed_ms);
+        fields.put(IMPORTED, &self.imported);
+        fields.put(USED_BY, &self.used_by);
+        fields
+    }
+
+    /// Reads it as it was written.
+    pub fn read(json: &[u8]) -> Result<Self, MetadataError> {
+        let mut fields = Fields::read(json)?;
+        Ok(Self {
+            description: fields.take(DESCRIPTION)?,
+            tags: fields.take(TAGS)?,
+            kind: fields.take(KIND)?,
+            custom: fields.take(CUSTOM)?,
+            keep_versions: fields.take(KEEP_VERSIONS)?,
+            changes: fields.take(CHANGES)?,
+            check_and_set_required: fields.take(CHECK_AND_SET_REQUIRED)?,
+            changed_ms: fields.take(CHANGED_MS)?,
+            imported: fields.take(IMPORTED)?,
+            used_by: fields.take(USED_BY)?,
+            others: fields.others(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_cluster::apply::DESCRIPTION_BYTES_MAX;
+    use proptest::prelude::*;
+
+    const SECRET: SecretId = SecretId([1; 16]);
+
+    #[test]
+    fn what_a_later_build_wrote_is_kept_as_it_came() {
+        let later =
+            r#"{"custom":{"a":"b"},"format":1,"owner":{"since":12345678901234567890.50},"tags":["x"]}"#;
+        let mut metadata = SecretMetadata::read(later.as_bytes()).expect("it is read");
+        metadata.description = "d".to_owned();
+        metadata.custom.clear();
+        assert_eq!(
+            std::str::from_utf8(&metadata.fields().write()).unwrap(),
+            r#"{"description":"d","format":1,"owner":{"since":12345678901234567890.50},"tags":["x"]}"#
+        );
+    }
+
+    #[test]
+    fn another_format_is_left_alone() {
+        let later = SecretMetadata::read(br#"{"format":2,"custom":["a"]}"#);
+        assert_eq!(later.err(), Some(MetadataError::Later(2)));
+        for damaged in ["", "[]", r#"{"format":1,"custom":["a"]}"#, r#"{"format":"1"}"#] {
+            let read = SecretMetadata::read(damaged.as_bytes());
+            assert_eq!(read.err(), Some(MetadataError::Malformed));
+        }
+    }
+
+    #[test]
+    fn it_has_a_limit_that_the_cluster_takes() {
+        let keyring = Keyring::generate();
+        let of = |bytes: usize| SecretMetadata {
+            description: "d".repeat(bytes),
+            ..SecretMetadata::default()
+        };
+        let overhead = of(1).fields().write().len() - 1;
+        let largest = of(SecretMetadata::LIMIT_BYTES - overhead);
+        let sealed = largest.seal(&keyring, SECRET).expect("just small enough");
+        assert_eq!(sealed.ciphertext.len(), DESCRIPTION_BYTES_MAX);
+        let refused = of(SecretMetadata::LIMIT_BYTES - overhead + 1).seal(&keyring, SECRET);
+        assert!(matches!(refused, Err(MetadataError::TooLarge { .. })));
+    }
+
+    proptest! {
+        #[test]
+        fn it_is_read_as_it_was_written(
+            description: String,
+            tags: Vec<String>,
+            kind: String,
+            custom: BTreeMap<String, String>,
+            keep_versions: Option<u32>,
+            changes: u64,
+            check_and_set_required: bool,
+            changed_ms: u64,
+            imported: String,
+            used_by: Vec<String>,
+        ) {
+            let keyring = Keyring::generate();
+            let metadata = SecretMetadata {
+                description,
+                tags,
+                kind,
+                custom,
+                keep_versions,
+                changes,
+                check_and_set_required,
+                changed_ms,
+                imported,
+                used_by,
+                ..SecretMetadata::default()
+            };
+            let sealed = metadata.seal(&keyring, SECRET).expect("it is small");
+            let opened = SecretMetadata::open(&keyring, SECRET, &sealed).unwrap();
+            prop_assert!(SecretMetadata::read(&opened).is_ok_and(|read| read == metadata));
+            prop_assert!(SecretMetadata::open(&keyring, SecretId([2; 16]), &sealed).is_err());
+        }
+    }
+    #[test]
+    fn that_of_a_version_is_bound_to_its_secret_and_no_secrets_own() {
+        let keyring = Keyring::generate();
+        let metadata = VersionMetadata {
+            description: "d".to_owned(),
+            expires_at: "2027-01-01T00:00:00+01:00".to_owned(),
+            ..VersionMetadata::default()
+        };
+        let sealed = metadata.seal(&keyring, SECRET).expect("it is small");
+        let opened = VersionMetadata::open(&keyring, SECRET, &sealed).unwrap();
+        assert!(VersionMetadata::read(&opened).is_ok_and(|read| read == metadata));
+        assert!(VersionMetadata::open(&keyring, SecretId([2; 16]), &sealed).is_err());
+        assert!(SecretMetadata::open(&keyring, SECRET, &sealed).is_err());
+    }
+}

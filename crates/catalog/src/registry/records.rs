@@ -1,0 +1,421 @@
+//! The records of a namespace, opened, as they were at one index.
+
+use super::{
+    DamagedRecord, Record,
+    computed::Index,
+    record::Opened,
+    stored::{self, Layout, Stored},
+};
+use conclave_cluster::{
+    command::Precondition,
+    model::{Place, SecretId, Token},
+    state::StateView,
+};
+use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
+use conclave_types::{cache::BoundedCache, name::NamespacePath};
+use std::{
+    any::{Any, TypeId},
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+const LOG_TARGET: &str = "conclave::registry::records";
+
+/// What decides rights in one namespace. What is [derived](Self::derived) from it lives as long.
+pub struct Records {
+    namespace: NamespacePath,
+    /// With which they were opened.
+    keyring: Arc<Keyring>,
+    /// Where their changes are counted.
+    counter_place: Place,
+    /// `None`: there never was any.
+    counter: Option<Counter>,
+    /// The last entry that they are of.
+    index: u64,
+    /// After which entry the state was last seen to have the same: calls ask more often than there are entries.
+    same_after: AtomicU64,
+    /// By the token of their names.
+    stored: BTreeMap<Token, Stored>,
+    /// Whether some were sealed with keys that are not known here.
+    lack_keys: bool,
+    plaintext_bytes: usize,
+    derived: BoundedCache<String, Arc<dyn Any + Send + Sync>>,
+    /// By the type of the value. Shared with earlier and later `Records` that have the same inputs.
+    indexes: Mutex<BTreeMap<TypeId, Arc<Index>>>,
+}
+
+#[derive(Clone, Copy)]
+struct Counter {
+    secret: SecretId,
+    revision: u64,
+}
+
+impl Counter {
+    fn read(view: &StateView, secret: SecretId) -> io::Result<Option<Self>> {
+        let record = view.secret(&secret)?;
+        Ok(record.map(|record| Self {
+            secret,
+            revision: record.revision,
+        }))
+    }
+}
+
+/// So many more may be written anywhere than there are records here before reading all of these is quicker.
+const FEW: usize = 1_024;
+/// No entry's index.
+const NEVER: u64 = u64::MAX;
+/// Limits the keys and inline sizes of [`Records::derived`] values.
+const DERIVED_BYTES_MAX: usize = 1 << 20;
+/// Estimated memory of a namespace without records, with its built-in mounts.
+const EMPTY_BYTES: usize = 4096;
+
+impl Records {
+    /// Reads them, but what was opened before and is still the same.
+    ///
+    /// `held` are those that were read last, with what was written since, if that is known.
+    pub(super) fn read_since(
+        view: &StateView,
+        keyring: Arc<Keyring>,
+        namespace: &NamespacePath,
+        held: Option<&(Arc<Self>, Option<BTreeSet<SecretId>>)>,
+    ) -> io::Result<Self> {
+        let records = match held {
+            Some((held, Some(written)))
+                if held.counter.is_some()
+                    && held.keyring.is_same_as(&keyring)
+                    && written.len() <= held.stored.len() + FEW =>
+            {
+                held.updated(view, written)
+            }
+            held => Self::read(view, keyring, namespace, held.map(|(held, _)| &**held)),
+        }?;
+        if let Some((held, _)) = held {
+            records.inherit_indexes(held);
+        }
+        Ok(records)
+    }
+
+    /// Takes over the indexes whose inputs have not changed.
+    fn inherit_indexes(&self, earlier: &Self) {
+        let mut indexes = earlier.indexes().clone();
+        indexes.retain(|_, index| self.inputs(index.kinds).eq(earlier.inputs(index.kinds)));
+        *self.indexes() = indexes;
+    }
+
+    /// Identifies the records of these kinds. An unchanged record keeps its allocation from one read to the next.
+    /// A damaged record could be of any kind, so it counts for all.
+    fn inputs(&self, kinds: &'static [&'static str]) -> impl Iterator<Item = (Token, Option<*const Opened>)> {
+        self.stored
+            .iter()
+            .filter_map(move |(name, stored)| match &stored.opened {
+                Ok(opened) => {
+                    let is_input = kinds.iter().any(|kind| *kind == opened.kind);
+                    is_input.then_some((*name, Some(Arc::as_ptr(opened))))
+                }
+                Err(_) => Some((*name, None)),
+            })
+    }
+
+    fn indexes(&self) -> MutexGuard<'_, BTreeMap<TypeId, Arc<Index>>> {
+        self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Estimates the memory of the records and their indexes.
+    pub(super) fn memory_bytes(&self) -> usize {
+        EMPTY_BYTES + self.stored.values().map(Stored::memory_bytes).sum::<usize>()
+    }
+
+    /// The same in a later state, in which at most this was written.
+    fn updated(&self, view: &StateView, written: &BTreeSet<SecretId>) -> io::Result<Self> {
+        let layout = Layout {
+            keyring: &self.keyring,
+            namespace: &self.namespace,
+            are_many: false,
+        };
+        let (mut all, mut gone) = (self.stored.clone(), BTreeSet::new());
+        for &secret in written {
+            let place = view.secret(&secret)?.and_then(|record| record.place);
+            let is_here = |place: &Place| {
+                let here = &self.counter_place;
+                (place.namespace, place.store) == (here.namespace, here.store)
+            };
+            let Some(place) = place.filter(is_here) else {
+                gone.insert(secret);
+                continue;
+            };
+            if place != self.counter_place
+                && let Some(stored) =
+                    Stored::open(view, layout, (place, secret), self.stored.get(&place.name))?
+            {
+                all.insert(place.name, stored);
+            }
+        }
+        all.retain(|_, stored| !gone.contains(&stored.secret));
+        let counter = match stored::lying_at(view, &self.counter_place)? {
+            Some(counter) => Counter::read(view, counter)?,
+            None => None,
+        };
+        Ok(Self::new(
+            view,
+            self.keyring.clone(),
+            &self.namespace,
+            counter,
+            all,
+        ))
+    }
+
+    fn new(
+        view: &StateView,
+        keyring: Arc<Keyring>,
+        namespace: &NamespacePath,
+        counter: Option<Counter>,
+        mut stored: BTreeMap<Token, Stored>,
+    ) -> Self {
+        // Whoever writes one makes the counter: what lies there without it is nobody's.
+        if counter.is_none() {
+            stored.clear();
+        }
+        for (secret, error) in stored
+            .values()
+            .filter_map(|at| Some((at.secret, at.opened.as_ref().err()?)))
+        {
+            tracing::error!(target: LOG_TARGET, %secret, %error, "a record that decides rights does not open");
+        }
+        Self {
+            namespace: namespace.clone(),
+            counter_place: stored::counter(keyring.record_store(namespace)),
+            keyring,
+            counter,
+            index: view.applied_index().unwrap_or(0),
+            same_after: AtomicU64::new(NEVER),
+            lack_keys: stored.values().any(Stored::lacks_keys),
+            plaintext_bytes: stored.values().map(Stored::plaintext_bytes).sum(),
+            stored,
+            derived: BoundedCache::new(DERIVED_BYTES_MAX),
+            indexes: Mutex::default(),
+        }
+    }
+
+    /// The last entry that they are of.
+    pub(super) fn index(&self) -> u64 {
+        self.index
+    }
+
+    /// Reads all that is not held.
+    fn read(
+        view: &StateView,
+        keyring: Arc<Keyring>,
+        namespace: &NamespacePath,
+        held: Option<&Self>,
+    ) -> io::Result<Self> {
+        let layout = Layout {
+            keyring: &keyring,
+            namespace,
+            are_many: false,
+        };
+        let counter_place = stored::counter(keyring.record_store(namespace));
+        let (mut counter, mut all) = (None, BTreeMap::new());
+        for (name, at) in view.places(SYSTEM_NAMESPACE, counter_place.store)? {
+            let Some(secret) = at.secret else { continue };
+            let place = Place {
+                name,
+                ..counter_place
+            };
+            if place == counter_place {
+                counter = Counter::read(view, secret)?;
+                continue;
+            }
+            let held = held.and_then(|held| held.stored.get(&name));
+            if let Some(stored) = Stored::open(view, layout, (place, secret), held)? {
+                all.insert(name, stored);
+            }
+        }
+        Ok(Self::new(view, keyring.clone(), namespace, counter, all))
+    }
+
+    /// Whether the state has the same, and these keys open no more of it.
+    pub(super) fn are_those_of(&self, view: &StateView, keyring: &Keyring) -> io::Result<bool> {
+        if self.lack_keys && !self.keyring.is_same_as(keyring) {
+            return Ok(false);
+        }
+        let index = view.applied_index().unwrap_or(NEVER);
+        if index != NEVER && index == self.same_after.load(Ordering::Relaxed) {
+            return Ok(true);
+        }
+        let is_same = match self.counter {
+            Some(Counter { secret, revision }) => {
+                let counter = view.secret(&secret)?;
+                counter.is_some_and(|counter| counter.revision == revision)
+            }
+            None => {
+                let place = view.place(&self.counter_place)?;
+                place.is_none_or(|place| place.secret.is_none())
+            }
+        };
+        if is_same {
+            self.same_after.store(index, Ordering::Relaxed);
+        }
+        Ok(is_same)
+    }
+
+    /// Whether some were sealed with keys that are not known here.
+    pub(super) fn lack_keys(&self) -> bool {
+        self.lack_keys
+    }
+
+    /// The record of this name. One that does not open is an error, never none.
+    pub fn get<R: Record>(&self, name: &str) -> Result<Option<Arc<R>>, DamagedRecord> {
+        const { assert!(!R::ARE_MANY, "they do not lie here: `Registry::look` finds them") };
+        let token = self.keyring.record(&self.namespace, R::KIND, name);
+        self.stored.get(&token).map(Stored::record).transpose()
+    }
+
+    /// The names of all records of a kind, in byte order.
+    pub fn names<R: Record>(&self) -> Vec<String> {
+        const { assert!(!R::ARE_MANY, "they do not lie here: `Registry::page` lists them") };
+        let opened = self
+            .stored
+            .values()
+            .filter_map(|stored| stored.opened.as_ref().ok());
+        let of_kind = opened.filter(|opened| opened.kind == R::KIND);
+        let mut names: Vec<String> = of_kind.map(|opened| opened.name.clone()).collect();
+        names.sort_unstable();
+        names
+    }
+
+    /// How many there are.
+    pub fn len(&self) -> usize {
+        self.stored.len()
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.stored.is_empty()
+    }
+
+    /// That none of them changed, and none came or went.
+    pub fn unchanged(&self) -> Precondition {
+        match self.counter {
+            Some(Counter { secret, revision }) => Precondition::Unchanged { secret, revision },
+            None => Precondition::StillThere {
+                place: self.counter_place,
+                secret: None,
+            },
+        }
+    }
+
+    /// That one of them is as it is here, or still not there. To seal it anew makes it another, also where these records are
+    /// still those of the state: [`super::Registry::look`] sees that.
+    pub fn unchanged_record<R: Record>(&self, name: &str) -> Precondition {
+        const { assert!(!R::ARE_MANY, "they do not lie here: `Registry::look` finds them") };
+        let name = self.keyring.record(&self.namespace, R::KIND, name);
+        let place = Place {
+            name,
+            ..self.counter_place
+        };
+        stored::unchanged(place, self.stored.get(&name))
+    }
+
+    /// Returns the namespace's one value of type `T`, and rebuilds it only after a record of these kinds changed.
+    ///
+    /// `build` must read no other kind.
+    pub(crate) fn index_of<T: Any + Send + Sync, E>(
+        &self,
+        kinds: &'static [&'static str],
+        build: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
+        let new = || Arc::new(Index::new(kinds));
+        let index = self
+            .indexes()
+            .entry(TypeId::of::<T>())
+            .or_insert_with(new)
+            .clone();
+        index.get_or_build(self.plaintext_bytes, build)
+    }
+
+    /// What somebody made of these records, made anew where it is not there or will not do any more.
+    pub fn derived<T: Any + Send + Sync, E>(
+        &self,
+        key: &str,
+        will_do: impl FnOnce(&T) -> bool,
+        make: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
+        let kept = self.derived.get(key).and_then(|kept| kept.downcast::<T>().ok());
+        if let Some(kept) = kept.filter(|kept| will_do(kept)) {
+            return Ok(kept);
+        }
+        let made = Arc::new(make()?);
+        self.derived
+            .insert(key.to_owned(), made.clone(), key.len() + size_of::<T>());
+        Ok(made)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_raft::codec;
+    use conclave_seal::OpenError;
+    use std::convert::Infallible;
+    use zeroize::Zeroizing;
+
+    fn record(kind: &str) -> Stored {
+        let opened = Opened::read(Zeroizing::new(codec::encode(&(kind, "name"))));
+        Stored {
+            secret: SecretId([0; 16]),
+            revision: 1,
+            sealed_revision: 1,
+            opened: opened.map(Arc::new),
+        }
+    }
+
+    fn records(stored: &[&Stored]) -> Records {
+        let numbered = (0..).zip(stored);
+        Records {
+            namespace: NamespacePath::root(),
+            keyring: Arc::new(Keyring::generate()),
+            counter_place: Place::KEYRING,
+            counter: None,
+            index: 0,
+            same_after: AtomicU64::new(NEVER),
+            stored: numbered
+                .map(|(number, &stored)| (Token([number; 16]), stored.clone()))
+                .collect(),
+            lack_keys: false,
+            plaintext_bytes: 0,
+            derived: BoundedCache::new(0),
+            indexes: Mutex::default(),
+        }
+    }
+
+    #[test]
+    fn an_index_is_rebuilt_only_when_a_record_of_its_kinds_changes() {
+        let (group, policy) = (record("group"), record("policy"));
+        let damaged = Stored {
+            opened: Err(OpenError::Malformed),
+            ..policy.clone()
+        };
+        let index = |records: &Records| {
+            records
+                .index_of(&["group"], || Ok::<_, Infallible>(0_u8))
+                .unwrap()
+        };
+        let earlier = records(&[&group, &policy]);
+        let first = index(&earlier);
+        let is_reused = |stored: &[&Stored]| {
+            let later = records(stored);
+            later.inherit_indexes(&earlier);
+            Arc::ptr_eq(&first, &index(&later))
+        };
+        assert!(is_reused(&[&group, &record("policy")]));
+        assert!(is_reused(&[&group]));
+        assert!(!is_reused(&[&record("group"), &policy]));
+        assert!(!is_reused(&[&group, &policy, &record("group")]));
+        assert!(!is_reused(&[&policy]));
+        assert!(!is_reused(&[&group, &damaged]));
+    }
+}

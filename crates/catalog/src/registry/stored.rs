@@ -1,0 +1,220 @@
+//! How a record is stored.
+
+use super::{DamagedRecord, Record, record::Opened};
+use conclave_cluster::{
+    command::{Activation, Create, NumberChoice, Operation, Precondition, Put, SameValue},
+    model::{Place, Sealed, SecretId, SecretRecord, SecretSettings, Token},
+    state::StateView,
+};
+use conclave_seal::{Keyring, OpenError, SYSTEM_NAMESPACE};
+use conclave_types::{name::NamespacePath, random::random_bytes};
+use std::{io, sync::Arc};
+
+/// The name of a namespace's counter of changes. It has no value: its revision counts.
+const COUNTER: Token = Token(*b"changes.........");
+
+/// So much of a name's token tells of which kind it is, where there are many. The rest is still never the same by chance.
+const KIND_BYTES: usize = 4;
+
+/// A record that lies somewhere.
+#[derive(Clone)]
+pub(super) struct Stored {
+    pub(super) secret: SecretId,
+    pub(super) revision: u64,
+    pub(super) sealed_revision: u64,
+    pub(super) opened: Result<Arc<Opened>, OpenError>,
+}
+
+impl Stored {
+    /// Opens what lies at a place of a namespace's records, if anything does. `held`: what was opened of it before.
+    pub(super) fn find(
+        view: &StateView,
+        layout: Layout<'_>,
+        place: Place,
+        held: impl FnOnce(SecretId) -> Option<Self>,
+    ) -> io::Result<Option<Self>> {
+        match lying_at(view, &place)? {
+            Some(secret) => Self::open(view, layout, (place, secret), held(secret).as_ref()),
+            None => Ok(None),
+        }
+    }
+
+    /// Opens what lies at a place of a namespace's records. `held`: what was opened of it before, which is kept if it is
+    /// still the same.
+    pub(super) fn open(
+        view: &StateView,
+        layout: Layout<'_>,
+        (place, secret): (Place, SecretId),
+        held: Option<&Self>,
+    ) -> io::Result<Option<Self>> {
+        let Some(record) = view.secret(&secret)? else {
+            return Ok(None);
+        };
+        let (revision, sealed_revision) = (record.revision, record.sealed_revision);
+        let is_same = |held: &&Self| held.secret == secret && held.sealed_revision == sealed_revision;
+        let opened = match held.filter(is_same).map(|held| &held.opened) {
+            Some(Ok(opened)) => Ok(opened.clone()),
+            _ => Self::value(view, layout.keyring, secret, &record)?.and_then(|opened| {
+                // A place is no proof of what lies there.
+                let is_its_own = layout.token(&opened.kind, &opened.name) == place.name;
+                is_its_own.then(|| Arc::new(opened)).ok_or(OpenError::Malformed)
+            }),
+        };
+        Ok(Some(Self {
+            secret,
+            revision,
+            sealed_revision,
+            opened,
+        }))
+    }
+
+    /// The record.
+    pub(super) fn record<R: Record>(&self) -> Result<Arc<R>, DamagedRecord> {
+        let opened = self.opened.as_ref().map_err(|error| DamagedRecord(*error))?;
+        opened.as_record()
+    }
+
+    /// Estimates the memory of the plaintext, its parsed form and the index entries that point to it.
+    pub(super) fn memory_bytes(&self) -> usize {
+        512 + 8 * self.plaintext_bytes()
+    }
+
+    pub(super) fn plaintext_bytes(&self) -> usize {
+        self.opened.as_ref().map_or(0, |opened| opened.written().len())
+    }
+
+    /// Whether it was sealed with keys that are not known here.
+    pub(super) fn lacks_keys(&self) -> bool {
+        matches!(self.opened, Err(OpenError::UnknownTerm(_)))
+    }
+
+    fn value(
+        view: &StateView,
+        keyring: &Keyring,
+        secret: SecretId,
+        record: &SecretRecord,
+    ) -> io::Result<Result<Opened, OpenError>> {
+        let Some(number) = record.active else {
+            return Ok(Err(OpenError::Malformed));
+        };
+        let digest = view.version(&secret, number)?.and_then(|version| version.digest);
+        let (Some(value), Some(digest)) = (view.sealed_value(&secret, number)?, digest) else {
+            return Ok(Err(OpenError::Malformed));
+        };
+        let opened = keyring.open_record(secret, record.sealed_revision, &value, &digest);
+        Ok(opened.and_then(Opened::read))
+    }
+}
+
+/// That what lies at a place is as it was seen.
+pub(super) fn unchanged(place: Place, stored: Option<&Stored>) -> Precondition {
+    match stored {
+        Some(Stored { secret, revision, .. }) => Precondition::Unchanged {
+            secret: *secret,
+            revision: *revision,
+        },
+        None => Precondition::StillThere { place, secret: None },
+    }
+}
+
+/// Stores a record at a place, where this lay.
+pub(super) fn putting(
+    keyring: &Keyring,
+    place: Place,
+    stored: Option<&Stored>,
+    record: &Opened,
+) -> Operation {
+    let (secret, before) = match stored {
+        Some(stored) => (stored.secret, stored.sealed_revision),
+        None => (SecretId(random_bytes()), 0),
+    };
+    let (value, digest) = keyring.seal_record(secret, before + 1, record.written());
+    Operation::Put(Put {
+        place,
+        secret,
+        create: stored.is_none().then(|| Create {
+            // Its name is in the value.
+            name: Sealed::nothing(),
+            metadata: None,
+            settings: SecretSettings {
+                keep_versions: Some(1),
+                ..SecretSettings::default()
+            },
+        }),
+        number: NumberChoice::Next,
+        activation: Activation::Always,
+        same_value: SameValue::Store,
+        check_and_set: None,
+        value,
+        digest,
+        metadata: None,
+        lifetime_ms: None,
+        disclosures: None,
+        on_end: None,
+    })
+}
+
+/// How records of a namespace lie.
+#[derive(Clone, Copy)]
+pub(super) struct Layout<'a> {
+    pub(super) keyring: &'a Keyring,
+    pub(super) namespace: &'a NamespacePath,
+    /// Of those of which there are many each folder, the part of a name before its first slash, lies apart, and in it each
+    /// kind: so these can be listed alone.
+    pub(super) are_many: bool,
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn of<R: Record>(keyring: &'a Keyring, namespace: &'a NamespacePath) -> Self {
+        Self {
+            keyring,
+            namespace,
+            are_many: R::ARE_MANY,
+        }
+    }
+
+    /// Where a record lies.
+    pub(super) fn place(&self, kind: &str, name: &str) -> Place {
+        let folder = name.split_once('/').map_or("", |(folder, _)| folder);
+        Place {
+            namespace: SYSTEM_NAMESPACE,
+            store: self.store(folder),
+            name: self.token(kind, name),
+        }
+    }
+
+    pub(super) fn store(&self, folder: &str) -> Token {
+        if self.are_many {
+            self.keyring.record_folder(self.namespace, folder)
+        } else {
+            self.keyring.record_store(self.namespace)
+        }
+    }
+
+    pub(super) fn token(&self, kind: &str, name: &str) -> Token {
+        let mut token = self.keyring.record(self.namespace, kind, name);
+        if self.are_many {
+            token.0[..KIND_BYTES].copy_from_slice(&self.beginning(kind));
+        }
+        token
+    }
+
+    /// With what the tokens of a kind begin of which there are many.
+    pub(super) fn beginning(&self, kind: &str) -> [u8; KIND_BYTES] {
+        let kind = self.keyring.record(self.namespace, kind, "");
+        std::array::from_fn(|at| kind.0[at])
+    }
+}
+
+/// Where the changes of a store of records are counted.
+pub(super) fn counter(store: Token) -> Place {
+    Place {
+        namespace: SYSTEM_NAMESPACE,
+        store,
+        name: COUNTER,
+    }
+}
+
+pub(super) fn lying_at(view: &StateView, place: &Place) -> io::Result<Option<SecretId>> {
+    Ok(view.place(place)?.and_then(|place| place.secret))
+}

@@ -1,0 +1,134 @@
+//! `conclave audit archive`: every record with its proofs, in a folder of bundles that follow one another. Nodes can do
+//! the same by themselves (`audit.archive`).
+
+use super::time::parse_pause;
+use crate::{
+    Failure,
+    connection::Connection,
+    output::{Format, say},
+};
+use clap::Args;
+use conclave_audit::{self as audit, ArchiveError, ArchiveSource, Archived, SignedCheckpoint, VerifierKeys};
+use conclave_client::{Client, ClientError};
+use conclave_proto::{
+    bundle::ProvenRecord,
+    messages::{AuditArchived, AuditCheckpointRequest, AuditExportRequest},
+};
+use std::{fs, path::PathBuf, time::Duration};
+use tokio::{runtime::Handle, task::spawn_blocking};
+
+/// Writes all records that a folder does not have yet into it, with their proofs, and tells the cluster, which may
+/// then prune them (`conclave audit limit --at-limit prune-archived`). `conclave audit verify FOLDER` verifies it.
+#[derive(Args, Debug)]
+pub struct Archive {
+    /// The folder. Bundles in it name people and secrets, and no values; they may be moved away, but for the last.
+    folder: PathBuf,
+    /// Go on, although another archive has more. From then on this is the one that counts: what it has may be pruned.
+    #[arg(long)]
+    begin: bool,
+    /// Go on, with a pause of so long, as: 10m, 1h.
+    #[arg(long, value_name = "SPAN", value_parser = parse_pause)]
+    every: Option<Duration>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// The audit as the API gives it out.
+struct AuditOfCluster {
+    client: Client,
+    runtime: Handle,
+}
+
+impl Archive {
+    pub async fn run(self, format: Format) -> Result<(), Failure> {
+        fs::create_dir_all(&self.folder)?;
+        let mut may_begin = self.begin;
+        loop {
+            let cluster = AuditOfCluster {
+                client: self.connection.client()?,
+                runtime: Handle::current(),
+            };
+            let archive = audit::Archive::new(self.folder.clone(), may_begin);
+            let archived = spawn_blocking(move || archive.catch_up(&cluster)).await;
+            let archived = archived.map_err(|error| Failure::Other(error.to_string()))?;
+            if let Ok(Archived { missing, .. }) = &archived {
+                may_begin = false;
+                if let Some(missing) = missing {
+                    let (first, last) = (missing.start, missing.end - 1);
+                    eprintln!("conclave: records {first} to {last} were pruned before they were archived");
+                }
+            }
+            let Some(pause) = self.every else {
+                let Archived { records, .. } = archived?;
+                return format.print(&AuditArchived { records }, || {
+                    format!("{records} records are archived")
+                });
+            };
+            match archived {
+                Ok(_) => {}
+                Err(error) if passes(&error) => say(&format!("conclave: {error}; it is tried again")),
+                Err(error) => return Err(error.into()),
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+}
+
+/// Whether it may go on by itself.
+fn passes(error: &ArchiveError<ClientError>) -> bool {
+    matches!(
+        error,
+        ArchiveError::Source(ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_))
+            | ArchiveError::Checkpoint(_)
+            | ArchiveError::Pruned(_)
+            | ArchiveError::Contended(_)
+    )
+}
+
+impl ArchiveSource for AuditOfCluster {
+    type Error = ClientError;
+
+    fn keys(&self) -> Result<VerifierKeys, ClientError> {
+        let known = self.runtime.block_on(self.client.audit_key())?;
+        Ok(VerifierKeys {
+            log: known.key,
+            former_logs: known.former_logs,
+            nodes: known.nodes,
+            former: known.former,
+        })
+    }
+
+    fn checkpoint(&self, previous_size: Option<u64>) -> Result<SignedCheckpoint, ClientError> {
+        let request = AuditCheckpointRequest {
+            secret: None,
+            previous_size,
+        };
+        let made = self.runtime.block_on(self.client.audit_checkpoint(&request))?;
+        Ok(SignedCheckpoint {
+            note: made.checkpoint,
+            consistency: made.consistency_proof,
+        })
+    }
+
+    fn records(&self, first: u64, size: u64) -> Result<Vec<ProvenRecord>, ClientError> {
+        let request = AuditExportRequest {
+            size,
+            first: Some(first),
+            ..AuditExportRequest::default()
+        };
+        let page = self.runtime.block_on(self.client.audit_export(&request))?;
+        Ok(page.records)
+    }
+
+    fn archived(&self) -> Result<u64, ClientError> {
+        let status = self.runtime.block_on(self.client.status())?;
+        Ok(status.audit_archived_records)
+    }
+
+    fn note_archived(&self, records: u64) -> Result<(), ClientError> {
+        let archived = AuditArchived { records };
+        self.runtime
+            .block_on(self.client.note_archived(&archived))
+            .map(drop)
+    }
+}

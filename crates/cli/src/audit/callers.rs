@@ -1,0 +1,131 @@
+//! `conclave audit callers`: who makes the most records, and so uses up the audit's room.
+
+use super::{pages::Pages, time::Period};
+use crate::{
+    Failure,
+    connection::Connection,
+    output::{Format, table, write_line},
+};
+use clap::Args;
+use conclave_proto::messages::{AuditEntry, AuditListRequest};
+use serde::Serialize;
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// Counts the newest records by who made them and what they did, the most first.
+#[derive(Args, Debug)]
+pub struct Callers {
+    #[command(flatten)]
+    period: Period,
+    /// Of so many records; 0: all.
+    #[arg(long, value_name = "N", default_value_t = 10_000)]
+    limit: usize,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Records of one caller and action.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+struct Counted {
+    /// `None`: the cluster itself.
+    principal: Option<String>,
+    action: String,
+    records: u64,
+    /// How many requests they stand for.
+    requests: u64,
+}
+
+impl Callers {
+    pub async fn run(self, format: Format) -> Result<(), Failure> {
+        let request = AuditListRequest {
+            since_ms: self.period.since_ms(),
+            until_ms: self.period.until_ms(),
+            newest_first: true,
+            ..AuditListRequest::default()
+        };
+        let mut pages = Pages::new(self.connection.client()?, request, self.limit);
+        let mut counts = Counts::default();
+        while let Some(records) = pages.next().await? {
+            counts.add(records);
+        }
+        let counted = counts.most_first();
+        if format == Format::Json {
+            return counted
+                .iter()
+                .try_for_each(|counted| format.print(counted, String::new));
+        }
+        let rows: Vec<_> = counted.iter().map(row).collect();
+        write_line(&table(["RECORDS", "REQUESTS", "PRINCIPAL", "ACTION"], &rows))
+    }
+}
+
+/// Records and requests by principal and action.
+#[derive(Default)]
+struct Counts(BTreeMap<(Option<String>, String), (u64, u64)>);
+
+impl Counts {
+    fn add(&mut self, records: Vec<AuditEntry>) {
+        for record in records {
+            let (count, requests) = self.0.entry((record.principal, record.action)).or_default();
+            *count += 1;
+            *requests += u64::from(record.attempts);
+        }
+    }
+
+    fn most_first(self) -> Vec<Counted> {
+        let counted = self.0.into_iter();
+        let counted = counted.map(|((principal, action), (records, requests))| Counted {
+            principal,
+            action,
+            records,
+            requests,
+        });
+        let mut counted: Vec<Counted> = counted.collect();
+        counted.sort_by_key(|counted| Reverse(counted.records));
+        counted
+    }
+}
+
+fn row(counted: &Counted) -> [String; 4] {
+    [
+        counted.records.to_string(),
+        counted.requests.to_string(),
+        counted.principal.clone().unwrap_or_else(|| "-".to_owned()),
+        counted.action.clone(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_makes_the_most_records_comes_first() {
+        let record = |principal: &str, action: &str, attempts: u32| AuditEntry {
+            id: "7-0-0".into(),
+            time_ms: 1_000,
+            action: action.into(),
+            outcome: "done".into(),
+            secret: None,
+            store: None,
+            version: None,
+            principal: Some(principal.into()),
+            device: None,
+            remote: None,
+            api: None,
+            asked: None,
+            request_id: None,
+            node: None,
+            node_id: 1,
+            detail: None,
+            access: Default::default(),
+            attempts,
+            error: None,
+        };
+        let mut counts = Counts::default();
+        counts.add(vec![record("cn:a", "get", 1), record("cn:b", "info", 1)]);
+        counts.add(vec![record("cn:b", "info", 40), record("cn:b", "get", 1)]);
+        let counted = counts.most_first();
+        assert_eq!(row(&counted[0]), ["2", "41", "cn:b", "info"]);
+        assert_eq!(counted.len(), 3);
+    }
+}

@@ -1,0 +1,225 @@
+//! `conclave audit export`: records in plain, with the proofs that they are what was recorded, and all of it.
+
+use super::{NOTE_BYTES_MAX, checkpoint::warn_of_missing, time::Period};
+use crate::{
+    Failure,
+    connection::Connection,
+    new_file::NewFile,
+    output::{Format, say},
+};
+use clap::Args;
+use conclave_audit::{BundleWriter, Checkpoint, Fault, Verifier};
+use conclave_client::{Client, ClientError};
+use conclave_files::text;
+use conclave_proto::{
+    bundle::{Beginning, Continues, FORMAT},
+    messages::{AuditCheckpointRequest, AuditExportRequest, AuditListRequest},
+};
+use conclave_types::name::Pattern;
+use serde::Serialize;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+/// Writes records with their proofs into a file that `conclave audit verify` verifies without a cluster.
+#[derive(Args, Debug)]
+pub struct Export {
+    /// The file to write; "-" is standard output. It names people and secrets, and no values.
+    #[arg(long, short, value_name = "FILE")]
+    output: PathBuf,
+    #[command(flatten)]
+    period: Period,
+    /// All records about the secret with this name; * stands for anything, and all records are looked through for such
+    /// names. May be given several times. Nothing about other secrets is written.
+    #[arg(long, value_name = "NAME")]
+    secret: Vec<String>,
+    /// An earlier checkpoint, to prove that the log continues it.
+    #[arg(long, value_name = "FILE")]
+    previous: Option<PathBuf>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// What was written.
+#[derive(Serialize)]
+struct Exported {
+    records: u64,
+    /// How many records the log has.
+    size: u64,
+    /// The nodes that have not signed the checkpoint.
+    unsigned_by: Vec<String>,
+}
+
+/// So often it is begun anew when records were pruned before they were read.
+const TRIES: usize = 5;
+const PAGE_RECORDS: usize = 1_000;
+
+impl Export {
+    pub async fn run(self, format: Format) -> Result<(), Failure> {
+        let (since_ms, until_ms) = (self.period.since_ms(), self.period.until_ms());
+        if since_ms
+            .zip(until_ms)
+            .is_some_and(|(since, until)| since >= until)
+        {
+            return Err(Failure::Usage("--until is not later than --since".to_owned()));
+        }
+        let client = self.connection.client()?;
+        let previous_size = self.previous.as_deref().map(size_of_checkpoint).transpose()?;
+        let secrets = self.secrets(&client).await?;
+        for _ in 0..TRIES {
+            let file = NewFile::begin(&self.output, 0o600)?;
+            let (can_be_repeated, stream) = (file.can_be_repeated(), file.summary_stream());
+            let written = self.write(&client, format, file, &secrets, previous_size).await?;
+            let Some((file, exported)) = written else {
+                if can_be_repeated {
+                    continue;
+                }
+                let reason = "records were pruned before they were read: what was written is not whole";
+                return Err(ClientError::Unavailable(reason.to_owned()).into());
+            };
+            file.finish()?;
+            return format.print_to(stream, &exported, || {
+                let Exported { records, size, .. } = exported;
+                format!("{records} records of {size}, in {}", self.output.display())
+            });
+        }
+        let reason = "records are pruned faster than they are read: raise the audit's limit, or archive them";
+        Err(ClientError::Unavailable(reason.to_owned()).into())
+    }
+
+    /// Whom it is about; `None`: everything.
+    async fn secrets(&self, client: &Client) -> Result<Vec<Option<String>>, Failure> {
+        let (patterns, names): (Vec<&String>, Vec<&String>) =
+            self.secret.iter().partition(|name| name.contains('*'));
+        let mut names: BTreeSet<String> = names.into_iter().cloned().collect();
+        let patterns: Vec<Pattern> = patterns.into_iter().map(Pattern::new).collect();
+        let mut request = AuditListRequest {
+            limit: Some(PAGE_RECORDS),
+            ..AuditListRequest::default()
+        };
+        // A list of secrets would lack those that were deleted.
+        while !patterns.is_empty() {
+            let page = client.audit_list(&request).await?;
+            let of_setec = page.records.into_iter().filter(|record| record.store.is_none());
+            let found = of_setec.filter_map(|record| record.secret);
+            names.extend(found.filter(|name| patterns.iter().any(|pattern| pattern.matches(name))));
+            request.cursor = page.next;
+            if request.cursor.is_none() {
+                break;
+            }
+        }
+        match (self.secret.is_empty(), names.is_empty()) {
+            (true, _) => Ok(vec![None]),
+            (false, true) => {
+                let reason = "no record is about such a secret";
+                Err(ClientError::NotFound(reason.to_owned()).into())
+            }
+            (false, false) => Ok(names.into_iter().map(Some).collect()),
+        }
+    }
+
+    /// Writes a bundle for each. `None` if records were pruned before they were read.
+    async fn write(
+        &self,
+        client: &Client,
+        format: Format,
+        mut file: NewFile,
+        secrets: &[Option<String>],
+        previous_size: Option<u64>,
+    ) -> Result<Option<(NewFile, Exported)>, Failure> {
+        let mut exported = Exported {
+            records: 0,
+            size: 0,
+            unsigned_by: Vec::new(),
+        };
+        for secret in secrets {
+            let made = client
+                .audit_checkpoint(&AuditCheckpointRequest {
+                    secret: secret.clone(),
+                    previous_size,
+                })
+                .await?;
+            if exported.unsigned_by != made.unsigned_by {
+                warn_of_missing(format, &made);
+            }
+            let mut request = AuditExportRequest {
+                size: made.size,
+                secret: secret.clone(),
+                since_ms: self.period.since_ms(),
+                until_ms: self.period.until_ms(),
+                ..AuditExportRequest::default()
+            };
+            let taken = Checkpoint::read_unverified(&made.checkpoint).map_err(unsound)?;
+            if request
+                .since_ms
+                .is_some_and(|since_ms| since_ms > taken.roots.time_ms)
+            {
+                return Err(Failure::Usage("--since is later than now".to_owned()));
+            }
+            let mut page = client.audit_export(&request).await?;
+            let has_pruned = page.pruned.is_some();
+            let beginning = Beginning {
+                conclave_audit_bundle: FORMAT,
+                checkpoint: made.checkpoint,
+                secret: secret.clone(),
+                since_ms: request.since_ms,
+                until_ms: request.until_ms,
+                leaves: None,
+                place_proof: made.place_proof.unwrap_or_default(),
+                pruned: page.pruned.take(),
+                continues: previous_size
+                    .zip(made.consistency_proof)
+                    .map(|(size, proof)| Continues { size, proof }),
+            };
+            let mut bundle = BundleWriter::begin(file, &beginning)?;
+            let mut verifier = Verifier::of_own(beginning).map_err(unsound)?;
+            loop {
+                for record in &page.records {
+                    verifier.add(record);
+                    bundle.add(record)?;
+                }
+                request.cursor = page.next;
+                if request.cursor.is_none() {
+                    break;
+                }
+                page = client.audit_export(&request).await?;
+            }
+            (file, _) = bundle.finish()?;
+            verifier.end();
+            let report = verifier.finish(true);
+            for fault in &report.faults {
+                match fault {
+                    // What nobody can open is exported as it is.
+                    Fault::Unopened { .. } => {}
+                    // So is what is forged.
+                    Fault::Forged { .. } => eprintln!("{fault}. `verify` will say so."),
+                    // Nothing was kept of what was pruned by a version before this one.
+                    Fault::MissingAbout(_) if !has_pruned => say(&format!(
+                        "{}: {fault}. They were pruned by an earlier version, which nothing proves: `verify` will say so.",
+                        secret.as_deref().unwrap_or_default()
+                    )),
+                    Fault::Missing(_) | Fault::MissingAbout(_) | Fault::EndUnproven => return Ok(None),
+                    fault => return Err(unsound(fault)),
+                }
+            }
+            exported.records += report.records;
+            (exported.size, exported.unsigned_by) = (made.size, made.unsigned_by);
+        }
+        Ok(Some((file, exported)))
+    }
+}
+
+fn unsound(reason: impl std::fmt::Display) -> Failure {
+    Failure::Other(format!(
+        "what the cluster gave out is not what it signed: {reason}"
+    ))
+}
+
+/// Its signature is for whoever verifies.
+fn size_of_checkpoint(path: &Path) -> Result<u64, Failure> {
+    let named = |error: &dyn std::fmt::Display| Failure::Invalid(format!("{}: {error}", path.display()));
+    let note = text::read(path, NOTE_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;
+    let checkpoint = Checkpoint::read_unverified(&note).map_err(|error| named(&error))?;
+    Ok(checkpoint.roots.size)
+}

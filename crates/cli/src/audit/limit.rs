@@ -1,0 +1,57 @@
+//! `conclave audit limit`: how much of the audit is kept.
+
+use crate::{Failure, connection::Connection, input::Confirmation, output::Format};
+use clap::Args;
+use conclave_audit_retention::AtAuditLimit;
+use conclave_proto::messages::AuditLimit;
+
+/// Sets how much audit the cluster keeps, and what happens at that limit. Without an option it says what is set.
+#[derive(Args, Debug)]
+pub struct Limit {
+    /// So many bytes of records and their keys, at least 16384.
+    #[arg(long, value_name = "N")]
+    bytes: Option<u64>,
+    /// There, `prune-oldest` (a record of the gap stays), `refuse-disclosures`, or `prune-archived`: only what
+    /// `conclave audit archive` has written is ever pruned, and values are refused where that leaves no room.
+    #[arg(long, value_name = "WHAT")]
+    at_limit: Option<AtAuditLimit>,
+    /// Prune records after so many days, whatever room there is; 0: none for its age.
+    #[arg(long, value_name = "N")]
+    keep_days: Option<u32>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Limit {
+    pub async fn run(self, format: Format) -> Result<(), Failure> {
+        let client = self.connection.client()?;
+        let request = AuditLimit {
+            limit_bytes: self.bytes,
+            at_limit: self.at_limit,
+            keep_days: self.keep_days,
+        };
+        let now = if request == AuditLimit::default() {
+            let status = client.status().await?;
+            AuditLimit {
+                limit_bytes: Some(status.audit_limit_bytes),
+                at_limit: Some(status.audit_at_limit),
+                keep_days: Some(status.audit_keep_days),
+            }
+        } else {
+            self.confirmation
+                .require("Audit records beyond the limits will be removed, or values refused.")?;
+            client.set_audit_limit(&request).await?
+        };
+        format.print(&now, || {
+            let at_limit = now.at_limit.unwrap_or_default();
+            let days = now.keep_days.filter(|days| *days > 0);
+            let days = days.map_or_else(String::new, |days| format!("; no record longer than {days} days"));
+            format!(
+                "{} bytes, then {at_limit}{days}",
+                now.limit_bytes.unwrap_or_default()
+            )
+        })
+    }
+}

@@ -1,0 +1,19 @@
+//! `conclave completions SHELL`.
+
+use super::Failure;
+use clap::Args;
+use clap_complete::{Shell, generate};
+
+/// Writes a shell's completion script to standard output.
+#[derive(Args, Debug)]
+pub struct Completions {
+    shell: Shell,
+}
+
+impl Completions {
+    pub fn run(self, mut definition: clap::Command) -> Result<(), Failure> {
+        let mut script = Vec::new();
+        generate(self.shell, &mut definition, "conclave", &mut script);
+        super::output::write_bytes(&script)
+    }
+}

@@ -1,0 +1,107 @@
+//! The options by which every client command finds its cluster.
+
+use super::{
+    Failure,
+    join::{self, DeviceFolder},
+};
+use clap::Args;
+use conclave_client::{Client, Settings};
+use std::{path::PathBuf, time::Duration};
+
+const NO_ADDRESS: &str = "no address is given: set CONCLAVE_ADDRESSES or --addresses (for a dev cluster: eval \"$(conclave dev \
+                          env)\"), or let this machine join one: conclave join";
+const NO_CA: &str =
+    "no CA is given: set CONCLAVE_CA or --ca to the PEM file that signs the nodes' API certificates";
+
+/// Where the cluster is and who we are. On a machine that has joined one, nothing has to be said.
+#[derive(Args, Debug, Clone)]
+#[command(next_help_heading = "Connection")]
+pub struct Connection {
+    /// The nodes' API addresses (https://host:port), separated by commas. When one cannot serve,
+    /// the next is asked.
+    #[arg(long, env = "CONCLAVE_ADDRESSES", value_delimiter = ',', value_name = "URL,…")]
+    addresses: Vec<String>,
+    /// PEM file of the CA that signs the nodes' API certificates.
+    #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// PEM file of the client certificate. Without it the cluster has to know the caller by other
+    /// means (Tailscale, dev mode).
+    #[arg(
+        long,
+        env = "CONCLAVE_CLIENT_CERT",
+        value_name = "FILE",
+        requires = "client_key"
+    )]
+    client_cert: Option<PathBuf>,
+    /// PEM file of the client certificate's key.
+    #[arg(
+        long,
+        env = "CONCLAVE_CLIENT_KEY",
+        value_name = "FILE",
+        requires = "client_cert"
+    )]
+    client_key: Option<PathBuf>,
+    /// The folder that `conclave join` keeps what this machine is known by in. It counts where no CA is named.
+    #[arg(long, env = "CONCLAVE_DEVICE_DIR", value_name = "DIR")]
+    device_dir: Option<PathBuf>,
+    /// How many seconds a request may take, over all nodes and repetitions.
+    #[arg(long, env = "CONCLAVE_TIMEOUT_S", value_name = "SECONDS", default_value_t = Settings::DEFAULT_TIMEOUT.as_secs(),
+          value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    timeout_s: u64,
+}
+
+impl Connection {
+    /// Makes the client.
+    pub fn client(&self) -> Result<Client, Failure> {
+        Ok(Client::new(&self.settings()?)?)
+    }
+
+    /// What a client is made from. What no option says, a machine knows that has joined; with a CA named, another cluster
+    /// may be meant, and it is not asked.
+    pub fn settings(&self) -> Result<Settings, Failure> {
+        let given = self.addresses.iter().filter(|text| !text.trim().is_empty());
+        let given: Vec<String> = given.cloned().collect();
+        let identity = self.client_cert.clone().zip(self.client_key.clone());
+        let Some(authority) = self.ca.clone() else {
+            return self.of_machine(given, identity);
+        };
+        if given.is_empty() {
+            return Err(Failure::Usage(NO_ADDRESS.into()));
+        }
+        Ok(Settings {
+            addresses: given,
+            authority,
+            identity,
+            timeout: self.timeout(),
+        })
+    }
+
+    fn of_machine(
+        &self,
+        addresses: Vec<String>,
+        identity: Option<(PathBuf, PathBuf)>,
+    ) -> Result<Settings, Failure> {
+        let folder = DeviceFolder::of(self.device_dir.as_deref());
+        let joined = folder.as_ref().map(DeviceFolder::joined).transpose()?.flatten();
+        let (Some(folder), Some((joined, certificate))) = (folder, joined) else {
+            let missing = if addresses.is_empty() { NO_ADDRESS } else { NO_CA };
+            return Err(Failure::Usage(missing.into()));
+        };
+        let mut settings = folder.settings(&joined, self.timeout());
+        if !addresses.is_empty() {
+            settings.addresses = addresses;
+        }
+        if identity.is_some() {
+            settings.identity = identity;
+        } else {
+            certificate.expect_valid()?;
+            join::calls_as(&folder);
+        }
+        Ok(settings)
+    }
+
+    /// How long a request may take.
+    pub fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout_s)
+    }
+}

@@ -1,0 +1,124 @@
+//! `conclave devices`: machines that joined.
+
+use super::{
+    Failure,
+    connection::Connection,
+    output::{Format, table},
+};
+use clap::{Args, Subcommand};
+use conclave_audit::written;
+use conclave_proto::{
+    Approval,
+    messages::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevices},
+};
+
+/// Lists, approves and deletes machines that joined (`conclave join`).
+#[derive(Args, Debug)]
+pub struct Devices {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    /// Lists the machines by their names. Needs `operate`.
+    List {
+        /// Only those that wait for approval
+        #[arg(long)]
+        waiting: bool,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Lets a machine do what is granted to it and its tags. Needs `operate`.
+    Approve {
+        /// Its id or its name
+        device: String,
+        /// Take the approval back: it may do nothing any more, and stays
+        #[arg(long)]
+        withdraw: bool,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Deletes a machine: once that is answered, every node refuses it. Needs `operate`.
+    Delete {
+        /// Its id or its name
+        device: String,
+        #[command(flatten)]
+        connection: Connection,
+    },
+}
+
+impl Devices {
+    pub async fn run(self, format: Format) -> Result<(), Failure> {
+        match self.action {
+            Action::List { waiting, connection } => {
+                let mut devices = all(&connection).await?;
+                devices.retain(|device| !waiting || matches!(device.approval, Approval::Awaited { .. }));
+                devices.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+                let has_more = false;
+                let list = DeviceList { devices, has_more };
+                format.print(&list, || {
+                    let rows: Vec<_> = list.devices.iter().map(row).collect();
+                    table(
+                        ["NAME", "ID", "KIND", "TAGS", "STATE", "KEY", "JOINED", "EXPIRES"],
+                        &rows,
+                    )
+                })
+            }
+            Action::Approve {
+                device,
+                withdraw,
+                connection,
+            } => {
+                let approved = !withdraw;
+                let request = ApproveDevice { device, approved };
+                let device = connection.client()?.approve_device(&request).await?;
+                format.print(&device, || {
+                    let now = if approved {
+                        "is approved"
+                    } else {
+                        "may do nothing any more"
+                    };
+                    format!("{} ({}) {now}.", device.name, device.id)
+                })
+            }
+            Action::Delete { device, connection } => {
+                let request = DeleteDevice { device };
+                let device = connection.client()?.delete_device(&request).await?;
+                format.print(&device, || format!("{} ({}) is deleted.", device.name, device.id))
+            }
+        }
+    }
+}
+
+async fn all(connection: &Connection) -> Result<Vec<DeviceEntry>, Failure> {
+    let (client, mut request, mut all) = (connection.client()?, ListDevices::default(), Vec::new());
+    loop {
+        let page = client.devices(&request).await?;
+        request.after = page.devices.last().map(|device| device.name.clone());
+        all.extend(page.devices);
+        if !page.has_more {
+            return Ok(all);
+        }
+    }
+}
+
+fn row(device: &DeviceEntry) -> [String; 8] {
+    let state = match device.approval {
+        Approval::Awaited { until_ms } => format!("waits for approval until {}", written(until_ms)),
+        Approval::Withdrawn => "not approved any more".to_owned(),
+        Approval::Given if device.ephemeral => "ephemeral".to_owned(),
+        Approval::Given => "approved".to_owned(),
+    };
+    let tags: Vec<&str> = device.tags.iter().map(|tag| tag.as_str()).collect();
+    [
+        device.name.clone(),
+        device.id.clone(),
+        device.kind.clone(),
+        tags.join(" "),
+        state,
+        device.key.clone(),
+        written(device.joined_ms),
+        device.expires_ms.map_or_else(String::new, written),
+    ]
+}

@@ -1,0 +1,116 @@
+//! How far a stream was followed, in a file.
+//!
+//! Invariant: however the process or the machine ends, the file holds one whole number, or none if none was kept
+//! yet. So it is written over in place, always with the same length. After a power cut it may be an older one.
+
+use crate::Failure;
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+
+/// The file.
+pub struct Place {
+    path: PathBuf,
+    file: File,
+    after: Option<u64>,
+    /// Whether it has its length, on the disk too.
+    has_length: bool,
+}
+
+/// The longest number and the end of its line.
+const LENGTH: usize = 21;
+
+impl Place {
+    /// Opens the file, or makes one in which nothing is kept.
+    pub fn open(path: &Path) -> Result<Self, Failure> {
+        // A pipe would be waited for, and a device keeps nothing.
+        if path == Path::new("-") || fs::metadata(path).is_ok_and(|there| !there.is_file()) {
+            let reason = "not a regular file, and only one can keep how far it is";
+            return Err(Failure::Invalid(format!("{}: {reason}", path.display())));
+        }
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(path)
+            .map_err(|error| of_file(path, &error))?;
+        let mut text = String::new();
+        (&file)
+            .take(2 * LENGTH as u64)
+            .read_to_string(&mut text)
+            .map_err(|error| of_file(path, &error))?;
+        let after = match text.trim() {
+            "" => None,
+            number => Some(
+                number
+                    .parse()
+                    .map_err(|_| Failure::Invalid(format!("{}: holds no event's number", path.display())))?,
+            ),
+        };
+        Ok(Self {
+            path: path.to_owned(),
+            file,
+            after,
+            has_length: text.len() >= LENGTH,
+        })
+    }
+
+    /// The number of the last event that was handed on, if any was.
+    pub fn after(&self) -> Option<u64> {
+        self.after
+    }
+
+    /// Keeps the number of an event that was handed on.
+    pub fn move_to(&mut self, after: u64) -> Result<(), Failure> {
+        let text = format!("{after:<width$}\n", width = LENGTH - 1);
+        let mut written = self.file.write_all_at(text.as_bytes(), 0);
+        if !self.has_length {
+            written = written.and_then(|()| self.file.sync_all());
+        }
+        written.map_err(|error| of_file(&self.path, &error))?;
+        (self.after, self.has_length) = (Some(after), true);
+        Ok(())
+    }
+}
+
+fn of_file(path: &Path, error: &io::Error) -> Failure {
+    Failure::Other(format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_place_is_kept_and_garbage_is_none() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("state");
+        let kept = || Place::open(&path).map(|place| place.after());
+        assert_eq!(kept().unwrap(), None);
+        let mut place = Place::open(&path).unwrap();
+        for number in [u64::MAX, 7] {
+            place.move_to(number).unwrap();
+            assert_eq!(kept().unwrap(), Some(number));
+        }
+        // As somebody writes it by hand.
+        fs::write(&path, "41\n").unwrap();
+        let mut place = Place::open(&path).unwrap();
+        assert_eq!(place.after(), Some(41));
+        place.move_to(42).unwrap();
+        assert_eq!(kept().unwrap(), Some(42));
+        fs::write(&path, "x").unwrap();
+        assert!(matches!(kept(), Err(Failure::Invalid(_))));
+    }
+
+    #[test]
+    fn only_a_regular_file_keeps_a_place() {
+        for path in ["/dev/null", "/tmp", "-"] {
+            let refused = Place::open(Path::new(path)).map(|_| ());
+            assert!(matches!(refused, Err(Failure::Invalid(_))), "{path}");
+        }
+    }
+}

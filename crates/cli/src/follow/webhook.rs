@@ -1,0 +1,210 @@
+//! Hands events to an HTTP endpoint, signed as [Standard Webhooks](https://www.standardwebhooks.com) has it.
+//!
+//! Invariant: an event is posted until it was accepted, under an id that is its own, and no other one meanwhile.
+
+use crate::{Failure, output::say};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use clap::Args;
+use conclave_client::Received;
+use conclave_files::text;
+use conclave_outbound::{self as outbound, Backoff, ServerTrust, chain, retry_after};
+use conclave_types::credential;
+use hmac::{Hmac, Mac};
+use jiff::Timestamp;
+use reqwest::{Response, StatusCode, Url, header::CONTENT_TYPE};
+use sha2::Sha256;
+use std::{
+    fmt, fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::time::sleep;
+use zeroize::Zeroizing;
+
+/// Where events go instead of being printed.
+#[derive(Args, Debug)]
+pub struct WebhookOptions {
+    /// Post each event to this address (https://…) instead of printing it, signed as Standard Webhooks has it.
+    /// One that is not accepted is posted again until it is, and no other one is read meanwhile.
+    #[arg(long, value_name = "URL", value_parser = parse_address, requires = "webhook_secret")]
+    webhook: Option<Url>,
+    /// The file with the secret that signs them: whsec_ and 24 to 64 bytes in base64.
+    #[arg(long, value_name = "FILE", requires = "webhook")]
+    webhook_secret: Option<PathBuf>,
+    /// PEM file of the CA that signs the receiver's certificate. Default: those that this system trusts.
+    #[arg(long, value_name = "FILE", requires = "webhook")]
+    webhook_ca: Option<PathBuf>,
+}
+
+/// An endpoint that events are posted to.
+pub struct Webhook {
+    http: reqwest::Client,
+    address: Url,
+    secret: Secret,
+}
+
+/// What signs events. Shared with their receiver.
+struct Secret(Zeroizing<Vec<u8>>);
+
+/// Before an event is posted again; then twice as long each time.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// A receiver may ask for more than that, up to here.
+const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
+
+impl WebhookOptions {
+    /// The endpoint, if one is given. Each try may take so long.
+    pub fn open(&self, timeout: Duration) -> Result<Option<Webhook>, Failure> {
+        let Some((address, secret)) = self.webhook.clone().zip(self.webhook_secret.as_deref()) else {
+            return Ok(None);
+        };
+        let trust = ServerTrust::from_file(self.webhook_ca.as_deref());
+        let trust = trust.map_err(|fault| Failure::Invalid(fault.to_string()))?;
+        let http = outbound::to_server(&address, trust)
+            .no_proxy()
+            .timeout(timeout)
+            .build()
+            .map_err(|error| Failure::Other(format!("webhook: {}", chain(&error))))?;
+        let secret = Secret::read(secret)?;
+        Ok(Some(Webhook {
+            http,
+            address,
+            secret,
+        }))
+    }
+}
+
+impl Webhook {
+    /// Returns once the receiver has accepted an event, however long that takes.
+    ///
+    /// # Errors
+    /// The receiver says that it never will (410).
+    pub async fn deliver(&self, received: &Received) -> Result<(), Failure> {
+        let number = &received.event.id;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        loop {
+            let (reason, asked_for) = match self.post(received).await {
+                Ok(response) if response.status().is_success() => return Ok(()),
+                Ok(response) if response.status() == StatusCode::GONE => {
+                    let refused = format!("event {number} was refused: its receiver is gone for good (410)");
+                    return Err(Failure::Invalid(refused));
+                }
+                Ok(response) => (response.status().to_string(), retry_after(response.headers())),
+                Err(error) => (outbound::describe(error), None),
+            };
+            let wait = backoff
+                .pause()
+                .max(asked_for.unwrap_or_default().min(LONGEST_RETRY_AFTER));
+            let seconds = wait.as_secs_f32();
+            say(&format!(
+                "Event {number} was not accepted: {reason}. It is posted again in {seconds:.1} s."
+            ));
+            sleep(wait).await;
+        }
+    }
+
+    async fn post(&self, received: &Received) -> reqwest::Result<Response> {
+        // An event's number is its own among those of its source.
+        let id = format!("{}/{}", received.event.source, received.event.id);
+        let time_s = Timestamp::now().as_second().to_string();
+        let signature = self.secret.sign(&id, &time_s, &received.json);
+        let request = self.http.post(self.address.clone());
+        request
+            .header(CONTENT_TYPE, "application/cloudevents+json")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", time_s)
+            .header("webhook-signature", signature)
+            .body(received.json.clone())
+            .send()
+            .await
+    }
+}
+
+impl Secret {
+    fn read(path: &Path) -> Result<Self, Failure> {
+        if let Some(warning) = exposed(path) {
+            say(&warning);
+        }
+        let text = text::read(path, 4096).map(Zeroizing::new);
+        let text = text.map_err(|fault| Failure::Invalid(fault.to_string()))?;
+        Self::parse(credential::trim(&text))
+            .ok_or_else(|| invalid(path, &"not whsec_ and 24 to 64 bytes in base64"))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let secret = Zeroizing::new(STANDARD.decode(text.strip_prefix("whsec_")?).ok()?);
+        (24..=64).contains(&secret.len()).then_some(Self(secret))
+    }
+
+    fn sign(&self, id: &str, time_s: &str, body: &str) -> String {
+        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("HMAC takes keys of any length");
+        mac.update(format!("{id}.{time_s}.").as_bytes());
+        mac.update(body.as_bytes());
+        format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()))
+    }
+}
+
+/// What to say where every user of the machine has the secret. It was always taken so, and still is.
+fn exposed(path: &Path) -> Option<String> {
+    let mode = fs::metadata(path).ok()?.mode() & 0o777;
+    let file = path.display();
+    (mode & 0o006 != 0).then(|| {
+        format!("{file}: mode {mode:04o} lets every user of this machine sign events; make it 0600, and a new secret")
+    })
+}
+
+fn parse_address(text: &str) -> Result<Url, String> {
+    let address = Url::parse(text).map_err(|error| error.to_string())?;
+    if address.scheme() == "https" {
+        Ok(address)
+    } else {
+        Err("only https is spoken".to_owned())
+    }
+}
+
+fn invalid(path: &Path, reason: &dyn fmt::Display) -> Failure {
+    Failure::Invalid(format!("{}: {reason}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Computed by Python's `hmac`.
+    #[test]
+    fn events_are_signed_as_others_sign_them() {
+        let secret = Secret::parse("whsec_dHdlbnR5LWZvdXIgYnl0ZXMgc2VjcmV0").expect("a secret");
+        assert_eq!(
+            secret.sign("conclave/0f/events/7", "1700000000", r#"{"id":"7"}"#),
+            "v1,kawohjJqx/hiQVsuE/IowhoCYWi6V6+1dTbdYdOzhog="
+        );
+        for wrong in [
+            "dHdlbnR5LWZvdXIgYnl0ZXMgc2VjcmV0",
+            "whsec_c2hvcnQ=",
+            "whsec_?",
+            "whsec_",
+            "",
+        ] {
+            assert!(Secret::parse(wrong).is_none(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_secret_that_all_can_read_is_told_of() {
+        use std::os::unix::fs::PermissionsExt;
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for (mode, is_told) in [(0o600, false), (0o640, false), (0o644, true), (0o602, true)] {
+            fs::set_permissions(file.path(), fs::Permissions::from_mode(mode)).expect("a mode");
+            assert_eq!(exposed(file.path()).is_some(), is_told, "{mode:o}");
+        }
+    }
+
+    #[test]
+    fn only_https_is_spoken() {
+        assert!(parse_address("https://siem.example/conclave?source=prod").is_ok());
+        for wrong in ["http://siem.example", "siem.example", "https://"] {
+            assert!(parse_address(wrong).is_err(), "{wrong}");
+        }
+    }
+}

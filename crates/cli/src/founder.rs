@@ -1,0 +1,89 @@
+//! The node on whose machine `conclave restore` or `conclave cluster recover` founds a cluster. It must not run.
+
+mod credentials;
+mod lease_kinds;
+mod seal_key;
+
+pub use credentials::{CredentialCounts, CredentialOptions, Survivors};
+pub use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck};
+
+use super::{Failure, config::Source, output::Format};
+use conclave_audit::written;
+use conclave_cluster::founding::{Founded, Founder};
+use conclave_config::{self as config, make_data_dir};
+use rustix::process::geteuid;
+use serde_json::json;
+use std::{fs, os::unix::fs::MetadataExt};
+
+/// Finds the node that is configured. `None`: an earlier run had come so far that the cluster is founded now, which is
+/// said.
+pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, ConfiguredSeal)>, Failure> {
+    // What it needs is read, and no more: neither keys nor certificates have to be there.
+    let config = config::load(&source.file, &source.overrides());
+    let config = config.map_err(|error| Failure::Invalid(error.to_string()))?;
+    let address = config.advertised_address().ok_or_else(|| {
+        let (file, node) = (source.file.display(), &config.node_name);
+        Failure::Invalid(format!("{file}: cluster.nodes has no node {node:?}"))
+    })?;
+    let data_dir = config.data_dir.clone();
+    let named = |error: std::io::Error| Failure::Other(format!("{}: {error}", data_dir.display()));
+    make_data_dir(&config).map_err(named)?;
+    // What root writes the node cannot use. (A volume may be root's own, and the node's by its group.)
+    let owner = fs::metadata(&data_dir).map_err(named)?.uid();
+    if geteuid().is_root() && owner != 0 {
+        return Err(Failure::Usage(format!(
+            "{} belongs to the user with id {owner}: run this as that user, so that the node can use what is written",
+            data_dir.display()
+        )));
+    }
+    let seal = ConfiguredSeal::of(&config);
+    let founder = Founder {
+        address: address.to_owned(),
+        cluster_name: config.cluster_name,
+        node_name: config.node_name,
+        data_dir,
+    };
+    match founder.finish_earlier()? {
+        None => Ok(Some((founder, seal))),
+        Some(cluster_id) => {
+            let cluster_id = cluster_id.to_string();
+            format.print(&json!({"cluster_id": cluster_id}), || {
+                format!("an earlier run is finished: cluster {cluster_id} is founded on this node\n{NEXT}")
+            })?;
+            Ok(None)
+        }
+    }
+}
+
+/// Says what was founded.
+pub fn report(
+    founded: &Founded,
+    seal: &SealCheck,
+    counts: &CredentialCounts,
+    format: Format,
+) -> Result<(), Failure> {
+    let cluster_id = founded.cluster_id.to_string();
+    let digest: String = founded.digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    let set_aside = founded.set_aside.as_ref().map(|path| path.display().to_string());
+    let printed = json!({
+        "cluster_id": cluster_id, "entry": founded.entry, "time_ms": founded.time_ms, "digest": digest,
+        "living_leases": founded.living_leases, "set_aside": set_aside,
+        "seal_key_id": seal.seal_key_id, "seal_key_verified": seal.keyring().is_some(),
+        "credentials": counts.to_json()
+    });
+    format.print(&printed, || {
+        let mut text = format!(
+            "cluster {cluster_id} is founded on this node, with everything up to entry {}, of {}\ndigest {digest}\n",
+            founded.entry,
+            written(founded.time_ms)
+        );
+        text += &format!("seal key {}\n{}", seal.needed(), counts.to_text());
+        if let Some(path) = set_aside {
+            text += &format!("what the node had before lies in {path}\n");
+        }
+        text + NEXT
+    })
+}
+
+const NEXT: &str = "Start it. Then empty the other nodes' data directories, start them, and let them in one by one: \
+                    conclave cluster add NAME, conclave cluster promote NAME";

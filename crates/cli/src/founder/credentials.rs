@@ -1,0 +1,146 @@
+//! Which credentials survive `restore` and `cluster recover`, and how many of each kind (rule 16).
+
+use super::{
+    super::{Failure, output::table},
+    lease_kinds::{LeaseKind, LeaseKinds, kind_of_api_key},
+    seal_key::{SealCheck, read_unseal_keys},
+};
+use clap::Args;
+use conclave_cluster::{founding::LeaseSelection, model::LeaseRecord, state::StateView};
+use conclave_seal::Share;
+use serde_json::{Value, json};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    rc::Rc,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+/// The options that both commands have.
+#[derive(Args, Debug)]
+pub struct CredentialOptions {
+    /// Revoke all tokens, secret-ids and API keys, including root tokens and others without an expiry. Needs the seal
+    /// key: the configured key file, or --unseal-keys.
+    #[arg(long)]
+    revoke_credentials: bool,
+    /// For a Shamir seal: a file or pipe with enough unseal keys, one per line. They are verified, and credentials are
+    /// counted by kind.
+    #[arg(long, value_name = "FILE")]
+    unseal_keys: Option<PathBuf>,
+}
+
+/// Which credentials survive. Single-use and counted credentials and pending logins never do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Survivors {
+    None,
+    WithoutExpiry,
+    WithOrWithoutExpiry,
+}
+
+/// How many valid credentials of each kind are kept, and how many are revoked.
+#[derive(Default)]
+pub struct CredentialCounts(BTreeMap<LeaseKind, Count>);
+
+#[derive(Default)]
+struct Count {
+    kept: u64,
+    revoked: u64,
+}
+
+impl CredentialOptions {
+    /// `default`, unless everything is to be revoked.
+    pub fn survivors(&self, default: Survivors) -> Survivors {
+        if self.revoke_credentials {
+            Survivors::None
+        } else {
+            default
+        }
+    }
+
+    pub fn unseal_keys(&self) -> Result<Option<Vec<Share>>, Failure> {
+        self.unseal_keys.as_deref().map(read_unseal_keys).transpose()
+    }
+}
+
+impl Survivors {
+    /// Selects the leases of a state that survive, and counts the credentials among them.
+    ///
+    /// # Errors
+    /// All credentials are to be revoked, and the keyring is not open; or the state is corrupt.
+    pub fn select(
+        self,
+        view: &StateView,
+        seal: &SealCheck,
+    ) -> Result<(LeaseSelection, CredentialCounts), Failure> {
+        if let (Self::None, Some(problem)) = (self, seal.problem()) {
+            return Err(Failure::Usage(format!(
+                "--revoke-credentials needs seal key {} to tell credentials from internal leases, but {problem}; \
+                 nothing was changed",
+                seal.needed()
+            )));
+        }
+        let kinds = Rc::new(LeaseKinds::read(view, seal.keyring())?);
+        let selection = LeaseSelection::new({
+            let kinds = Rc::clone(&kinds);
+            move |lease| self.keeps(kinds.of(lease), lease)
+        });
+        let mut counts = CredentialCounts::default();
+        selection.preview(view, now_ms(), |id, lease, survives| {
+            let kind = match (kinds.of(lease), seal.keyring()) {
+                (LeaseKind::Internal, _) => return Ok(()),
+                (LeaseKind::ApiKey, Some(keyring)) => kind_of_api_key(view, keyring, id)?,
+                (kind, _) => kind,
+            };
+            let count = counts.0.entry(kind).or_default();
+            count.kept += u64::from(survives);
+            count.revoked += u64::from(!survives);
+            Ok(())
+        })?;
+        Ok((selection, counts))
+    }
+
+    fn keeps(self, kind: LeaseKind, lease: &LeaseRecord) -> bool {
+        match (self, kind) {
+            (_, LeaseKind::PendingLogin) => false,
+            (Self::WithOrWithoutExpiry, _) => true,
+            (Self::WithoutExpiry, _) | (Self::None, LeaseKind::Internal) => lease.ends_ms.is_none(),
+            (Self::None, _) => false,
+        }
+    }
+}
+
+impl CredentialCounts {
+    pub fn to_json(&self) -> Value {
+        let kinds = self.0.iter().map(|(kind, count)| {
+            let count = json!({"kept": count.kept, "revoked": count.revoked});
+            (kind.names().0.to_owned(), count)
+        });
+        Value::Object(kinds.collect())
+    }
+
+    /// A total and a table, each line with its line break.
+    pub fn to_text(&self) -> String {
+        let kept: u64 = self.0.values().map(|count| count.kept).sum();
+        let revoked: u64 = self.0.values().map(|count| count.revoked).sum();
+        let mut text = format!("tokens and keys: {kept} kept, {revoked} revoked\n");
+        let row = |(kind, count): (&LeaseKind, &Count)| {
+            [
+                kind.names().1.to_owned(),
+                count.kept.to_string(),
+                count.revoked.to_string(),
+            ]
+        };
+        let rows: Vec<[String; 3]> = self.0.iter().map(row).collect();
+        if !rows.is_empty() {
+            text += &table(["KIND", "KEPT", "REVOKED"], &rows);
+            text.push('\n');
+        }
+        text + "Kept credentials, devices, passwords and role-ids are valid as of that entry. Repeat any later revocation.\n"
+    }
+}
+
+/// Credentials that have expired by now are not counted.
+fn now_ms() -> u64 {
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,141 @@
+//! Compares the configured seal with the one that a restored or recovered state needs, and opens its keyring if possible.
+
+use super::super::{Failure, output::Format};
+use conclave_cluster::state::StateView;
+use conclave_config::Config;
+use conclave_seal::{KeyFile, Keyring, LockedKeyring, SealProvider, Share, describe_seal_key};
+use std::{
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+};
+use zeroize::Zeroizing;
+
+/// Room for 255 unseal keys in hexadecimal.
+const UNSEAL_KEYS_BYTES_MAX: usize = 32 * 1024;
+
+/// The `[seal]` section of the node's configuration.
+pub struct ConfiguredSeal {
+    key_file: Option<PathBuf>,
+    is_shamir: bool,
+}
+
+/// What became of the attempt to open a state's keyring.
+pub struct SealCheck {
+    /// The seal key that the state needs. `None` if the cluster was never initialized.
+    pub seal_key_id: Option<String>,
+    pub access: KeyringAccess,
+}
+
+pub enum KeyringAccess {
+    Open(Box<Keyring>),
+    /// The key is not available here, for this reason. It may be by the time the node starts.
+    Unavailable(String),
+    /// The node would stay sealed with this configuration, for this reason.
+    WrongSeal(String),
+}
+
+impl ConfiguredSeal {
+    pub fn of(config: &Config) -> Self {
+        Self {
+            key_file: config.seal.key_file.clone(),
+            is_shamir: config.seal.shares,
+        }
+    }
+
+    /// Opens the keyring with the configured key file, or with `shares` if there are any.
+    ///
+    /// # Errors
+    /// The state cannot be read, or the shares do not open it.
+    pub fn check(&self, view: &StateView, shares: Option<Vec<Share>>) -> Result<SealCheck, Failure> {
+        let Some(locked) = LockedKeyring::read(view)? else {
+            return Ok(SealCheck {
+                seal_key_id: None,
+                access: KeyringAccess::Unavailable("the cluster has no keyring".to_owned()),
+            });
+        };
+        let wrong =
+            |configured: &str| KeyringAccess::WrongSeal(format!("the node is configured {configured}"));
+        let access = match (locked.has_shamir_seal(), &self.key_file, shares) {
+            (false, ..) if self.is_shamir => wrong("for unseal keys (seal.shares)"),
+            (true, Some(path), _) if !self.is_shamir => {
+                wrong(&format!("with the key file {}", path.display()))
+            }
+            (_, _, Some(shares)) => {
+                let opened = locked.open_with_shares(shares);
+                let opened =
+                    opened.map_err(|reason| Failure::Invalid(format!("{reason}; nothing was changed")));
+                KeyringAccess::Open(Box::new(opened?))
+            }
+            (true, _, None) => KeyringAccess::Unavailable("no --unseal-keys were given".to_owned()),
+            (false, None, None) => KeyringAccess::Unavailable("seal.key_file is not set".to_owned()),
+            (false, Some(path), None) => match KeyFile::load(path) {
+                Err(error) => KeyringAccess::Unavailable(error.to_string()),
+                Ok(key) if key.id() != locked.seal_key_id() => {
+                    wrong(&format!("with seal key {} ({})", key.id(), path.display()))
+                }
+                Ok(key) => match locked.open_with_file(&key) {
+                    Ok(keyring) => KeyringAccess::Open(Box::new(keyring)),
+                    Err(reason) => KeyringAccess::Unavailable(reason),
+                },
+            },
+        };
+        Ok(SealCheck {
+            seal_key_id: Some(locked.seal_key_id().to_owned()),
+            access,
+        })
+    }
+}
+
+impl SealCheck {
+    /// The seal key that the state needs, for messages.
+    pub fn needed(&self) -> String {
+        let id = self.seal_key_id.as_deref();
+        id.map_or_else(|| "none".to_owned(), describe_seal_key)
+    }
+
+    pub fn keyring(&self) -> Option<&Keyring> {
+        match &self.access {
+            KeyringAccess::Open(keyring) => Some(keyring),
+            KeyringAccess::Unavailable(_) | KeyringAccess::WrongSeal(_) => None,
+        }
+    }
+
+    /// Why the keyring was not opened.
+    pub fn problem(&self) -> Option<&str> {
+        match &self.access {
+            KeyringAccess::Open(_) => None,
+            KeyringAccess::Unavailable(reason) | KeyringAccess::WrongSeal(reason) => Some(reason),
+        }
+    }
+
+    /// Warns on standard error if the seal key could not be verified.
+    pub fn warn(&self, format: Format) {
+        if let (Some(problem), Some(_), Format::Text) = (self.problem(), &self.seal_key_id, format) {
+            format.say(&format!(
+                "Warning: the seal key was not verified: {problem}. The node stays sealed until it has seal key {}.",
+                self.needed()
+            ));
+        }
+    }
+}
+
+/// Reads unseal keys, one per line, in hexadecimal or base64.
+pub fn read_unseal_keys(path: &Path) -> Result<Vec<Share>, Failure> {
+    let invalid = |reason: String| Failure::Invalid(format!("{}: {reason}", path.display()));
+    // Allocated once, so that no copy is left unwiped.
+    let mut text = Zeroizing::new(String::with_capacity(2 * UNSEAL_KEYS_BYTES_MAX));
+    let limit = UNSEAL_KEYS_BYTES_MAX as u64 + 1;
+    let read = File::open(path).and_then(|file| file.take(limit).read_to_string(&mut text));
+    if read.map_err(|error| invalid(error.to_string()))? > UNSEAL_KEYS_BYTES_MAX {
+        return Err(invalid(format!("larger than {UNSEAL_KEYS_BYTES_MAX} bytes")));
+    }
+    let lines = (1_u32..).zip(text.lines());
+    lines
+        .filter(|(_, line)| !line.trim().is_empty())
+        .map(|(number, line)| {
+            let share = Share::from_text(line).and_then(Result::ok);
+            share.ok_or_else(|| invalid(format!("line {number} is not an unseal key")))
+        })
+        .collect()
+}

@@ -1,0 +1,208 @@
+//! Copies one secret: every version under its own number, and the active one.
+//!
+//! Versions are added without becoming active, and the active one is made last, and active, in one step: until then a
+//! copy is recognised as unfinished, and gone on with.
+//!
+//! Invariant: what is active here stays so until all is there, and nothing is overwritten or deleted. What differs
+//! stops the copy of its secret before anything is written. (Only that a number was used here before, by a secret that
+//! was deleted, shows when it is to be made.)
+
+use super::{into::Halt, report::Outcome};
+use conclave_client::{Client, ClientError, SecretInfo, SecretValue};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+/// From where, to where, and how.
+pub(super) struct Copier {
+    pub(super) from: Client,
+    pub(super) to: Client,
+    /// Find out what would be done.
+    pub(super) is_dry_run: bool,
+    /// Somebody wants it to end: a version that was begun is finished.
+    pub(super) is_stopped: AtomicBool,
+}
+
+impl Copier {
+    /// Copies what is missing `here` of what is `there`; answers which versions those were.
+    ///
+    /// # Errors
+    /// One of the servers cannot go on.
+    pub(super) async fn copy(
+        &self,
+        there: &SecretInfo,
+        here: Option<&SecretInfo>,
+    ) -> Result<(Vec<u32>, Outcome), ClientError> {
+        let mut copied = Vec::new();
+        let outcome = match self.copy_into(there, here, &mut copied).await {
+            Ok(outcome) | Err(Halt::Secret(outcome)) => outcome,
+            Err(Halt::All(error)) => return Err(error),
+        };
+        copied.sort_unstable();
+        Ok((copied, outcome))
+    }
+
+    async fn copy_into(
+        &self,
+        there: &SecretInfo,
+        here: Option<&SecretInfo>,
+        copied: &mut Vec<u32>,
+    ) -> Result<Outcome, Halt> {
+        if self.is_stopped.load(Ordering::Relaxed) {
+            return Ok(Outcome::Unfinished);
+        }
+        let missing = missing(there, here).map_err(Halt::Secret)?;
+        for version in there.versions.iter().filter(|version| !missing.contains(version)) {
+            let (old, new) = tokio::join!(
+                self.from.get(&there.name, Some(*version)),
+                self.to.get(&there.name, Some(*version)),
+            );
+            if old.map_err(of_old)?.value != new.map_err(of_new)?.value {
+                return Ok(Outcome::Differs(format!(
+                    "version {version} has another value here"
+                )));
+            }
+        }
+        if missing.is_empty() {
+            return Ok(Outcome::Alike);
+        }
+        if self.is_dry_run {
+            // Says whether the value may be read, and does not send it.
+            let asked = self.from.get_if_changed(&there.name, there.active_version).await;
+            asked.map_err(of_old)?;
+            *copied = missing;
+            return Ok(Outcome::Copied);
+        }
+        for version in missing {
+            if self.is_stopped.load(Ordering::Relaxed) {
+                return Ok(Outcome::Unfinished);
+            }
+            let value = self.from.get(&there.name, Some(version)).await.map_err(of_old)?;
+            let is_active = version == there.active_version;
+            let is_made = self.create(&there.name, &value, is_active).await?;
+            copied.push(version);
+            if is_active && !is_made {
+                let activated = self.to.activate(&there.name, there.active_version).await;
+                activated.map_err(of_new)?;
+            }
+        }
+        Ok(Outcome::Copied)
+    }
+
+    /// Makes a version. False: it was there meanwhile, with this value.
+    async fn create(&self, name: &str, value: &SecretValue, activate: bool) -> Result<bool, Halt> {
+        let SecretValue { value, version } = value;
+        let refused = match self.to.add_version(name, *version, value, activate).await {
+            Ok(_) => return Ok(true),
+            Err(refused) => refused,
+        };
+        // An answer may have been lost, or somebody else imports too.
+        if matches!(refused, ClientError::OutcomeUnknown(_) | ClientError::Invalid(_))
+            && let Ok(present) = self.to.get(name, Some(*version)).await
+        {
+            return if present.value == *value {
+                Ok(false)
+            } else {
+                let reason = format!("version {version} has another value here");
+                Err(Halt::Secret(Outcome::Differs(reason)))
+            };
+        }
+        Err(match of_new(refused) {
+            Halt::Secret(Outcome::Refused(reason)) => {
+                Halt::Secret(Outcome::Refused(format!("version {version}: {reason}")))
+            }
+            halt => halt,
+        })
+    }
+}
+
+/// The versions that are to be made, in this order; or what tells the two apart already.
+fn missing(there: &SecretInfo, here: Option<&SecretInfo>) -> Result<Vec<u32>, Outcome> {
+    let known: BTreeSet<u32> = here.iter().flat_map(|here| &here.versions).copied().collect();
+    let of_old: BTreeSet<u32> = there.versions.iter().copied().collect();
+    let only_here: Vec<String> = known.difference(&of_old).map(u32::to_string).collect();
+    if !only_here.is_empty() {
+        let reason = format!("only here: version {}", only_here.join(", "));
+        return Err(Outcome::Differs(reason));
+    }
+    let mut missing: Vec<u32> = of_old.difference(&known).copied().collect();
+    if let Some(here) = here
+        && known.contains(&there.active_version)
+        && here.active_version != there.active_version
+    {
+        let here = match here.active_version {
+            0 => "no version".to_owned(),
+            version => format!("version {version}"),
+        };
+        let there = there.active_version;
+        let reason = format!("{here} is active here, version {there} there (see `conclave activate`)");
+        return Err(Outcome::Differs(reason));
+    }
+    missing.sort_by_key(|version| (*version == there.active_version, *version));
+    Ok(missing)
+}
+
+fn of_old(error: ClientError) -> Halt {
+    match error {
+        ClientError::Denied(_) => Halt::Secret(Outcome::Unreadable),
+        ClientError::NotFound(_) => {
+            let reason = "it was changed on the old server meanwhile: import once more".to_owned();
+            Halt::Secret(Outcome::Differs(reason))
+        }
+        error => Halt::All(error),
+    }
+}
+
+fn of_new(error: ClientError) -> Halt {
+    match error {
+        ClientError::Denied(_) | ClientError::NotFound(_) | ClientError::Invalid(_) => {
+            Halt::Secret(Outcome::Refused(error.to_string()))
+        }
+        error => Halt::All(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn secret(versions: &[u32], active_version: u32) -> SecretInfo {
+        SecretInfo {
+            name: "app/a".to_owned(),
+            versions: versions.to_owned(),
+            active_version,
+        }
+    }
+
+    #[test]
+    fn the_active_version_is_made_last() {
+        let there = secret(&[1, 2, 5, 9], 2);
+        assert_eq!(missing(&there, None), Ok(vec![1, 5, 9, 2]));
+        // Broken off, of a new secret and of one that had an active version.
+        assert_eq!(missing(&there, Some(&secret(&[1, 5], 0))), Ok(vec![9, 2]));
+        assert_eq!(missing(&there, Some(&secret(&[1, 5], 1))), Ok(vec![9, 2]));
+        assert_eq!(missing(&there, Some(&secret(&[1, 2, 5], 2))), Ok(vec![9]));
+        assert_eq!(missing(&there, Some(&there)), Ok(vec![]));
+    }
+
+    #[test]
+    fn what_was_changed_here_is_no_unfinished_copy() {
+        let there = secret(&[1, 2], 2);
+        for (here, said) in [
+            (secret(&[1, 2, 3], 2), "only here: version 3"),
+            (secret(&[3, 4], 4), "only here: version 3, 4"),
+            (
+                secret(&[1, 2], 1),
+                "version 1 is active here, version 2 there (see `conclave activate`)",
+            ),
+            (
+                secret(&[1, 2], 0),
+                "no version is active here, version 2 there (see `conclave activate`)",
+            ),
+        ] {
+            let expected = Err(Outcome::Differs(said.to_owned()));
+            assert_eq!(missing(&there, Some(&here)), expected);
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! One secret of another server into the cluster, by Conclave's own API. That compares by itself and says which values it wants,
+//! so that none is read there, or sent, that is here already.
+
+use super::{
+    report::{Imported, Outcome},
+    room::Room,
+};
+use conclave_client::{Client, ClientError};
+use conclave_proto::messages::{ImportSecret, ImportVersion, InBase64, SecretImported, StateThere};
+use conclave_types::plaintext::Plaintext;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+/// Where secrets go, and how.
+pub(super) struct Destination {
+    pub(super) client: Client,
+    /// The path of the store, from the root namespace on.
+    pub(super) mount: String,
+    /// Nothing is there to compare with: only a trial begins so.
+    pub(super) is_missing: bool,
+    /// Find out what would be done.
+    pub(super) is_dry_run: bool,
+    /// Somebody wants it to end: a secret whose values are being sent is left unfinished.
+    pub(super) is_stopped: AtomicBool,
+    /// So many of those that were copied last were not here before.
+    new_in_a_row: AtomicUsize,
+    room: Room,
+}
+
+/// After so many new ones the next is taken for new as well: its values are sent before the cluster asks for them.
+const NEW_IN_A_ROW: usize = 8;
+
+/// What is said in the end wherever an earlier import may have copied something.
+pub(super) const ONLY_HERE: &str = "Secrets that lie only here were not looked at: one that was removed or renamed there since an \
+                                    earlier import can be read here until you delete it.";
+
+/// Why a copy ends early.
+pub(super) enum Halt {
+    /// This secret's.
+    Secret(Outcome),
+    /// One of the servers cannot go on.
+    All(ClientError),
+}
+
+/// Bytes of values that are sent at once, beside which all else has room. Larger ones go alone.
+const PART_BYTES: usize = 1 << 20;
+/// The cluster makes no more versions at once: further values would be read once more.
+const PART_VALUES: usize = 200;
+
+/// One secret on its way.
+struct Copying<'d> {
+    to: &'d Destination,
+    secret: ImportSecret<InBase64>,
+    made: Vec<u32>,
+    only_numbers: Vec<u32>,
+    /// What was not here when the cluster last answered.
+    missing: Vec<u32>,
+    is_changed: bool,
+    /// Whether the cluster has said yet what it wants.
+    is_answered: bool,
+    /// Read, and too large for the part that was sent last.
+    held: Option<(u32, Plaintext)>,
+}
+
+impl Destination {
+    /// A store that is there.
+    pub(super) fn new(client: Client, mount: String, is_dry_run: bool) -> Self {
+        Self {
+            client,
+            mount,
+            is_missing: false,
+            is_dry_run,
+            is_stopped: AtomicBool::new(false),
+            new_in_a_row: AtomicUsize::new(0),
+            room: Room::default(),
+        }
+    }
+
+    /// Makes a secret here what it is there. `read` gives the value of a version that was listed as one that can be read, and is
+    /// asked for 0 where that has no number. Where it fails, for whatever reason, its number is not taken: the next import may
+    /// find it.
+    ///
+    /// # Errors
+    /// One of the servers cannot go on.
+    pub(super) async fn copy(
+        &self,
+        secret: ImportSecret<InBase64>,
+        read: impl AsyncFn(u32) -> Result<Plaintext, Halt>,
+    ) -> Result<Imported, ClientError> {
+        let mut copying = Copying {
+            to: self,
+            secret: ImportSecret {
+                mount: self.mount.clone(),
+                dry_run: self.is_dry_run,
+                ..secret
+            },
+            made: Vec::new(),
+            only_numbers: Vec::new(),
+            missing: Vec::new(),
+            is_changed: false,
+            is_answered: false,
+            held: None,
+        };
+        let outcome = match copying.run(read).await {
+            Ok(outcome) | Err(Halt::Secret(outcome)) => outcome,
+            Err(Halt::All(error)) => return Err(error),
+        };
+        copying.made.sort_unstable();
+        Ok(Imported {
+            name: copying.secret.secret,
+            kind: None,
+            versions: copying.made,
+            only_numbers: copying.only_numbers,
+            outcome,
+        })
+    }
+}
+
+impl Copying<'_> {
+    async fn run(&mut self, read: impl AsyncFn(u32) -> Result<Plaintext, Halt>) -> Result<Outcome, Halt> {
+        if self.to.is_stopped.load(Ordering::Relaxed) {
+            return Ok(Outcome::Unfinished);
+        }
+        let mut room = None;
+        // Only its value tells whether one without a number is another by now.
+        if let [only @ ImportVersion { version: None, .. }] = self.secret.versions.as_mut_slice() {
+            room = Some(self.to.room.enter().await);
+            if self.to.is_stopped.load(Ordering::Relaxed) {
+                return Ok(Outcome::Unfinished);
+            }
+            let value = read(0).await?;
+            self.to.room.note(value.len());
+            only.value = Some(InBase64(value));
+        }
+        if self.to.is_missing {
+            self.would_make(self.numbers());
+            return Ok(Outcome::Copied);
+        }
+        let mut wanted = self.foreseen();
+        // Each part brings at least one value, or the news that there is none.
+        for _ in 0..self.secret.versions.len() + 2 {
+            if !wanted.is_empty() {
+                if room.is_none() {
+                    room = Some(self.to.room.enter().await);
+                }
+                self.take(&wanted, &read).await?;
+            }
+            let SecretImported {
+                made,
+                changed,
+                missing,
+                unsure,
+                only_numbers,
+                differences,
+            } = self.send().await?;
+            if !differences.is_empty() {
+                return Ok(Outcome::Differs(differences.join("; ")));
+            }
+            self.made.extend(made);
+            self.is_changed |= changed;
+            self.only_numbers = only_numbers;
+            wanted = unsure;
+            if self.to.is_dry_run {
+                // Nothing is noted here of those that were compared.
+                wanted.retain(|number| !self.was_sent(*number));
+                if wanted.is_empty() {
+                    self.would_make(missing);
+                }
+            } else {
+                wanted.extend(&missing);
+                self.missing = missing;
+            }
+            if wanted.is_empty() {
+                let is_copied = !self.made.is_empty() || self.is_changed;
+                return Ok(if is_copied {
+                    Outcome::Copied
+                } else {
+                    Outcome::Alike
+                });
+            }
+            if self.to.is_stopped.load(Ordering::Relaxed) {
+                return Ok(Outcome::Unfinished);
+            }
+        }
+        let reason = "the cluster asks for the same values again and again";
+        Err(Halt::All(ClientError::Other(reason.to_owned())))
+    }
+
+    fn numbers(&self) -> Vec<u32> {
+        let versions = self.secret.versions.iter();
+        versions.filter_map(|version| version.version).collect()
+    }
+
+    /// What a trial would have made, and which of it without a value.
+    fn would_make(&mut self, versions: Vec<u32>) {
+        let without_value = |number: &u32| {
+            let is_hidden = |state| matches!(state, StateThere::Disabled | StateThere::Deleted);
+            let mut all = self.secret.versions.iter();
+            all.any(|version| version.version == Some(*number) && is_hidden(version.state))
+        };
+        let without_value: Vec<u32> = versions.iter().copied().filter(without_value).collect();
+        self.only_numbers.extend(without_value);
+        self.only_numbers.sort_unstable();
+        self.made = versions;
+    }
+
+    /// The versions whose values are likely to be wanted, in the order in which the cluster would ask for them.
+    fn foreseen(&self) -> Vec<u32> {
+        let is_known = |version: &ImportVersion<InBase64>| {
+            version.version.is_some() && version.state != StateThere::Recoverable
+        };
+        let is_new = !self.to.is_dry_run && self.to.new_in_a_row.load(Ordering::Relaxed) >= NEW_IN_A_ROW;
+        if !is_new || !self.secret.versions.iter().all(is_known) {
+            return Vec::new();
+        }
+        let mut numbers = self.numbers();
+        numbers.sort_by_key(|number| (Some(*number) == self.secret.active, *number));
+        numbers
+    }
+
+    /// Remembers whether the secret was new here.
+    fn learn(&self, answer: &SecretImported) {
+        let new = answer.made.len() + answer.missing.len();
+        if new > 0 && new == self.secret.versions.len() {
+            self.to.new_in_a_row.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.to.new_in_a_row.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Sends it as far as it was read.
+    async fn send(&mut self) -> Result<SecretImported, Halt> {
+        let sent = self
+            .secret
+            .versions
+            .iter()
+            .filter(|version| version.value.is_some());
+        let numbers: Vec<u32> = sent.filter_map(|version| version.version).collect();
+        let answer = self.to.client.import_secret(&self.secret).await;
+        for version in &mut self.secret.versions {
+            if version.value.take().is_some() && self.to.is_dry_run {
+                // So it is remembered which ones were compared.
+                version.written = SENT.to_owned();
+            }
+        }
+        let is_first = !self.is_answered;
+        let answer = answer.map_err(|error| match of_cluster(error) {
+            // Of a first one all that is said of the secret may be the reason.
+            Halt::Secret(Outcome::Refused(reason))
+                if numbers.len() == 1 && !is_first && !reason.contains("version") =>
+            {
+                Halt::Secret(Outcome::Refused(format!("version {}: {reason}", numbers[0])))
+            }
+            Halt::All(ClientError::NotFound(reason)) => {
+                Halt::All(ClientError::NotFound(format!("{}: {reason}", self.secret.secret)))
+            }
+            halt => halt,
+        })?;
+        if is_first {
+            self.learn(&answer);
+            self.is_answered = true;
+        }
+        Ok(answer)
+    }
+
+    fn was_sent(&self, number: u32) -> bool {
+        let mut versions = self.secret.versions.iter();
+        versions.any(|version| version.version == Some(number) && version.written == SENT)
+    }
+
+    /// Reads the next values that are wanted.
+    async fn take(
+        &mut self,
+        wanted: &[u32],
+        read: &impl AsyncFn(u32) -> Result<Plaintext, Halt>,
+    ) -> Result<(), Halt> {
+        let (mut bytes, mut values) = (0, 0);
+        for &number in wanted {
+            let versions = &mut self.secret.versions;
+            let Some(version) = versions
+                .iter_mut()
+                .find(|version| version.version == Some(number))
+            else {
+                continue;
+            };
+            // Nothing is undeleted there that is here already.
+            let is_to_recover = version.state == StateThere::Recoverable && self.missing.contains(&number);
+            if version.state != StateThere::Enabled && !is_to_recover {
+                continue;
+            }
+            let value = match self.held.take_if(|(held, _)| *held == number) {
+                Some((_, value)) => value,
+                None => read(number).await?,
+            };
+            if bytes > 0 && bytes + value.len() > PART_BYTES {
+                self.held = Some((number, value));
+                break;
+            }
+            bytes += value.len();
+            version.value = Some(InBase64(value));
+            values += 1;
+            if values == PART_VALUES {
+                break;
+            }
+        }
+        self.to.room.note(bytes);
+        Ok(())
+    }
+}
+
+/// Stands in place of when a version was written, once its value was compared in a trial.
+const SENT: &str = "compared";
+
+/// A version under its number, of which nothing else is known yet.
+pub(super) fn version(number: u32, written: &str, state: StateThere) -> ImportVersion<InBase64> {
+    ImportVersion {
+        version: Some(number),
+        written: written.to_owned(),
+        state,
+        value: None,
+        description: String::new(),
+        expires_ms: None,
+        on_end: Default::default(),
+    }
+}
+
+/// What one secret is refused for by the other server, and what ends everything.
+pub(super) fn of_server(error: ClientError) -> Halt {
+    match error {
+        ClientError::Denied(_) => Halt::Secret(Outcome::Unreadable),
+        ClientError::NotFound(_) => Halt::Secret(changed()),
+        // One that is damaged there is no reason to leave the others.
+        ClientError::Invalid(_) | ClientError::Other(_) => Halt::Secret(Outcome::Refused(error.to_string())),
+        ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_) => Halt::All(error),
+    }
+}
+
+/// Something was there, and is no longer, or is another one.
+pub(super) fn changed() -> Outcome {
+    Outcome::Differs("it was changed there meanwhile: import once more".to_owned())
+}
+
+fn of_cluster(error: ClientError) -> Halt {
+    match error {
+        ClientError::Denied(_) | ClientError::Invalid(_) => Halt::Secret(Outcome::Refused(error.to_string())),
+        error => Halt::All(error),
+    }
+}

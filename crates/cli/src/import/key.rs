@@ -1,0 +1,62 @@
+//! What the other server knows the caller by: from a file or a variable, and never from an argument, which others see.
+
+use crate::Failure;
+use conclave_files::text;
+use conclave_types::credential;
+use std::{env, path::Path};
+use zeroize::Zeroizing;
+
+/// No token or key is longer.
+const KEY_BYTES_MAX: u64 = 16 << 10;
+
+/// Reads it from the file that `option` names, or else from a variable.
+pub(super) fn read(file: Option<&Path>, option: &str, variable: &str) -> Result<Zeroizing<String>, Failure> {
+    let (text, from) = match file {
+        Some(path) => {
+            let text =
+                text::read(path, KEY_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;
+            (Zeroizing::new(text), path.display().to_string())
+        }
+        None => {
+            let missing = || {
+                Failure::Usage(format!(
+                    "the other server has to know you: {option}, or {variable}"
+                ))
+            };
+            (
+                env::var(variable).map(Zeroizing::new).map_err(|_| missing())?,
+                variable.to_owned(),
+            )
+        }
+    };
+    let Some(key) = credential::parse(&text) else {
+        let reason = format!("{from}: it does not hold one key and nothing else; nothing was sent");
+        return Err(Failure::Invalid(reason));
+    };
+    Ok(Zeroizing::new(key.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_word_is_ever_sent() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("token");
+        let read = |text: &str| {
+            std::fs::write(&path, text).expect("written");
+            read(Some(&path), "--token-file", "NO_SUCH_VARIABLE")
+        };
+        assert_eq!(
+            *read(" s.abc\n").unwrap_or_else(|error| panic!("{error}")),
+            "s.abc"
+        );
+        for wrong in ["", "\n", "a b", "-----BEGIN X-----\nabc"] {
+            let refused = read(wrong).expect_err("it is refused");
+            assert!(refused.to_string().contains("nothing was sent"), "{refused}");
+        }
+        let missing = super::read(None, "--token-file", "NO_SUCH_VARIABLE");
+        assert!(matches!(missing, Err(Failure::Usage(_))));
+    }
+}

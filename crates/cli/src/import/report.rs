@@ -1,0 +1,407 @@
+//! What became of each secret: told one by one to programs, and to people in the end.
+//!
+//! Of a million secrets people are told only what they have to look at, and how many others there were.
+
+use crate::{
+    Failure,
+    output::{Format, table},
+};
+use conclave_client::ClientError;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// What became of a secret, or of something else that was copied.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(tag = "outcome", content = "reason", rename_all = "kebab-case")]
+pub(super) enum Outcome {
+    /// It is here now as it is there.
+    Copied,
+    /// It was already.
+    Alike,
+    /// What is here under its name is not what is there: it stays as it is.
+    Differs(String),
+    /// The other server does not give its values to the caller.
+    Unreadable,
+    /// The cluster does not take it, or part of it.
+    Refused(String),
+    /// The command was ended before it was whole.
+    Unfinished,
+}
+
+/// A secret, as it is told.
+#[derive(Serialize)]
+pub(super) struct Imported {
+    pub(super) name: String,
+    /// What it is, if no secret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) kind: Option<&'static str>,
+    /// Those that were copied.
+    pub(super) versions: Vec<u32>,
+    /// Those whose number alone is here: nobody can read their values there now.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) only_numbers: Vec<u32>,
+    #[serde(flatten)]
+    pub(super) outcome: Outcome,
+}
+
+/// How many secrets had which outcome.
+#[derive(Default, Serialize)]
+struct Summary {
+    dry_run: bool,
+    copied: usize,
+    copied_versions: usize,
+    alike: usize,
+    differs: usize,
+    unreadable: usize,
+    refused: usize,
+    /// Those that were not reached are among them, where it is known how many there are.
+    unfinished: usize,
+    /// Versions whose value stayed where it was.
+    #[serde(skip_serializing_if = "is_none")]
+    only_numbers: usize,
+    /// The names of objects at the source that the import does not copy, by kind.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    not_copied: BTreeMap<&'static str, Vec<String>>,
+    /// What else was not copied.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+/// What became of all.
+pub(super) struct Report {
+    format: Format,
+    /// What the other server is called.
+    server: &'static str,
+    summary: Summary,
+    /// Whether it was ended before all was looked at.
+    is_broken_off: bool,
+    /// How many of each kind differ or were refused.
+    mismatches: BTreeMap<&'static str, usize>,
+    /// In which nobody has to look at anything.
+    plain: Rows,
+    /// The others.
+    striking: Rows,
+}
+
+/// Rows for people, as many as anybody reads.
+struct Rows {
+    rows: Vec<[String; 3]>,
+    /// So many come first that are about no secrets.
+    others: usize,
+    most: usize,
+    left_out: usize,
+}
+
+/// The text report shows this many names of each kind that is not copied; JSON has all.
+const NOT_COPIED_NAMES_MAX: usize = 50;
+const PLAIN_ROWS_MAX: usize = 1_000;
+const STRIKING_ROWS_MAX: usize = 100_000;
+
+impl Imported {
+    /// Something else than a secret.
+    pub(super) fn other(kind: &'static str, name: impl Into<String>, outcome: Outcome) -> Self {
+        Self {
+            name: name.into(),
+            kind: Some(kind),
+            versions: Vec::new(),
+            only_numbers: Vec::new(),
+            outcome,
+        }
+    }
+
+    /// A secret of which no version was copied.
+    pub(super) fn secret(name: impl Into<String>, outcome: Outcome) -> Self {
+        Self {
+            kind: None,
+            ..Self::other("", name, outcome)
+        }
+    }
+
+    fn row(&self) -> [String; 3] {
+        let name = match self.kind {
+            None => self.name.clone(),
+            Some(kind) => format!("{kind} {}", self.name),
+        };
+        let versions = match self.versions.as_slice() {
+            [] => "-".to_owned(),
+            versions => listed(versions),
+        };
+        let outcome = match self.only_numbers.as_slice() {
+            [] => self.outcome.text(),
+            numbers => format!(
+                "{}; deleted or disabled there, so without its value: version {}",
+                self.outcome.text(),
+                listed(numbers)
+            ),
+        };
+        [name, versions, outcome]
+    }
+}
+
+/// The noun for this many objects of a kind.
+fn noun(kind: &str, count: usize) -> String {
+    match (kind, count) {
+        ("rules of", _) => "mount configuration".to_owned(),
+        ("login", _) => noun("auth mount", count),
+        (_, 1) => kind.to_owned(),
+        ("policy", _) => "policies".to_owned(),
+        _ => format!("{kind}s"),
+    }
+}
+
+/// Numbers of versions, for people.
+pub(super) fn listed(numbers: &[u32]) -> String {
+    let numbers: Vec<String> = numbers.iter().map(u32::to_string).collect();
+    numbers.join(",")
+}
+
+impl Outcome {
+    fn text(&self) -> String {
+        match self {
+            Self::Copied => "copied".to_owned(),
+            Self::Alike => "alike".to_owned(),
+            Self::Differs(reason) => format!("differs: {reason}"),
+            Self::Unreadable => "you may not read it there".to_owned(),
+            Self::Refused(reason) => format!("refused: {reason}"),
+            Self::Unfinished => "not finished".to_owned(),
+        }
+    }
+}
+
+impl Report {
+    /// Of an import from this server.
+    pub(super) fn new(format: Format, server: &'static str, dry_run: bool) -> Self {
+        let rows = |most| Rows {
+            rows: Vec::new(),
+            others: 0,
+            most,
+            left_out: 0,
+        };
+        Self {
+            format,
+            server,
+            summary: Summary {
+                dry_run,
+                ..Summary::default()
+            },
+            is_broken_off: false,
+            mismatches: BTreeMap::new(),
+            plain: rows(PLAIN_ROWS_MAX),
+            striking: rows(STRIKING_ROWS_MAX),
+        }
+    }
+
+    /// Tells what became of one.
+    pub(super) fn tell(&mut self, imported: &Imported) -> Result<(), Failure> {
+        if self.format == Format::Json {
+            self.format.print(imported, String::new)?;
+        }
+        self.summary.count(imported);
+        if matches!(imported.outcome, Outcome::Differs(_) | Outcome::Refused(_)) {
+            *self
+                .mismatches
+                .entry(imported.kind.unwrap_or("secret"))
+                .or_default() += 1;
+        }
+        let is_plain =
+            matches!(imported.outcome, Outcome::Copied | Outcome::Alike) && imported.only_numbers.is_empty();
+        let rows = if is_plain {
+            &mut self.plain
+        } else {
+            &mut self.striking
+        };
+        rows.add(imported);
+        Ok(())
+    }
+
+    /// Tells in the end of something else that was not copied.
+    pub(super) fn note(&mut self, note: impl Into<String>) {
+        self.summary.notes.push(note.into());
+    }
+
+    /// Names objects of one kind that stay at the source.
+    pub(super) fn not_copied(&mut self, kind: &'static str, names: Vec<String>) {
+        if !names.is_empty() {
+            self.summary.not_copied.insert(kind, names);
+        }
+    }
+
+    /// It ends before all was looked at. `left`: so many secrets, where that is known.
+    pub(super) fn break_off(&mut self, left: usize) {
+        self.is_broken_off = true;
+        self.summary.unfinished += left;
+    }
+
+    /// How far it is.
+    pub(super) fn progress(&self) -> String {
+        let Summary {
+            copied,
+            copied_versions,
+            alike,
+            ..
+        } = self.summary;
+        let others = self.looked_at() - copied - alike;
+        let others = match others {
+            0 => String::new(),
+            others => format!(", {others} to be looked at"),
+        };
+        format!("{copied} copied ({copied_versions} versions), {alike} alike{others}")
+    }
+
+    /// Whether there are versions whose value stayed where it was.
+    pub(super) fn has_only_numbers(&self) -> bool {
+        self.summary.only_numbers > 0
+    }
+
+    /// How many were told of.
+    pub(super) fn looked_at(&self) -> usize {
+        self.summary.all()
+    }
+
+    /// Says what there is to say, and fails unless everything that the other server shows is here as it is there, or would
+    /// be. `ended`: why it ended early, if a server could not go on.
+    pub(super) fn finish(mut self, ended: Result<(), Failure>) -> Result<(), Failure> {
+        self.format.print(&self.summary, || {
+            let mut text = String::new();
+            let rows = [self.plain.in_order(), self.striking.in_order()].concat();
+            if !rows.is_empty() {
+                text = table(["SECRET", "VERSIONS", "OUTCOME"], &rows) + "\n";
+            }
+            let left_out = self.plain.left_out + self.striking.left_out;
+            if left_out > 0 {
+                text += &format!("and {left_out} more; --json tells of each\n");
+            }
+            for (kind, names) in &self.summary.not_copied {
+                let (shown, more) = names.split_at(names.len().min(NOT_COPIED_NAMES_MAX));
+                // The source chose these names: they must not control the terminal.
+                text += &format!("\nNot copied, {kind}: {}", shown.join(", ").escape_debug());
+                if !more.is_empty() {
+                    text += &format!(", and {} more; --json names each", more.len());
+                }
+            }
+            for note in &self.summary.notes {
+                text += &format!("\n{note}");
+            }
+            let space = if self.summary.notes.is_empty() {
+                "\n"
+            } else {
+                "\n\n"
+            };
+            text + space + &self.summary.text()
+        })?;
+        ended?;
+        self.verdict()
+    }
+
+    fn verdict(&self) -> Result<(), Failure> {
+        let summary = &self.summary;
+        if self.is_broken_off || summary.unfinished > 0 {
+            return Err(Failure::Other(
+                "it was broken off; run it again to go on".to_owned(),
+            ));
+        }
+        if !self.mismatches.is_empty() {
+            let counts = self
+                .mismatches
+                .iter()
+                .map(|(kind, count)| format!("{count} {}", noun(kind, *count)));
+            let reason = format!(
+                "these are not here as they are there: {}",
+                counts.collect::<Vec<_>>().join(", ")
+            );
+            return Err(Failure::Invalid(reason));
+        }
+        if summary.unreadable > 0 {
+            let (server, unreadable) = (self.server, summary.unreadable);
+            let reason = format!("{server} does not let you read {unreadable} of the entries above");
+            return Err(ClientError::Denied(reason).into());
+        }
+        Ok(())
+    }
+}
+
+impl Rows {
+    fn add(&mut self, imported: &Imported) {
+        if self.rows.len() < self.most {
+            self.rows.push(imported.row());
+            self.others += usize::from(imported.kind.is_some());
+        } else {
+            self.left_out += 1;
+        }
+    }
+
+    /// Secrets are told of as they are copied, several at a time.
+    fn in_order(&mut self) -> &[[String; 3]] {
+        self.rows[self.others..].sort_unstable();
+        &self.rows
+    }
+}
+
+impl Summary {
+    fn count(&mut self, imported: &Imported) {
+        self.copied_versions += imported.versions.len();
+        self.only_numbers += imported.only_numbers.len();
+        let count = match imported.outcome {
+            Outcome::Copied => &mut self.copied,
+            Outcome::Alike => &mut self.alike,
+            Outcome::Differs(_) => &mut self.differs,
+            Outcome::Unreadable => &mut self.unreadable,
+            Outcome::Refused(_) => &mut self.refused,
+            Outcome::Unfinished => &mut self.unfinished,
+        };
+        *count += 1;
+    }
+
+    fn all(&self) -> usize {
+        self.copied + self.alike + self.differs + self.unreadable + self.refused + self.unfinished
+    }
+
+    fn text(&self) -> String {
+        let copied = if self.dry_run { "to copy" } else { "copied" };
+        let mut parts = vec![
+            format!("{copied}: {} ({} versions)", self.copied, self.copied_versions),
+            format!("alike: {}", self.alike),
+        ];
+        let others = [
+            ("differ: ", self.differs),
+            ("not readable there: ", self.unreadable),
+            ("refused here: ", self.refused),
+            ("not finished: ", self.unfinished),
+            ("versions without their value: ", self.only_numbers),
+        ];
+        let others = others.into_iter().filter(|(_, count)| *count > 0);
+        parts.extend(others.map(|(what, count)| format!("{what}{count}")));
+        parts.join(", ")
+    }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands over a field so")]
+fn is_none(count: &usize) -> bool {
+    *count == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_many_only_those_are_kept_that_somebody_has_to_look_at() {
+        let mut report = Report::new(Format::Text, "the server", false);
+        for number in 0..PLAIN_ROWS_MAX + 5 {
+            let copied = Imported::secret(format!("app/{number}"), Outcome::Copied);
+            report.tell(&copied).expect("nothing is printed yet");
+        }
+        let differs = Imported::secret("app/x", Outcome::Differs("why".to_owned()));
+        report.tell(&differs).expect("nothing is printed yet");
+        assert_eq!(
+            (report.plain.rows.len(), report.plain.left_out),
+            (PLAIN_ROWS_MAX, 5)
+        );
+        assert_eq!(
+            report.striking.rows,
+            [["app/x", "-", "differs: why"].map(str::to_owned)]
+        );
+        assert_eq!(report.looked_at(), PLAIN_ROWS_MAX + 6);
+        assert!(matches!(report.verdict(), Err(Failure::Invalid(_))));
+    }
+}

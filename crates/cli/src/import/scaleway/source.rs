@@ -1,0 +1,413 @@
+//! What lies in a project, as Scaleway's API tells it.
+
+use super::super::{
+    into::{self, Destination, Halt, changed, of_server},
+    report::{Imported, Outcome},
+};
+use crate::Failure;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_client::{ClientError, KeyedClient};
+use conclave_proto::messages::{AboutSecret, ImportSecret, ImportVersion, InBase64, OnEnd, StateThere};
+use conclave_types::plaintext::Plaintext;
+use futures::stream::{self, Stream};
+use jiff::{SignedDuration, Timestamp};
+use serde::Deserialize;
+use std::{
+    cell::Cell,
+    collections::VecDeque,
+    sync::atomic::{AtomicBool, Ordering},
+};
+use zeroize::Zeroizing;
+
+/// One region of a project.
+pub(super) struct Source {
+    http: KeyedClient,
+    /// The path that all others begin with.
+    secrets: String,
+    project: String,
+    region: String,
+    /// Whether the list changed between two of its pages. They are counted from its beginning, so a secret that goes moves
+    /// another one to a page that was read already.
+    has_shifted: Cell<bool>,
+}
+
+/// Some secrets of the list.
+#[derive(Deserialize)]
+struct Page {
+    secrets: VecDeque<Secret>,
+    #[serde(default)]
+    total_count: u64,
+}
+
+/// Where a page ended.
+#[derive(PartialEq)]
+struct End {
+    last_id: Option<String>,
+    total_count: u64,
+}
+
+/// A secret, as a list has it.
+#[derive(Deserialize)]
+pub(super) struct Secret {
+    id: String,
+    name: String,
+    #[serde(default)]
+    path: String,
+    #[serde(default)]
+    tags: Vec<String>,
+    #[serde(default)]
+    description: Option<String>,
+    #[serde(rename = "type", default)]
+    kind: String,
+    #[serde(default)]
+    protected: bool,
+    #[serde(default)]
+    ephemeral_policy: Option<Ephemeral>,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    revision: u32,
+    status: String,
+    #[serde(default)]
+    created_at: Option<String>,
+    #[serde(default)]
+    description: Option<String>,
+    #[serde(default)]
+    ephemeral_properties: Option<Ephemeral>,
+}
+
+/// When versions end: all of a secret, or one.
+#[derive(Deserialize)]
+struct Ephemeral {
+    #[serde(default)]
+    time_to_live: Option<String>,
+    #[serde(default)]
+    expires_at: Option<String>,
+    #[serde(default)]
+    expires_once_accessed: Option<bool>,
+    #[serde(default)]
+    action: String,
+}
+
+/// The most that the service gives.
+const PAGE: usize = 100;
+
+impl Source {
+    pub(super) fn new(http: KeyedClient, key: &str, region: &str, project: &str) -> Result<Self, Failure> {
+        let is_plain = |text: &str| {
+            !text.is_empty()
+                && text
+                    .bytes()
+                    .all(|letter| letter.is_ascii_alphanumeric() || letter == b'-')
+        };
+        if !is_plain(region) || !is_plain(project) {
+            let reason = "a region is like fr-par, and a project is named by its id, a UUID";
+            return Err(Failure::Usage(reason.to_owned()));
+        }
+        let http = http.presenting("x-auth-token", key);
+        let unfit = || Failure::Usage("the key cannot be sent: it has characters that none has".to_owned());
+        Ok(Self {
+            http: http.ok_or_else(unfit)?,
+            secrets: format!("/secret-manager/v1beta1/regions/{region}/secrets"),
+            project: project.to_owned(),
+            region: region.to_owned(),
+            has_shifted: Cell::new(false),
+        })
+    }
+
+    /// All secrets, the oldest first, so that new ones move no page. An error is the last that is given.
+    pub(super) fn secrets<'a>(
+        &'a self,
+        is_stopped: &'a AtomicBool,
+    ) -> impl Stream<Item = Result<Secret, ClientError>> + 'a {
+        let begin = (VecDeque::new(), Some((1, 0, None)));
+        stream::unfold(Some(begin), move |walk| async move {
+            let (mut secrets, mut page) = walk?;
+            while secrets.is_empty() {
+                let (number, listed, before) = page?;
+                match self.next_page(number, before).await {
+                    Ok(found) => {
+                        let listed = listed + found.secrets.len();
+                        page = match PageEnd::after(found.secrets.len(), listed, found.total_count) {
+                            PageEnd::More => Some((number + 1, listed, Some(found.end()))),
+                            PageEnd::Complete => None,
+                            PageEnd::Incomplete => {
+                                self.has_shifted.set(true);
+                                None
+                            }
+                        };
+                        secrets = found.secrets;
+                    }
+                    Err(error) => return Some((Err(error), None)),
+                }
+            }
+            if is_stopped.load(Ordering::Relaxed) {
+                return None;
+            }
+            let secret = secrets.pop_front()?;
+            Some((Ok(secret), Some((secrets, page))))
+        })
+    }
+
+    /// Fails where a secret may have been left out.
+    pub(super) fn check_all_were_listed(&self) -> Result<(), Failure> {
+        if self.has_shifted.get() {
+            let reason =
+                "secrets came or went there while they were listed, and one may be left out: run it again";
+            return Err(Failure::Other(reason.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// A page, which is to begin where the one before it ended.
+    async fn next_page(&self, number: usize, before: Option<End>) -> Result<Page, ClientError> {
+        let page = self.page(number).await?;
+        // Where one went and another came there are as many as before.
+        if let Some(before) = before
+            && (page.total_count != before.total_count || self.page(number - 1).await?.end() != before)
+        {
+            self.has_shifted.set(true);
+        }
+        Ok(page)
+    }
+
+    async fn page(&self, number: usize) -> Result<Page, ClientError> {
+        let (path, project) = (&self.secrets, &self.project);
+        let path =
+            format!("{path}?project_id={project}&order_by=created_at_asc&page={number}&page_size={PAGE}");
+        self.http.get(&path).await?.expect()
+    }
+
+    /// Copies one secret.
+    pub(super) async fn copy(&self, secret: Secret, to: &Destination) -> Result<Imported, ClientError> {
+        let name = secret.full_name();
+        let versions = match self.versions(&secret.id).await {
+            Ok(versions) => versions,
+            Err(Halt::Secret(outcome)) => return Ok(Imported::secret(name, outcome)),
+            Err(Halt::All(error)) => return Err(error),
+        };
+        let highest = versions.iter().map(|version| version.revision).max();
+        let versions: Vec<_> = versions.iter().map(Version::found).collect();
+        let readable = versions
+            .iter()
+            .filter(|version| version.state == StateThere::Enabled);
+        let readable = readable.filter_map(|version| version.version).max();
+        let wanted = ImportSecret {
+            mount: String::new(),
+            secret: name,
+            source: format!("{}/{}", self.region, self.project),
+            // Its readers ask for the latest, or for the latest that is enabled.
+            active: readable.or(highest),
+            about: secret.about(),
+            versions,
+            dry_run: false,
+        };
+        to.copy(wanted, async |version| self.value(&secret.id, version).await)
+            .await
+    }
+
+    async fn versions(&self, id: &str) -> Result<Vec<Version>, Halt> {
+        #[derive(Deserialize)]
+        struct Versions {
+            versions: Vec<Version>,
+            #[serde(default)]
+            total_count: u64,
+        }
+        const ALL: &str = "status=enabled&status=disabled&status=scheduled_for_deletion&status=deleted";
+        let (mut all, mut at_first) = (Vec::new(), None);
+        for page in 1.. {
+            let path = format!(
+                "{}/{id}/versions?{ALL}&page={page}&page_size={PAGE}",
+                self.secrets
+            );
+            let answer = self.http.get(&path).await.map_err(of_server)?;
+            let Versions {
+                versions,
+                total_count,
+            } = answer.expect().map_err(of_server)?;
+            if *at_first.get_or_insert(total_count) != total_count {
+                return Err(Halt::Secret(changed()));
+            }
+            let end = PageEnd::after(versions.len(), all.len() + versions.len(), total_count);
+            all.extend(versions);
+            match end {
+                PageEnd::More => {}
+                PageEnd::Complete => break,
+                PageEnd::Incomplete => return Err(Halt::Secret(changed())),
+            }
+        }
+        Ok(all)
+    }
+
+    async fn value(&self, id: &str, version: u32) -> Result<Plaintext, Halt> {
+        #[derive(Deserialize)]
+        struct Accessed<'a> {
+            #[serde(borrow)]
+            data: &'a str,
+            #[serde(default)]
+            data_crc32: Option<u32>,
+        }
+        let path = format!("{}/{id}/versions/{version}/access", self.secrets);
+        let answer = self.http.get(&path).await.map_err(of_server)?;
+        if !answer.status.is_success() {
+            return Err(of_server(answer.refusal()));
+        }
+        let accessed: Accessed<'_> = answer.read().map_err(of_server)?;
+        let mut value = Zeroizing::new(vec![0; accessed.data.len() / 4 * 3 + 3]);
+        let length = STANDARD.decode_slice(accessed.data, &mut value).ok();
+        let broken = |what: &str| Halt::Secret(Outcome::Refused(format!("version {version}: {what}")));
+        value.truncate(length.ok_or_else(|| broken("its data is not in base64"))?);
+        let is_whole = |crc32: u32| crc32 == crc32fast::hash(&value);
+        if !accessed.data_crc32.is_none_or(is_whole) {
+            return Err(broken("its data does not have its checksum"));
+        }
+        Ok(value.into())
+    }
+}
+
+/// What follows a page of a list.
+#[derive(PartialEq, Debug)]
+enum PageEnd {
+    More,
+    Complete,
+    /// The list ended before its `total_count`.
+    Incomplete,
+}
+
+impl PageEnd {
+    /// A server may return fewer items than were requested, so a short page alone does not end a list.
+    fn after(page_items: usize, listed_items: usize, total_count: u64) -> Self {
+        match (page_items, (listed_items as u64) < total_count) {
+            (0, true) => Self::Incomplete,
+            (_, true) | (PAGE.., _) => Self::More,
+            _ => Self::Complete,
+        }
+    }
+}
+
+impl Page {
+    fn end(&self) -> End {
+        End {
+            last_id: self.secrets.back().map(|secret| secret.id.clone()),
+            total_count: self.total_count,
+        }
+    }
+}
+
+impl Secret {
+    /// Path `/a/b` and name `c` are `a/b/c`.
+    fn full_name(&self) -> String {
+        match self.path.trim_matches('/') {
+            "" => self.name.clone(),
+            folder => format!("{folder}/{}", self.name),
+        }
+    }
+
+    fn about(&self) -> AboutSecret {
+        let policy = self.ephemeral_policy.as_ref();
+        AboutSecret {
+            description: self.description.clone().unwrap_or_default(),
+            tags: self.tags.clone(),
+            kind: match self.kind.as_str() {
+                "opaque" | "unknown_type" => String::new(),
+                kind => kind.to_owned(),
+            },
+            lifetime_ms: policy.and_then(Ephemeral::lifetime_ms),
+            disclosures: policy.and_then(|policy| policy.is_read_once().then_some(1)),
+            on_end: policy.map_or(OnEnd::Disable, Ephemeral::on_end),
+            protected: self.protected,
+            ..AboutSecret::default()
+        }
+    }
+}
+
+impl Version {
+    fn found(&self) -> ImportVersion<InBase64> {
+        let properties = self.ephemeral_properties.as_ref();
+        let state = match self.status.as_str() {
+            // To read it would be its end.
+            "enabled" if properties.is_some_and(Ephemeral::is_read_once) => StateThere::Disabled,
+            "enabled" => StateThere::Enabled,
+            "disabled" => StateThere::Disabled,
+            "deleted" => StateThere::Destroyed,
+            _ => StateThere::Deleted,
+        };
+        ImportVersion {
+            description: self.description.clone().unwrap_or_default(),
+            expires_ms: properties.and_then(Ephemeral::expires_ms),
+            on_end: properties.map_or(OnEnd::Disable, Ephemeral::on_end),
+            ..into::version(
+                self.revision,
+                self.created_at.as_deref().unwrap_or_default(),
+                state,
+            )
+        }
+    }
+}
+
+impl Ephemeral {
+    fn is_read_once(&self) -> bool {
+        self.expires_once_accessed.unwrap_or(false)
+    }
+
+    /// Seconds, with decimals: `3600.5s`.
+    fn lifetime_ms(&self) -> Option<u64> {
+        let duration: SignedDuration = self.time_to_live.as_deref()?.parse().ok()?;
+        u64::try_from(duration.as_millis()).ok().filter(|ms| *ms > 0)
+    }
+
+    fn expires_ms(&self) -> Option<u64> {
+        let expires: Timestamp = self.expires_at.as_deref()?.parse().ok()?;
+        u64::try_from(expires.as_millisecond()).ok()
+    }
+
+    fn on_end(&self) -> OnEnd {
+        match self.action.as_str() {
+            "delete" => OnEnd::DeleteForAWeek,
+            _ => OnEnd::Disable,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_services_words_are_understood() {
+        let secret: Secret = serde_json::from_str(
+            r#"{"id":"i","name":"c","path":"/a/b","tags":["x"],"type":"key_value","description":null,"protected":true,
+                "ephemeral_policy":{"time_to_live":"3600.500s","expires_once_accessed":true,"action":"delete"},"more":1}"#,
+        )
+        .expect("a secret");
+        let about = secret.about();
+        assert_eq!(secret.full_name(), "a/b/c");
+        assert_eq!(
+            (
+                about.kind.as_str(),
+                about.lifetime_ms,
+                about.disclosures,
+                about.on_end
+            ),
+            ("key_value", Some(3_600_500), Some(1), OnEnd::DeleteForAWeek)
+        );
+        let found = |json: &str| serde_json::from_str::<Version>(json).expect("a version").found();
+        for (said, state) in [
+            (r#""status":"enabled""#, StateThere::Enabled),
+            (r#""status":"disabled""#, StateThere::Disabled),
+            (r#""status":"scheduled_for_deletion""#, StateThere::Deleted),
+            (r#""status":"deleted""#, StateThere::Destroyed),
+            (
+                r#""status":"enabled","ephemeral_properties":{"expires_once_accessed":true,"action":"disable"}"#,
+                StateThere::Disabled,
+            ),
+        ] {
+            assert_eq!(
+                found(&format!(r#"{{"revision":1,{said}}}"#)).state,
+                state,
+                "{said}"
+            );
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! `conclave import setec`: moves from setec's own server to the cluster.
+
+use super::{
+    all::copy_all,
+    copy::Copier,
+    report::{Imported, Report},
+};
+use crate::{Failure, connection::Connection, output::Format};
+use clap::Args;
+use conclave_client::{Client, ClientError, SecretInfo};
+use futures::stream::{self, StreamExt};
+use std::{collections::BTreeMap, path::PathBuf, sync::atomic::AtomicBool};
+
+/// Copies every secret that you may read on a setec server: each version under its number, gaps included, and which one
+/// is active. Run it on a machine that has `info` and `get` for them in that server's tailnet. What is here already is
+/// compared: what is alike stays, what differs is named and stays as well. So it can be broken off and run again.
+#[derive(Args, Debug)]
+pub struct Setec {
+    /// The setec server (https://host). It knows you by your tailnet address.
+    #[arg(long, value_name = "URL")]
+    from: String,
+    /// PEM file of the CA that signs the setec server's certificate. Default: those that this system trusts.
+    #[arg(long, value_name = "FILE")]
+    from_ca: Option<PathBuf>,
+    /// Only say what would be copied, and what differs.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Secrets that are copied at a time.
+const AT_ONCE: usize = 8;
+
+impl Setec {
+    pub async fn run(self, format: Format) -> Result<(), Failure> {
+        let copier = Copier {
+            from: Client::of_setec_server(&self.from, self.from_ca.as_deref(), self.connection.timeout())?,
+            to: self.connection.client()?,
+            is_dry_run: self.dry_run,
+            is_stopped: AtomicBool::new(false),
+        };
+        let there = copier.from.list().await.map_err(of_old_server)?;
+        if there.is_empty() {
+            let reason = "the setec server shows no secret: importing needs `info` and `get` there";
+            return Err(ClientError::NotFound(reason.to_owned()).into());
+        }
+        let here = copier.to.list().await?;
+        let here: BTreeMap<&str, &SecretInfo> = here.iter().map(|info| (info.name.as_str(), info)).collect();
+
+        let mut report = Report::new(format, "the setec server", self.dry_run);
+        let copies = stream::iter(&there).map(|secret| async {
+            let here = here.get(secret.name.as_str()).copied();
+            let (versions, outcome) = copier.copy(secret, here).await?;
+            Ok(Imported {
+                versions,
+                ..Imported::secret(&secret.name, outcome)
+            })
+        });
+        let copies = copies.buffered(AT_ONCE);
+        let ended = copy_all(copies, &copier.is_stopped, &mut report, format).await?;
+        let left = there.len() - report.looked_at();
+        if left > 0 {
+            report.break_off(left);
+        }
+        report.finish(ended)
+    }
+}
+
+/// The server says nothing else to whom its tailnet does not know.
+fn of_old_server(error: ClientError) -> ClientError {
+    match error {
+        ClientError::Other(reason) if reason.contains("unable to identify caller") => {
+            let reason = "the setec server does not know this machine: run the import where its tailnet is";
+            ClientError::Denied(reason.to_owned())
+        }
+        other => other,
+    }
+}

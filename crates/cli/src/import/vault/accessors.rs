@@ -1,0 +1,66 @@
+//! Auth mount accessors in policies. Each server generates its own, so a copied policy must name the destination's.
+
+use conclave_vault::policy::RuleOutline;
+use std::collections::BTreeMap;
+
+/// The destination's accessor for each source mount that exists on both servers.
+#[derive(Default)]
+pub(super) struct AccessorMap(BTreeMap<String, String>);
+
+impl AccessorMap {
+    pub(super) fn insert(&mut self, source: &str, destination: &str) {
+        if !source.is_empty() {
+            self.0.insert(source.to_owned(), destination.to_owned());
+        }
+    }
+
+    /// The first accessor in these rules' templates that has no counterpart.
+    pub(super) fn unresolved<'a>(&self, rules: &'a [RuleOutline]) -> Option<&'a str> {
+        let accessors = rules
+            .iter()
+            .flat_map(RuleOutline::selectors)
+            .filter_map(alias_selector);
+        accessors
+            .map(|(accessor, _)| accessor)
+            .find(|accessor| !self.0.contains_key(*accessor))
+    }
+
+    /// A policy's text with the destination's accessors, also where they are parameter values.
+    pub(super) fn rewrite(&self, text: &str) -> String {
+        let is_separator = |letter: char| !(letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-'));
+        let mut rewritten = String::with_capacity(text.len());
+        for piece in text.split_inclusive(is_separator) {
+            let word = piece.trim_end_matches(is_separator);
+            rewritten.push_str(self.0.get(word).map_or(word, String::as_str));
+            rewritten.push_str(&piece[word.len()..]);
+        }
+        rewritten
+    }
+}
+
+/// The accessor and the field of a selector `identity.entity.aliases.ACCESSOR.FIELD`.
+pub(super) fn alias_selector(selector: &str) -> Option<(&str, &str)> {
+    selector.strip_prefix("identity.entity.aliases.")?.split_once('.')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_vault::policy::Policy;
+
+    #[test]
+    fn only_whole_accessors_are_rewritten_and_others_are_named() {
+        let mut map = AccessorMap::default();
+        map.insert("auth_approle_1", "auth_approle_f");
+        let policy = |first: &str| {
+            format!(
+                r#"path "ä/{{{{ identity.entity.aliases.{first}.name }}}}" {{ capabilities = ["read"] }}
+                path "b/{{{{identity.entity.aliases.auth_approle_12.name}}}}" {{ capabilities = ["deny"] }}"#
+            )
+        };
+        assert_eq!(map.rewrite(&policy("auth_approle_1")), policy("auth_approle_f"));
+        let rules = Policy::parse(&policy("auth_approle_1")).unwrap().outline();
+        assert_eq!(map.unresolved(&rules), Some("auth_approle_12"));
+        assert_eq!(map.unresolved(&rules[..1]), None);
+    }
+}

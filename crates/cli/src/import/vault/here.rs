@@ -1,0 +1,192 @@
+//! The other side: the same store in the cluster, by Vault's API, which alone knows mounts, policies and roles.
+
+use super::{
+    super::report::{Imported, Outcome, Report},
+    server::{Server, path_of, warnings_of},
+    source::{Rules, Source},
+};
+use crate::Failure;
+use conclave_client::{Client, ClientError, KeyedClient};
+use serde::Deserialize;
+use serde_json::json;
+
+/// The cluster, for who may do everything there.
+pub(super) struct Here {
+    pub(super) server: Server,
+    namespace: String,
+    /// The same client and token, without a namespace.
+    root: Server,
+    http: KeyedClient,
+    token: String,
+}
+
+/// What there is of the store here.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Store {
+    /// It was there before.
+    Found,
+    Made,
+    /// A trial would have made it.
+    Missing,
+}
+
+/// The token ends by itself, should the command be killed before it ends it. Policies and roles are copied within minutes.
+const TOKEN_TTL: &str = "1h";
+
+impl Here {
+    /// Makes a token for this import. `None`: the caller has not all rights here.
+    pub(super) async fn open(client: &Client, namespace: &str) -> Result<Option<Self>, Failure> {
+        #[derive(Deserialize)]
+        struct Made {
+            auth: Auth,
+        }
+        #[derive(Deserialize)]
+        struct Auth {
+            client_token: String,
+        }
+        let root_token = match client.make_root_token().await {
+            Ok(made) => made.token,
+            Err(ClientError::Denied(_)) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        let http = KeyedClient::of_cluster(client);
+        let lasting = Server::new(http.clone(), &root_token, "")?;
+        let wanted = json!({
+            "display_name": "import", "no_parent": true, "policies": ["root"], "renewable": false, "ttl": TOKEN_TTL
+        });
+        let made = lasting.write("auth/token/create", &wanted).await;
+        // What has no end goes at once, whatever came of the other.
+        lasting.write("auth/token/revoke-self", &json!({})).await?;
+        let Made { auth } = made?.expect()?;
+        Ok(Some(Self {
+            server: Server::new(http.clone(), &auth.client_token, namespace)?,
+            root: Server::new(http.clone(), &auth.client_token, "")?,
+            namespace: namespace.trim_matches('/').to_owned(),
+            http,
+            token: auth.client_token,
+        }))
+    }
+
+    /// Ends the token. It would end anyway.
+    pub(super) async fn close(self) {
+        let _ = self.root.write("auth/token/revoke-self", &json!({})).await;
+    }
+
+    /// Sees to it that a store like the other is there.
+    pub(super) async fn make_store(
+        &self,
+        source: &Source,
+        mount: &str,
+        is_dry_run: bool,
+        report: &mut Report,
+    ) -> Result<Store, Failure> {
+        if !self.make_namespaces(is_dry_run, report).await? {
+            return Ok(Store::Missing);
+        }
+        let name = full_path(&self.namespace, mount);
+        let unspeakable = || ClientError::Invalid(format!("no path leads to a mount {mount:?}"));
+        let path = path_of(mount).ok_or_else(unspeakable)?;
+        let version = if source.has_versions { "2" } else { "1" };
+        let mounts = self.server.mounts().await?;
+        let store = match mounts.secret.get(&format!("{mount}/")) {
+            Some(mounted) if mounted["type"] != "kv" => {
+                let engine = mounted["type"].as_str().unwrap_or_default();
+                let reason = format!(
+                    "{name:?} is no key/value store here, but of the type {engine:?}: choose another with --to"
+                );
+                return Err(ClientError::Invalid(reason).into());
+            }
+            Some(mounted) => {
+                let here = mounted["options"]["version"].as_str().unwrap_or("1");
+                if here != version {
+                    report.note(format!(
+                        "{name} is a store of version {version} there, and of version {here} here: its clients ask for other paths."
+                    ));
+                }
+                Store::Found
+            }
+            None => {
+                report.tell(&Imported::other("store", &name, Outcome::Copied))?;
+                if is_dry_run {
+                    return Ok(Store::Missing);
+                }
+                let wanted = json!({"type": "kv", "options": {"version": version}});
+                self.server.write(&format!("sys/mounts/{path}"), &wanted).await?;
+                Store::Made
+            }
+        };
+        if let Some(rules) = source.rules.as_ref().filter(|_| source.has_versions) {
+            self.copy_rules(rules, &name, &path, is_dry_run, report).await?;
+        }
+        Ok(store)
+    }
+
+    /// The rules that a store has for all its secrets. Those that somebody set here stay.
+    async fn copy_rules(
+        &self,
+        there: &Rules,
+        name: &str,
+        path: &str,
+        is_dry_run: bool,
+        report: &mut Report,
+    ) -> Result<(), Failure> {
+        let path = format!("{path}/config");
+        let here: Rules = self.server.read(&path).await?.unwrap_or_default();
+        if here.is_same(there) {
+            return Ok(());
+        }
+        let outcome = if here.are_none() {
+            if !is_dry_run {
+                for warning in warnings_of(&self.server.write(&path, there).await?) {
+                    report.note(format!("{name}: {warning}"));
+                }
+            }
+            Outcome::Copied
+        } else {
+            Outcome::Differs("other rules for all its secrets are set here".to_owned())
+        };
+        report.tell(&Imported::other("rules of", name, outcome))
+    }
+
+    async fn make_namespaces(&self, is_dry_run: bool, report: &mut Report) -> Result<bool, Failure> {
+        let mut above = String::new();
+        for part in self.namespace.split('/').filter(|part| !part.is_empty()) {
+            let server = Server::new(self.http.clone(), &self.token, &above)?;
+            let unspeakable = || ClientError::Invalid(format!("no namespace is called {part:?}"));
+            let path = format!("sys/namespaces/{}", path_of(part).ok_or_else(unspeakable)?);
+            above = full_path(&above, part);
+            if server.read::<serde_json::Value>(&path).await?.is_some() {
+                continue;
+            }
+            report.tell(&Imported::other("namespace", &above, Outcome::Copied))?;
+            if is_dry_run {
+                return Ok(false);
+            }
+            server.write(&path, &json!({})).await?;
+        }
+        Ok(true)
+    }
+}
+
+impl Rules {
+    /// Whether nobody set any.
+    pub(super) fn are_none(&self) -> bool {
+        self.is_same(&Self::default())
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        let nothing = |text: &str| matches!(text, "" | "0s");
+        let (own, others) = (&self.delete_version_after, &other.delete_version_after);
+        self.max_versions == other.max_versions
+            && self.cas_required == other.cas_required
+            && (own == others || nothing(own) && nothing(others))
+    }
+}
+
+/// From the root namespace on.
+pub(super) fn full_path(namespace: &str, path: &str) -> String {
+    match namespace.trim_matches('/') {
+        "" => path.to_owned(),
+        namespace => format!("{namespace}/{path}"),
+    }
+}

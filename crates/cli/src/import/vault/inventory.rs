@@ -1,0 +1,74 @@
+//! Names everything at the source that the import does not copy.
+
+use super::{super::report::Report, server::Server};
+use conclave_client::ClientError;
+use serde_json::{Map, Value};
+
+/// What this run copied, or reported on by itself.
+pub(super) struct ImportScope<'a> {
+    pub(super) mount: &'a str,
+    pub(super) has_policies_and_roles: bool,
+}
+
+/// Kinds of objects that are never copied, and where they are listed.
+const LISTS: [(&str, &str); 13] = [
+    ("namespaces", "sys/namespaces"),
+    ("entities", "identity/entity/name"),
+    ("groups", "identity/group/name"),
+    ("token roles", "auth/token/roles"),
+    ("password policies", "sys/policies/password"),
+    ("rate limit quotas", "sys/quotas/rate-limit"),
+    ("lease count quotas", "sys/quotas/lease-count"),
+    ("MFA methods", "identity/mfa/method"),
+    ("MFA login enforcements", "identity/mfa/login-enforcement"),
+    ("identity token roles", "identity/oidc/role"),
+    ("OIDC clients", "identity/oidc/client"),
+    ("Sentinel endpoint policies", "sys/policies/egp"),
+    ("Sentinel role policies", "sys/policies/rgp"),
+];
+/// Mount types that every server or namespace has.
+const BUILT_IN_TYPES: [&str; 5] = ["agent_registry", "cubbyhole", "identity", "system", "token"];
+
+pub(super) async fn report_not_copied(
+    source: &Server,
+    scope: &ImportScope<'_>,
+    report: &mut Report,
+) -> Result<(), ClientError> {
+    let mut unlisted = Vec::new();
+    let (mounts, is_complete) = source.all_mounts().await?;
+    if !is_complete {
+        unlisted.push("mounts that the token has no access to");
+    }
+    let engines = describe(&mounts.secret, |path, _| path == scope.mount);
+    report.not_copied("secrets engines", engines);
+    let methods = describe(&mounts.auth, |_, kind| {
+        scope.has_policies_and_roles && kind == "approle"
+    });
+    report.not_copied("auth methods", methods);
+    let policies = (!scope.has_policies_and_roles).then_some(("policies", "sys/policies/acl"));
+    for (kind, path) in policies.into_iter().chain(LISTS) {
+        match source.names(path).await {
+            Ok(Some(names)) => report.not_copied(kind, names),
+            Ok(None) | Err(ClientError::Invalid(_) | ClientError::Other(_)) => unlisted.push(kind),
+            Err(error) => return Err(error),
+        }
+    }
+    if !unlisted.is_empty() {
+        report.note(format!(
+            "Not copied, and the token cannot list them there: {}.",
+            unlisted.join(", ")
+        ));
+    }
+    report.note("Tokens, leases, secret-ids, audit devices and the server's own settings are never copied.");
+    Ok(())
+}
+
+/// Each mount as `path/ (type)`, without those that are built in or copied.
+fn describe(mounts: &Map<String, Value>, is_copied: impl Fn(&str, &str) -> bool) -> Vec<String> {
+    let described = mounts.iter().filter_map(|(path, mount)| {
+        let kind = mount["type"].as_str().unwrap_or_default();
+        let is_built_in = BUILT_IN_TYPES.contains(&kind.trim_start_matches("ns_"));
+        (!is_built_in && !is_copied(path.trim_end_matches('/'), kind)).then(|| format!("{path} ({kind})"))
+    });
+    described.collect()
+}

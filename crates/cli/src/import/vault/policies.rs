@@ -1,0 +1,177 @@
+//! Copies ACL policies, and remembers their rules for the check of the roles.
+
+use super::{
+    super::report::{Imported, Outcome, Report},
+    accessors::AccessorMap,
+    rights::Servers,
+    server::path_of,
+};
+use crate::Failure;
+use conclave_client::ClientError;
+use conclave_vault::policy::{Policy, RuleOutline};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+pub(super) const DEFAULT: &str = "default";
+/// Every server has its own.
+pub(super) const BUILT_IN: [&str; 3] = [DEFAULT, "response-wrapping", "root"];
+/// Built into Vault 2.0, and copied only if a role names it.
+const DEFAULT_CEILING: &str = "default-ceiling";
+const POLICIES: &str = "sys/policies/acl";
+/// Paths of an unmodified `default` policy of Vault or OpenBao that the destination's may lack.
+const STOCK_DEFAULT_PATHS: [&str; 6] = [
+    "identity/oidc/provider/+/authorize",
+    "sys/control-group/request",
+    "sys/internal/ui/resultant-acl",
+    "sys/renew",
+    "sys/tools/hash",
+    "sys/tools/hash/*",
+];
+
+pub(super) struct PolicyCopier<'a> {
+    servers: Servers<'a>,
+    accessors: AccessorMap,
+    copied: BTreeMap<String, CopiedPolicy>,
+}
+
+pub(super) struct CopiedPolicy {
+    pub(super) outcome: Outcome,
+    /// The rules at the source. `None`: they cannot be read or parsed.
+    pub(super) rules: Option<Vec<RuleOutline>>,
+}
+
+/// How the two servers' `default` policies differ.
+#[derive(Default)]
+pub(super) struct DefaultPolicy {
+    /// The destination's rules.
+    pub(super) rules: Vec<RuleOutline>,
+    /// Rules that an operator added at the source, and that the destination lacks.
+    pub(super) lost: Vec<RuleOutline>,
+    /// Paths on which only the destination's grants something.
+    pub(super) gained: Vec<String>,
+    /// The source's has rules that Conclave does not support.
+    pub(super) is_unparsable: bool,
+}
+
+#[derive(Deserialize)]
+struct PolicyText {
+    policy: String,
+}
+
+impl<'a> PolicyCopier<'a> {
+    pub(super) fn new(servers: Servers<'a>, accessors: AccessorMap) -> Self {
+        Self {
+            servers,
+            accessors,
+            copied: BTreeMap::new(),
+        }
+    }
+
+    pub(super) async fn copy_all(&mut self, report: &mut Report) -> Result<(), Failure> {
+        let Some(names) = self.servers.there.names(POLICIES).await? else {
+            report.note("Policies were left out: the token may not list them there.");
+            return Ok(());
+        };
+        for name in names {
+            if !BUILT_IN.contains(&name.as_str()) && name != DEFAULT_CEILING {
+                let outcome = self.copy(&name).await?.outcome.clone();
+                report.tell(&Imported::other("policy", name, outcome))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies a policy, unless that was tried already.
+    pub(super) async fn copy(&mut self, name: &str) -> Result<&CopiedPolicy, ClientError> {
+        if !self.copied.contains_key(name) {
+            let copied = self.copy_once(name).await?;
+            self.copied.insert(name.to_owned(), copied);
+        }
+        Ok(&self.copied[name])
+    }
+
+    async fn copy_once(&self, name: &str) -> Result<CopiedPolicy, ClientError> {
+        let unread = |outcome| Ok(CopiedPolicy { outcome, rules: None });
+        let Some(path) = path_of(name).map(|path| format!("{POLICIES}/{path}")) else {
+            return unread(Outcome::Refused("no path leads to it".to_owned()));
+        };
+        let there: Option<PolicyText> = match self.servers.there.read(&path).await {
+            Err(ClientError::Denied(_)) => return unread(Outcome::Unreadable),
+            there => there?,
+        };
+        let here: Option<PolicyText> = self.servers.here.read(&path).await?;
+        let parsed = there.as_ref().map(|there| Policy::parse(&there.policy));
+        let rules = match parsed.transpose() {
+            Ok(policy) => policy.map(|policy| policy.outline()).unwrap_or_default(),
+            Err(error) => return unread(Outcome::Refused(error.to_string())),
+        };
+        let text = there.map(|there| self.accessors.rewrite(&there.policy));
+        let outcome = match (self.accessors.unresolved(&rules), text, here) {
+            (Some(accessor), ..) => Outcome::Refused(format!(
+                "its templates name the auth mount with the accessor {accessor}, which does not exist here; enable that \
+                 mount at the same path and import again"
+            )),
+            (_, None, None) => Outcome::Alike,
+            (_, None, Some(_)) => Outcome::Differs("it is here alone".to_owned()),
+            (_, Some(text), None) => self.servers.create(&path, &json!({ "policy": text })).await?,
+            (_, Some(text), Some(here)) if text.trim() == here.policy.trim() => Outcome::Alike,
+            (_, Some(_), Some(_)) => Outcome::Differs("it has another text here".to_owned()),
+        };
+        let rules = Some(rules);
+        Ok(CopiedPolicy { outcome, rules })
+    }
+
+    /// Compares the `default` policies rule by rule, since their texts differ even where no one changed them.
+    pub(super) async fn compare_default(&self, report: &mut Report) -> Result<DefaultPolicy, ClientError> {
+        let path = format!("{POLICIES}/{DEFAULT}");
+        let outline = |text: &str| Policy::parse(text).map(|policy| policy.outline());
+        let here: Option<PolicyText> = self.servers.here.read(&path).await?;
+        let mut default = DefaultPolicy {
+            rules: here
+                .and_then(|here| outline(&here.policy).ok())
+                .unwrap_or_default(),
+            ..DefaultPolicy::default()
+        };
+        let there = match self.servers.there.read::<PolicyText>(&path).await {
+            Ok(Some(there)) => outline(&self.accessors.rewrite(&there.policy)),
+            Ok(None) => return Ok(default),
+            Err(ClientError::Denied(_)) => {
+                report.note("The policy \"default\" was not compared: the token may not read it there.");
+                return Ok(default);
+            }
+            Err(error) => return Err(error),
+        };
+        let lost = match there {
+            Ok(there) => {
+                let is_stock = |rule: &RuleOutline| {
+                    !rule.is_restrictive && STOCK_DEFAULT_PATHS.contains(&rule.path.as_str())
+                };
+                let gained = default
+                    .rules
+                    .iter()
+                    .filter(|rule| !there.contains(rule) && !rule.capabilities.is_empty());
+                default.gained = gained
+                    .filter(|rule| !is_stock(rule))
+                    .map(|rule| rule.path.clone())
+                    .collect();
+                let lost = there
+                    .into_iter()
+                    .filter(|rule| !default.rules.contains(rule) && !is_stock(rule));
+                default.lost = lost.collect();
+                let paths: Vec<&str> = default.lost.iter().map(|rule| rule.path.as_str()).collect();
+                paths.join(", ")
+            }
+            Err(error) => {
+                default.is_unparsable = true;
+                error.to_string()
+            }
+        };
+        if !lost.is_empty() {
+            report.note(format!(
+                "The policy \"default\" has another text there, and is not copied. These rules are missing here: {lost}"
+            ));
+        }
+        Ok(default)
+    }
+}

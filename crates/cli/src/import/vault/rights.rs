@@ -1,0 +1,426 @@
+//! Copies AppRole mounts, then policies, then roles, as far as the token may see them.
+//!
+//! Invariant: no role is created that grants more here than at the source, and an existing one that does is reported as
+//! a difference. Where the token cannot read enough to check this, the report says so.
+
+use super::{
+    super::{
+        into::changed,
+        report::{Imported, Outcome, Report},
+    },
+    accessors::AccessorMap,
+    here::Here,
+    identity::{EntityLookup, depends_on_entity, loss_may_grant_more},
+    policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier},
+    server::{Server, path_of, warnings_of},
+};
+use crate::Failure;
+use conclave_client::ClientError;
+use conclave_vault::policy::RuleOutline;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities: the token needs `update` on identity/lookup/entity and \
+    `read` on identity/group/id/* there. A role whose entity is disabled or has a restricting policy grants more here.";
+
+pub(super) async fn copy(
+    there: &Server,
+    here: &Here,
+    is_dry_run: bool,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    let servers = Servers {
+        there,
+        here: &here.server,
+        is_dry_run,
+    };
+    let (mounts, accessors) = servers.prepare_mounts(report).await?;
+    let mut policies = PolicyCopier::new(servers, accessors);
+    policies.copy_all(report).await?;
+    let mut roles = RoleCopier {
+        servers,
+        default: policies.compare_default(report).await?,
+        policies,
+        entities_there: EntityLookup::new(there),
+        entities_here: EntityLookup::new(&here.server),
+        are_entities_unchecked: false,
+        is_default_used: false,
+        reduced_roles: Vec::new(),
+    };
+    roles.copy_all(&mounts, report).await
+}
+
+/// The source and the destination.
+#[derive(Clone, Copy)]
+pub(super) struct Servers<'a> {
+    pub(super) there: &'a Server,
+    pub(super) here: &'a Server,
+    is_dry_run: bool,
+}
+
+/// An AppRole mount whose roles can be copied.
+struct AppRoleMount {
+    name: String,
+    /// The URL path of its roles.
+    folder: String,
+    roles: Vec<String>,
+    accessor_there: String,
+    /// `None` in a dry run that would create it.
+    accessor_here: Option<String>,
+}
+
+struct RoleCopier<'a> {
+    servers: Servers<'a>,
+    policies: PolicyCopier<'a>,
+    default: DefaultPolicy,
+    entities_there: EntityLookup<'a>,
+    entities_here: EntityLookup<'a>,
+    are_entities_unchecked: bool,
+    is_default_used: bool,
+    /// Roles that lose permissions with their entity.
+    reduced_roles: Vec<String>,
+}
+
+/// For how many seconds tokens live that are given at a mount, where a role does not say it, and at most.
+#[derive(Deserialize, Serialize, Clone, Copy, PartialEq, Eq, Default)]
+struct Lifetimes {
+    default_lease_ttl: u64,
+    max_lease_ttl: u64,
+}
+
+impl Servers<'_> {
+    /// Creates the AppRole mounts that have roles, and pairs the auth mounts that have the same path and type on both servers.
+    async fn prepare_mounts(&self, report: &mut Report) -> Result<(Vec<AppRoleMount>, AccessorMap), Failure> {
+        let (mounts_there, _) = self.there.all_mounts().await?;
+        let accessor = |mounted: &Value| mounted["accessor"].as_str().unwrap_or_default().to_owned();
+        let mut approle_mounts = Vec::new();
+        for (mount, there) in mounts_there
+            .auth
+            .iter()
+            .filter(|(_, mounted)| mounted["type"] == "approle")
+        {
+            let mount = mount.trim_end_matches('/');
+            let folder = path_of(mount).map(|path| format!("auth/{path}/role"));
+            let roles = match &folder {
+                Some(folder) => self.there.names(folder).await?,
+                None => None,
+            };
+            let (Some(folder), Some(roles)) = (folder, roles) else {
+                report.note(format!(
+                    "Roles of auth/{mount} were left out: the token may not list them there."
+                ));
+                continue;
+            };
+            if roles.is_empty() {
+                report.note(format!("auth/{mount} was left out: it has no roles."));
+            } else if self.make_method(mount, there, report).await? {
+                approle_mounts.push(AppRoleMount {
+                    name: mount.to_owned(),
+                    folder,
+                    roles,
+                    accessor_there: accessor(there),
+                    accessor_here: None,
+                });
+            }
+        }
+        let mounts_here = self.here.mounts().await?;
+        let mut accessors = AccessorMap::default();
+        for mount in &mut approle_mounts {
+            mount.accessor_here = mounts_here.auth.get(&format!("{}/", mount.name)).map(accessor);
+            // Stays where a dry run has not created the mount.
+            accessors.insert(&mount.accessor_there, &mount.accessor_there);
+        }
+        for (path, there) in &mounts_there.auth {
+            if let Some(here) = mounts_here
+                .auth
+                .get(path)
+                .filter(|here| here["type"] == there["type"])
+            {
+                accessors.insert(&accessor(there), &accessor(here));
+            }
+        }
+        Ok((approle_mounts, accessors))
+    }
+
+    /// Sees to it that one can log in there by AppRole, and that tokens live no longer than there. False: that is not so.
+    async fn make_method(&self, mount: &str, there: &Value, report: &mut Report) -> Result<bool, Failure> {
+        let mounts = self.here.mounts().await?;
+        let (name, path) = (format!("auth/{mount}"), path_of(mount).unwrap_or_default());
+        let here = mounts.auth.get(&format!("{mount}/"));
+        let outcome = match here {
+            Some(mounted) if mounted["type"] != "approle" => {
+                Outcome::Differs("another way to log in lies there".to_owned())
+            }
+            _ => match self.lifetimes(&path, there, here).await? {
+                (there, None) => {
+                    let wanted = json!({"type": "approle", "config": there});
+                    self.create(&format!("sys/auth/{path}"), &wanted).await?
+                }
+                (there, Some(here)) if there == here => return Ok(true),
+                (there, Some(_)) => Outcome::Differs(format!(
+                    "tokens live for other times here, so that its roles stay out: there it has default_lease_ttl={} \
+                     max_lease_ttl={}",
+                    there.default_lease_ttl, there.max_lease_ttl
+                )),
+            },
+        };
+        let is_there = outcome == Outcome::Copied;
+        report.tell(&Imported::other("login", name, outcome))?;
+        Ok(is_there)
+    }
+
+    /// Those of a mount there, and of the same one here. What a server sets for all its mounts is among them, if the token may
+    /// see it.
+    async fn lifetimes(
+        &self,
+        path: &str,
+        there: &Value,
+        here: Option<&Value>,
+    ) -> Result<(Lifetimes, Option<Lifetimes>), ClientError> {
+        let in_force = format!("sys/mounts/auth/{path}/tune");
+        match self.there.read(&in_force).await {
+            Ok(Some(there)) if here.is_none() => Ok((there, None)),
+            Ok(Some(there)) => Ok((there, self.here.read(&in_force).await?)),
+            Ok(None) | Err(ClientError::Denied(_)) => Ok((Lifetimes::said(there), here.map(Lifetimes::said))),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes an object that does not exist here yet. It differs if the destination ignores a field that has a value.
+    pub(super) async fn create(&self, path: &str, body: &Value) -> Result<Outcome, ClientError> {
+        if self.is_dry_run {
+            return Ok(Outcome::Copied);
+        }
+        let warnings = match self.here.write(path, body).await {
+            Ok(response) => warnings_of(&response),
+            Err(ClientError::Invalid(reason)) => return Ok(Outcome::Refused(reason)),
+            Err(error) => return Err(error),
+        };
+        let lists = warnings
+            .iter()
+            .filter_map(|warning| warning.split_once("unrecognized parameters: ["));
+        let ignored = lists.flat_map(|(_, list)| list.trim_end_matches(']').split(' '));
+        let ignored: Vec<&str> = ignored.filter(|field| !is_same(&body[*field], None)).collect();
+        Ok(match ignored[..] {
+            [] => Outcome::Copied,
+            _ => Outcome::Differs(format!(
+                "it was copied without these unsupported fields: {}",
+                ignored.join(", ")
+            )),
+        })
+    }
+}
+
+impl RoleCopier<'_> {
+    async fn copy_all(&mut self, mounts: &[AppRoleMount], report: &mut Report) -> Result<(), Failure> {
+        let mut has_copied = false;
+        for mount in mounts {
+            for role in &mount.roles {
+                let name = format!("auth/{}/{role}", mount.name);
+                let outcome = match path_of(role) {
+                    Some(path) => {
+                        self.copy(mount, &name, &format!("{}/{path}", mount.folder))
+                            .await?
+                    }
+                    None => Outcome::Refused("no path leads to it".to_owned()),
+                };
+                has_copied |= outcome == Outcome::Copied;
+                report.tell(&Imported::other("role", name, outcome))?;
+            }
+        }
+        if self.is_default_used && !self.default.gained.is_empty() {
+            let reason = format!(
+                "it grants more here, on {}; write the source's text here",
+                self.default.gained.join(", ")
+            );
+            report.tell(&Imported::other("policy", DEFAULT, Outcome::Differs(reason)))?;
+        }
+        report.not_copied(
+            "permissions that these roles get from an entity or a group",
+            std::mem::take(&mut self.reduced_roles),
+        );
+        if self.are_entities_unchecked {
+            report.note(ENTITIES_UNCHECKED);
+        }
+        if has_copied {
+            report.note("Roles keep their role-ids. Secret-ids no server shows: make new ones.");
+        }
+        Ok(())
+    }
+
+    async fn copy(&mut self, mount: &AppRoleMount, name: &str, path: &str) -> Result<Outcome, ClientError> {
+        let mut there = match read_role(self.servers.there, path).await {
+            Ok(Some(role)) => role,
+            Ok(None) => return Ok(changed()),
+            Err(ClientError::Denied(_)) => return Ok(Outcome::Unreadable),
+            Err(error) => return Err(error),
+        };
+        let here = match read_role(self.servers.here, path).await {
+            // A dry run has not created the mount.
+            Err(ClientError::NotFound(_)) => None,
+            found => found?,
+        };
+        let obstacle = self.may_grant_more(mount, name, &there).await?;
+        let here = match (here, obstacle) {
+            (None, Some(reason)) => return Ok(Outcome::Refused(reason)),
+            (Some(_), Some(reason)) => {
+                return Ok(Outcome::Differs(format!("it may grant more here: {reason}")));
+            }
+            (None, None) => {
+                there.retain(|_, value| !value.is_null());
+                return self.servers.create(path, &there.into()).await;
+            }
+            (Some(here), None) => here,
+        };
+        let others: Vec<&str> = here
+            .iter()
+            .filter(|(field, value)| !is_same(value, there.get(*field)))
+            .map(|(field, _)| field.as_str())
+            .collect();
+        Ok(match others.as_slice() {
+            [] => Outcome::Alike,
+            others => Outcome::Differs(format!("it has another {} here", others.join(", "))),
+        })
+    }
+
+    /// Why a token of this role may have a permission here that it lacks at the source.
+    async fn may_grant_more(
+        &mut self,
+        mount: &AppRoleMount,
+        name: &str,
+        role: &Map<String, Value>,
+    ) -> Result<Option<String>, ClientError> {
+        // The second is what older servers call them.
+        let named = ["token_policies", "policies"].map(|field| role.get(field).and_then(Value::as_array));
+        let named: Vec<&str> = named
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(Value::as_str)
+            .collect();
+        let mut own_rules = Vec::new();
+        for name in named.iter().filter(|name| !BUILT_IN.contains(name)) {
+            let policy = self.policies.copy(name).await?;
+            if !matches!(policy.outcome, Outcome::Alike | Outcome::Copied) {
+                return Ok(Some(format!(
+                    "policy {name:?} is not here as it is there, and the role names it"
+                )));
+            }
+            own_rules.extend(policy.rules.iter().flatten().cloned());
+        }
+        let mut rules = own_rules.clone();
+        if named.contains(&DEFAULT) || role.get("token_no_default_policy") != Some(&Value::Bool(true)) {
+            self.is_default_used = true;
+            rules.extend(self.default.rules.iter().cloned());
+            if self.default.is_unparsable
+                || self
+                    .default
+                    .lost
+                    .iter()
+                    .any(|lost| loss_may_grant_more(lost, &rules))
+            {
+                return Ok(Some(
+                    "the policy \"default\" restricts it there; write the same text here".to_owned(),
+                ));
+            }
+        }
+        let role_id = role.get("role_id").and_then(Value::as_str).unwrap_or_default();
+        self.loses_restriction_with_entity(mount, name, role_id, &own_rules, &rules)
+            .await
+    }
+
+    /// `own_rules` are those of the policies that the role names, and `rules` also those of `default`.
+    async fn loses_restriction_with_entity(
+        &mut self,
+        mount: &AppRoleMount,
+        name: &str,
+        role_id: &str,
+        own_rules: &[RuleOutline],
+        rules: &[RuleOutline],
+    ) -> Result<Option<String>, ClientError> {
+        let templated = || {
+            own_rules
+                .iter()
+                .filter(|rule| depends_on_entity(rule, &mount.accessor_there))
+        };
+        let templated_restriction = templated()
+            .find(|rule| loss_may_grant_more(rule, rules))
+            .map(|rule| {
+                format!(
+                    "the rule for {:?} restricts it by its entity, which is not copied",
+                    rule.path
+                )
+            });
+        let there = match self.entities_there.find(&mount.accessor_there, role_id).await {
+            Ok(Some(entity)) => entity,
+            Ok(None) => return Ok(None),
+            Err(ClientError::Denied(_) | ClientError::NotFound(_)) => {
+                self.are_entities_unchecked = true;
+                return Ok(templated_restriction);
+            }
+            Err(ClientError::Invalid(reason)) => {
+                return Ok(Some(format!("its entity cannot be checked: {reason}")));
+            }
+            Err(error) => return Err(error),
+        };
+        let here = match &mount.accessor_here {
+            Some(accessor) => self.entities_here.find(accessor, role_id).await?,
+            None => None,
+        };
+        const REMEDY: &str = "create its entity, alias and groups here, and import again";
+        if there.is_disabled && !here.as_ref().is_some_and(|here| here.is_disabled) {
+            return Ok(Some(format!("its entity is disabled there; {REMEDY}")));
+        }
+        if templated_restriction.is_some() {
+            return Ok(templated_restriction);
+        }
+        let mut is_reduced = templated().next().is_some();
+        let is_lost = |policy: &&String| {
+            *policy != DEFAULT && !here.as_ref().is_some_and(|here| here.policies.contains(*policy))
+        };
+        for policy in there.policies.iter().filter(is_lost) {
+            let lost = self.policies.copy(policy).await?.rules.as_ref();
+            if lost.is_none_or(|lost| lost.iter().any(|lost| loss_may_grant_more(lost, rules))) {
+                return Ok(Some(format!(
+                    "the policy {policy:?} of its entity or groups restricts it there; {REMEDY}"
+                )));
+            }
+            is_reduced = true;
+        }
+        if is_reduced {
+            self.reduced_roles.push(name.to_owned());
+        }
+        Ok(None)
+    }
+}
+
+impl Lifetimes {
+    /// As a list of mounts has them: 0 stands for what the server sets for all.
+    fn said(mounted: &Value) -> Self {
+        Self::deserialize(&mounted["config"]).unwrap_or_default()
+    }
+}
+
+/// A role with its id, by which programs name it.
+async fn read_role(server: &Server, path: &str) -> Result<Option<Map<String, Value>>, ClientError> {
+    let Some(mut role) = server.read::<Map<String, Value>>(path).await? else {
+        return Ok(None);
+    };
+    let id: Option<Map<String, Value>> = server.read(&format!("{path}/role-id")).await?;
+    role.extend(id.into_iter().flatten());
+    Ok(Some(role))
+}
+
+/// Nothing is said in several ways.
+fn is_same(here: &Value, there: Option<&Value>) -> bool {
+    let there = there.unwrap_or(&Value::Null);
+    let says_nothing = |value: &Value| match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::String(text) => matches!(text.as_str(), "" | "default"),
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::Array(list) => list.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+        Value::Bool(true) => false,
+    };
+    here == there || says_nothing(here) && says_nothing(there)
+}

@@ -1,0 +1,213 @@
+//! Vault's API, as a server of Vault's or OpenBao's speaks it, and as our cluster does.
+
+use crate::Failure;
+use conclave_client::{ClientError, KeyedAnswer, KeyedClient};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::StatusCode;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Map, Value};
+
+/// One namespace of a server, for who holds a token.
+#[derive(Clone)]
+pub(super) struct Server(KeyedClient);
+
+/// What lies around every answer.
+#[derive(Deserialize)]
+struct Envelope<T> {
+    data: T,
+}
+
+/// What is mounted where the token may do anything, by its path.
+#[derive(Deserialize)]
+pub(super) struct Mounts {
+    /// Stores and other engines.
+    #[serde(default)]
+    pub(super) secret: Map<String, Value>,
+    /// Ways to log in.
+    #[serde(default)]
+    pub(super) auth: Map<String, Value>,
+}
+
+/// Some names of a folder, in order.
+#[derive(PartialEq, Debug)]
+pub(super) struct Page {
+    pub(super) names: Vec<String>,
+    /// Behind which the next page begins, if there is one.
+    pub(super) last: Option<String>,
+}
+
+/// So many names are asked for at once.
+const PAGE_NAMES: usize = 2_000;
+
+impl Server {
+    pub(super) fn new(http: KeyedClient, token: &str, namespace: &str) -> Result<Self, Failure> {
+        let unfit = |what: &str| {
+            Failure::Usage(format!(
+                "the {what} cannot be sent: it has characters that none has"
+            ))
+        };
+        let http = http
+            .presenting("x-vault-token", token)
+            .ok_or_else(|| unfit("token"))?;
+        match namespace.trim_matches('/') {
+            "" => Ok(Self(http)),
+            namespace => {
+                let http = http.presenting("x-vault-namespace", namespace);
+                Ok(Self(http.ok_or_else(|| unfit("namespace"))?))
+            }
+        }
+    }
+
+    /// Asks for a path, whatever the answer says.
+    pub(super) async fn get(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
+        self.0.get(&format!("/v1/{path}")).await
+    }
+
+    /// What lies at a path. `None`: nothing does.
+    pub(super) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, ClientError> {
+        let answer = self.get(path).await?;
+        if answer.status == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        match answer.expect() {
+            Ok(Envelope { data }) => Ok(Some(data)),
+            Err(ClientError::Other(reason)) => Err(ClientError::Other(format!("{path}: {reason}"))),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Names below a path, behind one of them.
+    pub(super) async fn list(&self, path: &str, after: &str) -> Result<Page, ClientError> {
+        #[derive(Deserialize)]
+        struct Keys {
+            /// Missing from an empty list that comes with a warning, as Vault's about the unknown `limit`.
+            #[serde(default)]
+            keys: Vec<String>,
+        }
+        let behind = match after {
+            "" => String::new(),
+            after => format!("&after={}", utf8_percent_encode(after, NON_ALPHANUMERIC)),
+        };
+        let path = format!("{path}?list=true&limit={PAGE_NAMES}{behind}");
+        let found: Option<Keys> = self.read(&path).await?;
+        let names = found.map(|found| found.keys).unwrap_or_default();
+        Ok(Page::new(names, after, PAGE_NAMES))
+    }
+
+    /// All names below a path. `None`: the token may not list them.
+    pub(super) async fn names(&self, path: &str) -> Result<Option<Vec<String>>, ClientError> {
+        let (mut all, mut after) = (Vec::new(), Some(String::new()));
+        while let Some(last) = after {
+            let page = match self.list(path, &last).await {
+                Err(ClientError::Denied(_)) => return Ok(None),
+                page => page?,
+            };
+            all.extend(page.names);
+            after = page.last;
+        }
+        Ok(Some(all))
+    }
+
+    /// All mounts, and true; or, without permission to read the mount tables, those that the token has access to, and false.
+    pub(super) async fn all_mounts(&self) -> Result<(Mounts, bool), ClientError> {
+        let table = async |path: &str| match self.read(path).await {
+            Err(ClientError::Denied(_)) => Ok(None),
+            table => table,
+        };
+        match (table("sys/mounts").await?, table("sys/auth").await?) {
+            (Some(secret), Some(auth)) => Ok((Mounts { secret, auth }, true)),
+            _ => Ok((self.mounts().await?, false)),
+        }
+    }
+
+    /// Writes to a path.
+    pub(super) async fn write(&self, path: &str, body: &impl Serialize) -> Result<KeyedAnswer, ClientError> {
+        let answer = self.0.post(&format!("/v1/{path}"), body).await?;
+        match answer.status.is_success() {
+            true => Ok(answer),
+            false => Err(answer.refusal()),
+        }
+    }
+
+    /// What is mounted in the namespace.
+    pub(super) async fn mounts(&self) -> Result<Mounts, ClientError> {
+        let mounts: Option<Mounts> = self.read("sys/internal/ui/mounts").await?;
+        mounts.ok_or_else(|| ClientError::NotFound("there is no such namespace".to_owned()))
+    }
+}
+
+impl Page {
+    /// What a server answered that was asked for so many names behind one. HashiCorp's knows no pages, and gives all each time.
+    fn new(mut names: Vec<String>, after: &str, most: usize) -> Self {
+        let given = names.len();
+        names.retain(|name| name.as_str() > after);
+        let may_have_more = given == most && names.len() == given;
+        Self {
+            last: names.last().filter(|_| may_have_more).cloned(),
+            names,
+        }
+    }
+}
+
+/// The warnings in the response to a write, which may have no body.
+pub(super) fn warnings_of(response: &KeyedAnswer) -> Vec<String> {
+    #[derive(Deserialize)]
+    struct Response {
+        warnings: Vec<String>,
+    }
+    response
+        .read()
+        .map(|Response { warnings }| warnings)
+        .unwrap_or_default()
+}
+
+/// What stands in a path as it is.
+const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~')
+    .remove(b'/');
+
+/// A name as a part of a path. `None`: none leads to it, for others would be asked for.
+pub(super) fn path_of(name: &str) -> Option<String> {
+    let parts = name.strip_suffix('/').unwrap_or(name).split('/');
+    let is_plain = parts.into_iter().all(|part| !matches!(part, "" | "." | ".."));
+    (is_plain || name.is_empty()).then(|| utf8_percent_encode(name, PLAIN).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_ends_whether_or_not_the_server_knows_pages() {
+        let page = |given: &[&str], after: &str| {
+            let given = given.iter().map(|name| (*name).to_owned()).collect();
+            let Page { names, last } = Page::new(given, after, 3);
+            (names.join(" "), last)
+        };
+        let more = |last: &str| Some(last.to_owned());
+        assert_eq!(page(&["a", "a/", "b"], ""), ("a a/ b".to_owned(), more("b")));
+        assert_eq!(page(&["c", "d"], "b"), ("c d".to_owned(), None));
+        assert_eq!(page(&[], "d"), (String::new(), None));
+        // All, each time.
+        assert_eq!(page(&["a", "b", "c", "d"], ""), ("a b c d".to_owned(), None));
+        assert_eq!(page(&["a", "b", "c"], "c"), (String::new(), None));
+    }
+
+    #[test]
+    fn names_are_written_so_that_the_server_reads_them() {
+        for (name, path) in [
+            ("app/api key", Some("app/api%20key")),
+            ("a?b#c%d", Some("a%3Fb%23c%25d")),
+            ("ü/", Some("%C3%BC/")),
+            ("", Some("")),
+            ("a/../b", None),
+            ("a//b", None),
+            ("./a", None),
+        ] {
+            assert_eq!(path_of(name).as_deref(), path, "{name}");
+        }
+    }
+}

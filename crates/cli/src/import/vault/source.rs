@@ -1,0 +1,355 @@
+//! A key/value store of another server: its names, what is said of them, and their values.
+
+use super::{
+    super::{
+        into::{self, Destination, Halt, changed, of_server},
+        report::{Imported, Outcome},
+    },
+    here::full_path,
+    server::{Page, Server, path_of},
+    undelete::Undeletions,
+};
+use conclave_client::ClientError;
+use conclave_proto::messages::{AboutSecret, ImportSecret, ImportVersion, InBase64, OnEnd, StateThere};
+use conclave_types::{object::Object, plaintext::Plaintext};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+
+/// The store.
+pub(super) struct Source {
+    pub(super) server: Server,
+    /// Its path in its namespace, as a part of a URL, without a slash at its end.
+    pub(super) path: String,
+    /// What tells it from every other store, also of other servers, and stays when it or its server moves.
+    id: String,
+    /// Whether it keeps versions.
+    pub(super) has_versions: bool,
+    /// `None`: the token may not read them.
+    pub(super) rules: Option<Rules>,
+    /// Whether the token may ask about itself, as almost all may: so it shows when it lives no longer.
+    knows_itself: bool,
+    /// Where deleted versions are copied with their values.
+    pub(super) undeletions: Option<Undeletions>,
+}
+
+/// What holds for its secrets that say nothing themselves.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Rules {
+    pub(super) max_versions: u32,
+    pub(super) cas_required: bool,
+    pub(super) delete_version_after: String,
+}
+
+/// What is said of a secret.
+#[derive(Deserialize)]
+struct Metadata {
+    current_version: u32,
+    versions: Option<BTreeMap<u32, Version>>,
+    #[serde(flatten)]
+    rules: Rules,
+    custom_metadata: Option<BTreeMap<String, String>>,
+    #[serde(default)]
+    current_metadata_version: u64,
+    #[serde(default)]
+    metadata_cas_required: bool,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    created_time: String,
+    /// Empty where it is not deleted, and will not be by itself.
+    deletion_time: String,
+    destroyed: bool,
+}
+
+/// So many versions are kept where nobody says how many.
+const KEPT_BY_DEFAULT: u32 = 10;
+/// What stands for the time at which a value was written whose server tells none.
+const UNNUMBERED: &str = "kv version 1";
+
+impl Source {
+    /// Finds a store in the server's namespace.
+    pub(super) async fn open(server: Server, namespace: &str, mount: &str) -> Result<Self, ClientError> {
+        let name = mount.trim_matches('/');
+        let mounts = server.mounts().await?;
+        let Some(mounted) = mounts.secret.get(&format!("{name}/")) else {
+            let reason = format!("the server shows no mount {name:?} to this token");
+            return Err(ClientError::NotFound(reason));
+        };
+        let engine = mounted["type"].as_str().unwrap_or_default();
+        // What version 1 was called at first.
+        if !matches!(engine, "kv" | "generic") {
+            let reason = format!("{name:?} is no key/value store there, but of the type {engine:?}");
+            return Err(ClientError::Invalid(reason));
+        }
+        let unspeakable = || ClientError::Invalid(format!("no path leads to a mount {name:?}"));
+        let mut source = Self {
+            path: path_of(name).ok_or_else(unspeakable)?,
+            id: match mounted["accessor"].as_str() {
+                None | Some("") => full_path(namespace, name),
+                Some(accessor) => accessor.to_owned(),
+            },
+            has_versions: mounted["options"]["version"] == "2",
+            rules: Some(Rules::default()),
+            knows_itself: is_living(&server).await?,
+            undeletions: None,
+            server,
+        };
+        if source.has_versions {
+            source.rules = match source.server.read(&format!("{}/config", source.path)).await {
+                Ok(rules) => Some(rules.unwrap_or_default()),
+                Err(ClientError::Denied(_)) => None,
+                Err(error) => return Err(error),
+            };
+        }
+        Ok(source)
+    }
+
+    /// What lies in a folder, behind one of the names there. `None`: the token may not list it.
+    pub(super) async fn list(&self, folder: &str, after: &str) -> Result<Option<Page>, ClientError> {
+        let Some(folder) = path_of(folder) else {
+            return Ok(None);
+        };
+        let metadata = if self.has_versions { "metadata/" } else { "" };
+        let path = format!("{}/{metadata}{folder}", self.path);
+        match self.server.list(&path, after).await {
+            Err(ClientError::Denied(_)) => self.check_token().await.map(|()| None),
+            page => page.map(Some),
+        }
+    }
+
+    /// Goes on only while the token lives: else all would seem to be hidden from now on.
+    async fn check_token(&self) -> Result<(), ClientError> {
+        if self.knows_itself && !is_living(&self.server).await? {
+            return Err(ClientError::Denied("the token lives no longer there".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Copies one secret.
+    pub(super) async fn copy(&self, name: &str, to: &Destination) -> Result<Imported, ClientError> {
+        let Some(path) = path_of(name) else {
+            let reason = "no path leads to it".to_owned();
+            return Ok(Imported::secret(name, Outcome::Refused(reason)));
+        };
+        let found = match self.has_versions {
+            true => self.metadata(name, &path).await,
+            false => Ok(self.only_version(name)),
+        };
+        let secret = match found {
+            Ok(secret) => secret,
+            Err(Halt::Secret(outcome)) => {
+                if outcome == Outcome::Unreadable {
+                    self.check_token().await?;
+                }
+                return Ok(Imported::secret(name, outcome));
+            }
+            Err(Halt::All(error)) => return Err(error),
+        };
+        let deleted = secret.versions.iter();
+        let deleted = deleted.filter(|version| version.state == StateThere::Recoverable);
+        let deleted: Vec<u32> = deleted.filter_map(|version| version.version).collect();
+        let read = async |version: u32| {
+            if !self.has_versions {
+                return self.value(&format!("{}/{path}", self.path)).await;
+            }
+            let path = format!("{}/data/{path}?version={version}", self.path);
+            let value = match &self.undeletions {
+                Some(undeletions) if deleted.contains(&version) => {
+                    self.while_undeleted(undeletions, name, version, self.value(&path))
+                        .await
+                }
+                _ => self.value(&path).await,
+            };
+            value.map_err(|halt| match halt {
+                Halt::Secret(Outcome::Refused(reason)) => {
+                    Halt::Secret(Outcome::Refused(format!("version {version}: {reason}")))
+                }
+                halt => halt,
+            })
+        };
+        let imported = to.copy(secret, read).await?;
+        if imported.outcome == Outcome::Unreadable {
+            self.check_token().await?;
+        }
+        Ok(imported)
+    }
+
+    async fn metadata(&self, name: &str, path: &str) -> Result<ImportSecret<InBase64>, Halt> {
+        let found = self.server.read(&format!("{}/metadata/{path}", self.path)).await;
+        let metadata: Metadata = found.map_err(of_server)?.ok_or_else(|| Halt::Secret(changed()))?;
+        let now = Timestamp::now();
+        let versions = metadata.versions.iter().flatten();
+        Ok(ImportSecret {
+            active: Some(metadata.current_version).filter(|version| *version > 0),
+            about: self.about(&metadata),
+            versions: versions
+                .map(|(number, version)| self.found(*number, version, now))
+                .collect(),
+            ..self.named(name)
+        })
+    }
+
+    fn found(&self, number: u32, version: &Version, now: Timestamp) -> ImportVersion<InBase64> {
+        let mut found = version.found(number, now);
+        if found.state == StateThere::Deleted && self.undeletions.is_some() {
+            found.state = StateThere::Recoverable;
+        }
+        found
+    }
+
+    fn about(&self, metadata: &Metadata) -> AboutSecret {
+        let said = |number: u32| Some(number).filter(|number| *number > 0);
+        let rules = &metadata.rules;
+        let lifetime_ms = duration_ms(&rules.delete_version_after);
+        AboutSecret {
+            custom: metadata.custom_metadata.clone().unwrap_or_default(),
+            changes: metadata.current_metadata_version,
+            metadata_check_and_set_required: metadata.metadata_cas_required,
+            keep_versions: said(rules.max_versions),
+            keep_versions_in_force: kept(rules, self.rules.as_ref()),
+            check_and_set_required: rules.cas_required,
+            on_end: match lifetime_ms {
+                Some(_) => OnEnd::Delete,
+                None => OnEnd::Disable,
+            },
+            lifetime_ms,
+            ..AboutSecret::default()
+        }
+    }
+
+    /// A secret of a store without versions. When its value was written nobody says there, so it is read each time.
+    fn only_version(&self, name: &str) -> ImportSecret<InBase64> {
+        ImportSecret {
+            about: AboutSecret {
+                keep_versions_in_force: Some(1),
+                ..AboutSecret::default()
+            },
+            versions: vec![ImportVersion {
+                version: None,
+                ..into::version(1, UNNUMBERED, StateThere::Enabled)
+            }],
+            ..self.named(name)
+        }
+    }
+
+    fn named(&self, name: &str) -> ImportSecret<InBase64> {
+        ImportSecret {
+            mount: String::new(),
+            secret: name.to_owned(),
+            source: self.id.clone(),
+            active: None,
+            about: AboutSecret::default(),
+            versions: Vec::new(),
+            dry_run: false,
+        }
+    }
+
+    /// The value at a path, which was listed as one that can be read.
+    async fn value(&self, path: &str) -> Result<Plaintext, Halt> {
+        #[derive(Deserialize)]
+        struct Found<'a> {
+            #[serde(borrow)]
+            data: Option<&'a RawValue>,
+        }
+        let answer = self.server.get(path).await.map_err(of_server)?;
+        if !answer.status.is_success() {
+            return Err(of_server(answer.refusal()));
+        }
+        let mut found: Found<'_> = answer.read().map_err(of_server)?;
+        if self.has_versions
+            && let Some(around) = found.data
+        {
+            let unclear = |_| Halt::Secret(Outcome::Refused("its value cannot be understood".to_owned()));
+            found = serde_json::from_str(around.get()).map_err(unclear)?;
+        }
+        // Some servers keep versions without any data.
+        let data = found.data.map_or("{}", RawValue::get);
+        let object = Object::parse(data.as_bytes());
+        let object = object.map_err(|error| Halt::Secret(Outcome::Refused(error.to_string())))?;
+        Ok(object.into_value())
+    }
+}
+
+impl Version {
+    fn found(&self, number: u32, now: Timestamp) -> ImportVersion<InBase64> {
+        let ends: Option<Timestamp> = self.deletion_time.parse().ok();
+        let state = match ends {
+            _ if self.destroyed => StateThere::Destroyed,
+            Some(ends) if ends <= now => StateThere::Deleted,
+            _ => StateThere::Enabled,
+        };
+        let ends = ends.filter(|_| state == StateThere::Enabled);
+        ImportVersion {
+            expires_ms: ends.and_then(|ends| u64::try_from(ends.as_millisecond()).ok()),
+            on_end: OnEnd::Delete,
+            ..into::version(number, &self.created_time, state)
+        }
+    }
+}
+
+/// How many versions a secret keeps in its store: the greater number counts. `None`: nobody knows, so none is to go here.
+fn kept(own: &Rules, store: Option<&Rules>) -> Option<u32> {
+    Some(match own.max_versions.max(store?.max_versions) {
+        0 => KEPT_BY_DEFAULT,
+        said => said,
+    })
+}
+
+/// Whether the token may ask about itself.
+async fn is_living(server: &Server) -> Result<bool, ClientError> {
+    Ok(server.get("auth/token/lookup-self").await?.status.is_success())
+}
+
+/// As Go writes it. `None`: no time at all.
+fn duration_ms(text: &str) -> Option<u64> {
+    let duration: SignedDuration = text.parse().ok()?;
+    u64::try_from(duration.as_millis()).ok().filter(|ms| *ms > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_greater_number_of_versions_is_kept_and_all_where_one_is_unknown() {
+        let rules = |max_versions| Rules {
+            max_versions,
+            ..Rules::default()
+        };
+        for (own, store, expected) in [(0, 0, 10), (3, 0, 3), (0, 3, 3), (3, 20, 20), (20, 3, 20)] {
+            assert_eq!(kept(&rules(own), Some(&rules(store))), Some(expected));
+            assert_eq!(kept(&rules(own), None), None);
+        }
+    }
+
+    #[test]
+    fn a_version_is_what_its_times_say() {
+        let now: Timestamp = "2026-06-01T00:00:00Z".parse().expect("a time");
+        let version = |deletion_time: &str, destroyed| Version {
+            created_time: "2026-01-01T00:00:00.123456789Z".to_owned(),
+            deletion_time: deletion_time.to_owned(),
+            destroyed,
+        };
+        for (deleted, destroyed, state, expires_ms) in [
+            ("", false, StateThere::Enabled, None),
+            ("2026-05-01T00:00:00Z", false, StateThere::Deleted, None),
+            ("2026-05-01T00:00:00Z", true, StateThere::Destroyed, None),
+            (
+                "2026-06-01T00:00:01.5Z",
+                false,
+                StateThere::Enabled,
+                Some(1_780_272_001_500),
+            ),
+        ] {
+            let found = version(deleted, destroyed).found(3, now);
+            assert_eq!((found.state, found.expires_ms), (state, expires_ms), "{deleted}");
+            assert_eq!(found.written, "2026-01-01T00:00:00.123456789Z");
+        }
+        assert_eq!(duration_ms("768h0m1.5s"), Some(2_764_801_500));
+        assert_eq!(duration_ms("0s"), None);
+    }
+}

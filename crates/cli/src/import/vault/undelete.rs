@@ -1,0 +1,234 @@
+//! Versions that are deleted there, with their values: each is undeleted, read, and deleted again before the next.
+//!
+//! Invariant: what is undeleted there has a file here before, and keeps it until it is deleted again. So whatever broke an import
+//! off, the next one with the same folder finds what it left, and deletes that first.
+
+use super::{
+    super::{
+        into::{Halt, of_server},
+        report::{Outcome, Report, listed},
+    },
+    server::path_of,
+    source::Source,
+};
+use crate::{
+    Failure,
+    new_file::NewFile,
+    output::{Format, Stream},
+};
+use conclave_client::ClientError;
+use conclave_files::text;
+use conclave_types::plaintext::Plaintext;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use sha2::{Digest, Sha256};
+use std::{
+    fs::{self, DirBuilder},
+    io::{self, Write},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+use tokio::task::spawn_blocking;
+
+/// The folder.
+#[derive(Clone)]
+pub(super) struct Undeletions {
+    folder: PathBuf,
+    store: String,
+}
+
+/// Versions of a secret that are undeleted now, or were to be.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct Undeleted {
+    /// In which store, with its server's address.
+    store: String,
+    secret: String,
+    versions: Vec<u32>,
+}
+
+const ENDING: &str = "undeleted";
+/// A secret has no more versions than would fit.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+impl Source {
+    /// From now on deleted versions are copied with their values. What an import that was broken off left undeleted is deleted
+    /// before.
+    pub(super) async fn copy_deleted(
+        &mut self,
+        undeletions: Undeletions,
+        is_dry_run: bool,
+        report: &mut Report,
+    ) -> Result<(), Failure> {
+        for left in undeletions.left()? {
+            if is_dry_run {
+                continue;
+            }
+            let (secret, versions) = (&left.secret, listed(&left.versions));
+            match self.change("delete", secret, &left.versions).await {
+                Ok(()) | Err(ClientError::NotFound(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+            undeletions.end(&left)?;
+            report.note(format!(
+                "{secret}: version {versions} was left undeleted there, and is deleted again."
+            ));
+        }
+        self.undeletions = Some(undeletions);
+        Ok(())
+    }
+
+    /// Undeletes a version for as long as it is read, unless the token may not delete it again.
+    pub(super) async fn while_undeleted(
+        &self,
+        undeletions: &Undeletions,
+        secret: &str,
+        version: u32,
+        read: impl Future<Output = Result<Plaintext, Halt>>,
+    ) -> Result<Plaintext, Halt> {
+        let refused = |error| match error {
+            ClientError::Denied(_) => {
+                let reason = "the token may not undelete it there, and delete it again";
+                Halt::Secret(Outcome::Refused(reason.to_owned()))
+            }
+            error => of_server(error),
+        };
+        let of_folder = |error: Failure| Halt::All(ClientError::Other(error.to_string()));
+        let versions = [version];
+        // It is deleted: nothing comes of it but whether it may.
+        let tried = self.change("delete", secret, &versions).await;
+        tried.map_err(refused)?;
+        let undeleted = undeletions.begin(secret, &versions).await.map_err(of_folder)?;
+        let value = match self.change("undelete", secret, &versions).await {
+            Ok(()) => read.await,
+            // It may have been done all the same.
+            Err(error) => Err(refused(error)),
+        };
+        if let Err(error) = self.change("delete", secret, &versions).await {
+            let reason = format!("{secret}: version {version} could not be deleted again: {error}");
+            return Err(Halt::All(ClientError::Unavailable(reason)));
+        }
+        undeletions.end(&undeleted).map_err(of_folder)?;
+        value
+    }
+
+    /// Deletes or undeletes versions.
+    async fn change(&self, verb: &str, secret: &str, versions: &[u32]) -> Result<(), ClientError> {
+        let path = path_of(secret).unwrap_or_default();
+        let path = format!("{}/{verb}/{path}", self.path);
+        let body = json!({"versions": versions});
+        self.server.write(&path, &body).await.map(drop)
+    }
+}
+
+impl Undeletions {
+    /// Of a store. The folder is made if it is not there.
+    pub(super) fn open(folder: &Path, store: String) -> Result<Self, Failure> {
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
+        made.map_err(|error| failed(folder, &error))?;
+        Ok(Self {
+            folder: folder.to_owned(),
+            store,
+        })
+    }
+
+    /// Names what is left undeleted, on standard error: standard output may be what failed.
+    pub(super) fn tell_left(&self, format: Format) -> Result<(), Failure> {
+        for left in self.left()? {
+            format.print_to(Stream::Error, &json!({"undeleted": left}), || {
+                let (secret, versions) = (&left.secret, listed(&left.versions));
+                format!(
+                    "{secret}: version {versions} is left undeleted there; the next import with the same --undelete deletes it"
+                )
+            })?;
+        }
+        Ok(())
+    }
+
+    /// What an import that was broken off left undeleted.
+    fn left(&self) -> Result<Vec<Undeleted>, Failure> {
+        let mut left = Vec::new();
+        for entry in fs::read_dir(&self.folder).map_err(|error| failed(&self.folder, &error))? {
+            let path = entry.map_err(|error| failed(&self.folder, &error))?.path();
+            if path.extension().is_none_or(|ending| ending != ENDING) {
+                continue;
+            }
+            let invalid = |reason: &str| Failure::Invalid(format!("{}: {reason}", path.display()));
+            let text =
+                text::read(&path, FILE_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;
+            let undeleted: Undeleted =
+                serde_json::from_str(&text).map_err(|_| invalid("no import that was broken off wrote it"))?;
+            if undeleted.store != self.store {
+                let store = &undeleted.store;
+                return Err(invalid(&format!(
+                    "an import from {store} was broken off: repeat that one first, or take another folder"
+                )));
+            }
+            left.push(undeleted);
+        }
+        Ok(left)
+    }
+
+    /// Notes what is going to be undeleted.
+    async fn begin(&self, secret: &str, versions: &[u32]) -> Result<Undeleted, Failure> {
+        let undeleted = Undeleted {
+            store: self.store.clone(),
+            secret: secret.to_owned(),
+            versions: versions.to_owned(),
+        };
+        let (path, text) = (self.path(secret), serde_json::to_string(&undeleted));
+        let text = text.map_err(|error| Failure::Other(error.to_string()))?;
+        let written = spawn_blocking(move || {
+            let mut file = NewFile::begin(&path, 0o600)?;
+            file.write_all(text.as_bytes())?;
+            file.finish()
+        });
+        written.await.map_err(io::Error::other)??;
+        Ok(undeleted)
+    }
+
+    /// It is deleted again.
+    fn end(&self, undeleted: &Undeleted) -> Result<(), Failure> {
+        let path = self.path(&undeleted.secret);
+        fs::remove_file(&path).map_err(|error| failed(&path, &error))
+    }
+
+    fn path(&self, secret: &str) -> PathBuf {
+        let hash = Sha256::digest(secret);
+        let name: String = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+        self.folder.join(name).with_extension(ENDING)
+    }
+}
+
+fn failed(path: &Path, error: &io::Error) -> Failure {
+    Failure::Other(format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_was_broken_off_is_found_by_the_next_import_from_there() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("notes");
+        let open = |store: &str| Undeletions::open(&path, store.to_owned());
+        let first = open("there").unwrap_or_else(|error| panic!("{error}"));
+        let [mut one, mut other] = [None, None];
+        for (secret, undeleted) in [("a/b", &mut one), ("c", &mut other)] {
+            let begun = first.begin(secret, &[2, 5]).await;
+            *undeleted = Some(begun.unwrap_or_else(|error| panic!("{error}")));
+        }
+        let (one, other) = (one.expect("it began"), other.expect("it began"));
+        first.end(&one).unwrap_or_else(|error| panic!("{error}"));
+        let left = |store: &str| open(store).and_then(|undeletions| undeletions.left());
+        assert_eq!(left("there").unwrap_or_default(), [other]);
+        let refused = left("elsewhere").expect_err("it is another store's");
+        assert!(
+            refused.to_string().contains("from there was broken off"),
+            "{refused}"
+        );
+        fs::write(path.join("x.undeleted"), "{}").expect("written");
+        assert!(matches!(left("there"), Err(Failure::Invalid(_))));
+    }
+}

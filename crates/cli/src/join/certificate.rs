@@ -1,0 +1,102 @@
+//! What a machine reads in its own certificate: who it is, and when it has to ask for the next.
+
+use super::{HOW_TO_JOIN, renewal::written_time};
+use crate::Failure;
+use conclave_client::ClientError;
+use conclave_identity::ClientCertificate;
+use conclave_raft::transport::certificates::Fingerprint;
+use conclave_types::grants::PrincipalKind;
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use std::time::{Duration, SystemTime};
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// A machine's certificate.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Certificate {
+    /// Whom it names: the machine's id.
+    pub device: String,
+    /// When it ends.
+    pub ends: SystemTime,
+    /// From when on the next one is asked for.
+    pub due: SystemTime,
+}
+
+impl Certificate {
+    /// Reads the first one of a text.
+    ///
+    /// # Errors
+    /// Why it is no machine's, in words.
+    pub fn read(pem: &str) -> Result<Self, String> {
+        let der = CertificateDer::from_pem_slice(pem.as_bytes())
+            .map_err(|_| "it holds no certificate by PEM".to_owned())?;
+        let client = ClientCertificate::of(&der).map_err(|error| error.to_string())?;
+        if client.principal.kind() != PrincipalKind::Device {
+            return Err(format!("{} is no machine that joined", client.principal));
+        }
+        let (_, parsed) = X509Certificate::from_der(&der).map_err(|error| error.to_string())?;
+        let begins_s = u64::try_from(parsed.validity().not_before.timestamp()).unwrap_or(0);
+        let begins = SystemTime::UNIX_EPOCH + Duration::from_secs(begins_s);
+        Ok(Self {
+            device: client.principal.name().to_owned(),
+            ends: client.not_after,
+            due: due(begins, client.not_after, &client.fingerprint),
+        })
+    }
+
+    /// Refuses to call by one that no node takes any more.
+    pub fn expect_valid(&self) -> Result<(), Failure> {
+        if !self.has_ended() {
+            return Ok(());
+        }
+        let ended = written_time(self.ends);
+        let reason = format!("this machine's certificate ended on {ended}; {HOW_TO_JOIN}");
+        Err(ClientError::Denied(reason).into())
+    }
+
+    /// Whether it ended, by this machine's clock.
+    pub fn has_ended(&self) -> bool {
+        self.ends <= SystemTime::now()
+    }
+
+    /// Whether the next one should be asked for.
+    pub fn is_due(&self) -> bool {
+        self.due <= SystemTime::now()
+    }
+}
+
+/// After two thirds of its life, give or take a thirtieth: machines that joined together do not come together. Of one
+/// certificate it is always the same time, so that all commands of a machine agree.
+fn due(begins: SystemTime, ends: SystemTime, fingerprint: &Fingerprint) -> SystemTime {
+    let chance = f64::from(fingerprint.start()[0]) / f64::from(u8::MAX);
+    let life = ends.duration_since(begins).unwrap_or_default();
+    begins + life.mul_f64(2.0 / 3.0 + (chance - 0.5) / 15.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_one_is_asked_for_after_about_two_thirds_and_not_by_all_at_once() {
+        let (day, begins) = (Duration::from_secs(24 * 60 * 60), SystemTime::UNIX_EPOCH);
+        let dues = (0..100_u8).map(|number| due(begins, begins + 7 * day, &Fingerprint::of(&[number])));
+        let mut hours: Vec<u64> = dues
+            .map(|due| due.duration_since(begins).unwrap().as_secs() / 3_600)
+            .collect();
+        hours.sort_unstable();
+        assert!(hours[0] >= 106 && hours[99] <= 118, "{hours:?}");
+        hours.dedup();
+        assert!(hours.len() > 8, "{hours:?}");
+    }
+
+    #[test]
+    fn anybody_elses_certificate_is_no_machines() {
+        use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
+        let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+        let name = ClientName::parse("cn:alice").unwrap();
+        let issued = authority.issue_client(&name, Validity::days(1)).unwrap();
+        let refused = Certificate::read(&issued.certificate_pem).unwrap_err();
+        assert!(refused.contains("cn:alice"), "{refused}");
+        assert!(Certificate::read("").is_err());
+    }
+}

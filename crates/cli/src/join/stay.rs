@@ -1,0 +1,51 @@
+//! `conclave join --stay`: keeps a machine known for as long as it runs.
+
+use super::{
+    HOW_TO_JOIN,
+    folder::DeviceFolder,
+    renewal::{renew_if_due, written_time},
+};
+use crate::{Failure, output::Format};
+use conclave_client::{Client, ClientError};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How often a node hears of the machine: an ephemeral one is forgotten after 30 minutes of silence.
+const CALLS_EVERY: Duration = Duration::from_secs(5 * 60);
+
+/// Goes on until the machine's certificate has ended, as after a long sleep. Fails once the cluster no longer knows the
+/// machine: it never joins anew by itself then, for whoever deleted it meant that.
+pub async fn stay(folder: &DeviceFolder, timeout: Duration, format: Format) -> Result<(), Failure> {
+    loop {
+        if let Some((_, certificate)) = folder.joined()?
+            && certificate.has_ended()
+        {
+            return Ok(());
+        }
+        match call(folder, timeout, format).await {
+            Ok(()) => {}
+            Err(Failure::Client(ClientError::Denied(reason))) => {
+                let reason = format!("the cluster no longer knows this machine: {reason}; {HOW_TO_JOIN}");
+                return Err(ClientError::Denied(reason).into());
+            }
+            Err(error) => format.say(&format!("conclave: {error}")),
+        }
+        sleep(CALLS_EVERY).await;
+    }
+}
+
+async fn call(folder: &DeviceFolder, timeout: Duration, format: Format) -> Result<(), Failure> {
+    if let Some(renewed) = renew_if_due(folder, timeout).await? {
+        let ends = written_time(renewed.ends);
+        format.say(&format!("The certificate is renewed, and ends on {ends}."));
+        return Ok(());
+    }
+    let Some((joined, _)) = folder.joined()? else {
+        let reason = format!("{}: what the machine was known by is gone", folder.display());
+        return Err(ClientError::Denied(reason).into());
+    };
+    let client = Client::new(&folder.settings(&joined, timeout))?;
+    let known = client.own_device().await?;
+    let locked = folder.lock().await?;
+    locked.take_up_authorities(known.authorities.as_deref())
+}

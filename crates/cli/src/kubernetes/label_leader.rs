@@ -1,0 +1,82 @@
+//! `conclave kubernetes label-leader`: the sidecar that labels a pod with its node's role.
+
+use super::api::{ApiClient, ApiOptions};
+use crate::{Failure, connection::Connection};
+use clap::Args;
+use conclave_client::Client;
+use reqwest::Method;
+use serde_json::json;
+use std::time::Duration;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::{Instant, MissedTickBehavior, interval},
+};
+
+/// Keeps the label `conclave/role` of a pod as its node stands: `leader`, `follower` and so on. By it a Service finds the
+/// leader. Ends when it is told to.
+#[derive(Args, Debug)]
+pub(super) struct LabelLeader {
+    /// The node's pod.
+    #[arg(long, env = "POD_NAME", value_name = "NAME")]
+    pod: String,
+    #[command(flatten)]
+    api: ApiOptions,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// How often the node is asked.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Somebody else may have changed the label.
+const WRITTEN_AGAIN: Duration = Duration::from_secs(60);
+
+impl LabelLeader {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let client = self.connection.client()?.at(0).with_timeout(INTERVAL);
+        let api = ApiClient::new(&self.api)?;
+        let mut stop = signal(SignalKind::terminate()).map_err(|error| Failure::Other(error.to_string()))?;
+        let (mut written, mut has_failed) = (None, false);
+        let mut turns = interval(INTERVAL);
+        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                _ = turns.tick() => {}
+                _ = stop.recv() => return Ok(()),
+            }
+            let role = role(&client).await;
+            let is_written = |(last, at): &(String, Instant)| *last == role && at.elapsed() < WRITTEN_AGAIN;
+            if written.as_ref().is_some_and(is_written) {
+                continue;
+            }
+            match self.label(&api, &role).await {
+                Ok(()) => {
+                    eprintln!("conclave: {} is labelled {role}", self.pod);
+                    (written, has_failed) = (Some((role, Instant::now())), false);
+                }
+                // It is tried again in a moment, and said once.
+                Err(reason) if !has_failed => {
+                    eprintln!(
+                        "conclave: {} could not be labelled {role} yet: {reason}",
+                        self.pod
+                    );
+                    has_failed = true;
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    async fn label(&self, api: &ApiClient, role: &str) -> Result<(), String> {
+        // Permission to patch the pod itself would allow changing its image; the status subresource does not.
+        let patch = json!({ "metadata": { "labels": { "conclave/role": role } } });
+        api.write(Method::PATCH, &format!("pods/{}/status", self.pod), &patch)
+            .await
+    }
+}
+
+/// How the node stands, in the word of its health.
+async fn role(client: &Client) -> String {
+    let state = client.health().await.ok().map(|health| json!(health.state));
+    let state = state.as_ref().and_then(|state| state.as_str());
+    state.unwrap_or("unknown").to_owned()
+}

@@ -1,0 +1,146 @@
+//! Every subcommand of `conclave` except `server`: one file per group of subcommands.
+//!
+//! Results go to standard output, everything else to standard error. Values are never taken from
+//! arguments. How a command ends is in [`exit`].
+//!
+//! May depend on the client, and on server crates for the commands that work on files offline; never on an API crate.
+
+mod audit;
+mod backup;
+mod backup_file;
+mod bench;
+mod cluster;
+mod completions;
+pub mod config;
+mod connection;
+mod dev;
+mod devices;
+mod events;
+pub mod exit;
+mod follow;
+mod founder;
+mod health;
+mod import;
+mod input;
+mod join;
+mod keys;
+mod kubernetes;
+mod manual;
+mod mount;
+mod new_file;
+pub mod output;
+mod pki;
+mod progress;
+mod read;
+mod recover;
+mod restore;
+mod seal;
+mod status;
+mod vault;
+mod version;
+mod write;
+
+pub use exit::Failure;
+
+use clap::Subcommand;
+use output::Format;
+
+/// The definition of the whole command line, with the exit codes in every command's help or without them.
+pub struct Definitions {
+    /// For shell completions.
+    pub plain: fn() -> clap::Command,
+    /// For manual pages.
+    pub with_exit_codes: fn() -> clap::Command,
+}
+
+// No doc comment: clap would make it the description of the whole program.
+#[derive(Subcommand, Debug)]
+pub enum Command {
+    Dev(dev::Dev),
+    List(read::List),
+    Info(read::Info),
+    Get(read::Get),
+    Put(write::Put),
+    CreateVersion(write::CreateVersion),
+    Activate(write::Activate),
+    Delete(write::Delete),
+    DeleteVersion(write::DeleteVersion),
+    Status(status::Status),
+    Health(health::Health),
+    Audit(audit::Audit),
+    Events(events::Events),
+    Cluster(cluster::Cluster),
+    Backup(backup::Backup),
+    Restore(restore::Restore),
+    Import(import::Import),
+    Seal(seal::Seal),
+    Bench(bench::Bench),
+    Pki(pki::Pki),
+    Vault(vault::Vault),
+    Mount(mount::Mount),
+    Keys(keys::Keys),
+    Devices(devices::Devices),
+    Join(join::Join),
+    Kubernetes(kubernetes::Kubernetes),
+    Config(config::Config),
+    Version(version::Version),
+    Completions(completions::Completions),
+    Manual(manual::Manual),
+}
+
+impl Command {
+    /// Runs the command to its end. It is not `async`, so that its futures are compiled in this crate alone.
+    pub fn run(self, format: Format, definitions: &Definitions) -> Result<(), Failure> {
+        match self {
+            // These build a runtime of their own, or need none.
+            Self::Restore(command) => command.run(format),
+            Self::Bench(command) => command.run(format),
+            Self::Config(command) => command.run(format),
+            Self::Version(command) => command.run(format),
+            Self::Completions(command) => command.run((definitions.plain)()),
+            Self::Manual(command) => command.run((definitions.with_exit_codes)()),
+            other => tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .map_err(|error| Failure::Other(format!("cannot start: {error}")))?
+                .block_on(join::and_renew(other.run_client(format), format)),
+        }
+    }
+
+    async fn run_client(self, format: Format) -> Result<(), Failure> {
+        match self {
+            Self::Dev(command) => command.run(format).await,
+            Self::List(command) => command.run(format).await,
+            Self::Info(command) => command.run(format).await,
+            Self::Get(command) => command.run(format).await,
+            Self::Put(command) => command.run(format).await,
+            Self::CreateVersion(command) => command.run(format).await,
+            Self::Activate(command) => command.run(format).await,
+            Self::Delete(command) => command.run(format).await,
+            Self::DeleteVersion(command) => command.run(format).await,
+            Self::Status(command) => command.run(format).await,
+            Self::Health(command) => command.run(format).await,
+            Self::Audit(command) => command.run(format).await,
+            Self::Events(command) => command.run(format).await,
+            Self::Cluster(command) => command.run(format).await,
+            Self::Backup(command) => command.run(format).await,
+            Self::Import(command) => command.run(format).await,
+            Self::Seal(command) => command.run(format).await,
+            Self::Pki(command) => command.run(format).await,
+            Self::Vault(command) => command.run(format).await,
+            Self::Mount(command) => command.run(format).await,
+            Self::Keys(command) => command.run(format).await,
+            Self::Devices(command) => command.run(format).await,
+            Self::Join(command) => command.run(format).await,
+            Self::Kubernetes(command) => command.run(format).await,
+            Self::Restore(_)
+            | Self::Bench(_)
+            | Self::Config(_)
+            | Self::Version(_)
+            | Self::Completions(_)
+            | Self::Manual(_) => {
+                unreachable!("run by `Command::run`, which calls this for the others only")
+            }
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! What a command prints: for people as text and tables, for programs as JSON, one value a line.
+
+use super::Failure;
+use conclave_process::telemetry;
+use conclave_types::name::is_format_character;
+use serde::Serialize;
+use std::{
+    borrow::Cow,
+    fmt::Write as _,
+    io::{self, Write as _},
+};
+
+/// How results are written to standard output.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Format {
+    /// For people.
+    Text,
+    /// One JSON value a line.
+    Json,
+}
+
+/// Where a result is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stream {
+    Output,
+    /// Standard output carries something else.
+    Error,
+}
+
+impl Format {
+    /// Prints the JSON value, or the text.
+    pub fn print(self, json: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
+        self.print_to(Stream::Output, json, text)
+    }
+
+    /// Prints the JSON value, or the text, to either stream.
+    pub fn print_to(
+        self,
+        stream: Stream,
+        json: &impl Serialize,
+        text: impl FnOnce() -> String,
+    ) -> Result<(), Failure> {
+        let line = match self {
+            Self::Json => {
+                serde_json::to_string(json).map_err(|error| Failure::Other(format!("no JSON: {error}")))?
+            }
+            Self::Text => text(),
+        };
+        match stream {
+            _ if line.is_empty() => Ok(()),
+            Stream::Output => self.write_line(&line).map(drop),
+            Stream::Error => {
+                self.say(&line);
+                Ok(())
+            }
+        }
+    }
+
+    /// Writes a line to standard output. False: nobody reads there any more.
+    pub fn write_line(self, line: &str) -> Result<bool, Failure> {
+        let mut out = io::stdout().lock();
+        let line = harmless(line, self, Reader::of(&out));
+        match writeln!(out, "{line}") {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+            written => done(written).map(|()| true),
+        }
+    }
+
+    /// Tells something on standard error.
+    pub fn say(self, line: &str) {
+        telemetry::say(&harmless(line, self, Reader::of(&io::stderr())));
+    }
+}
+
+/// Writes a line of text to standard output.
+pub fn write_line(line: &str) -> Result<(), Failure> {
+    Format::Text.write_line(line).map(drop)
+}
+
+/// Tells people something, on standard error.
+pub fn say(text: &str) {
+    Format::Text.say(text);
+}
+
+/// Writes exact bytes to standard output.
+pub fn write_bytes(bytes: &[u8]) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    done(out.write_all(bytes).and_then(|()| out.flush()))
+}
+
+/// Who reads what is written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Reader {
+    /// Somebody at a terminal.
+    Person,
+    /// What is behind a pipe, or reads a file: it gets names as they are, and can ask for them.
+    Program,
+}
+
+impl Reader {
+    fn of(stream: &impl io::IsTerminal) -> Self {
+        if stream.is_terminal() {
+            Self::Person
+        } else {
+            Self::Program
+        }
+    }
+}
+
+/// The text as a terminal shows it, and does nothing else: what somebody else wrote could hide what stands before it, or
+/// look like another name. JSON keeps its meaning.
+fn harmless(text: &str, format: Format, reader: Reader) -> Cow<'_, str> {
+    let is_harmful = |character: char| {
+        is_control(character) || (reader == Reader::Person && is_format_character(character))
+    };
+    if !text.contains(is_harmful) {
+        return text.into();
+    }
+    let mut shown = String::with_capacity(text.len() + 16);
+    for character in text.chars() {
+        if is_control(character) && format == Format::Text {
+            shown.push(char::REPLACEMENT_CHARACTER);
+        } else if is_harmful(character) {
+            let mut units = [0; 2];
+            for unit in character.encode_utf16(&mut units) {
+                write!(shown, "\\u{unit:04x}").expect("writing to a string never fails");
+            }
+        } else {
+            shown.push(character);
+        }
+    }
+    shown.into()
+}
+
+/// Whether a terminal would do something else with it than show it.
+pub fn is_command(character: char) -> bool {
+    is_control(character) || is_format_character(character)
+}
+
+fn is_control(character: char) -> bool {
+    character.is_control() && !matches!(character, '\n' | '\t')
+}
+
+/// A reader that stops reading (`conclave list | head -1`) is no failure.
+fn done(result: io::Result<()>) -> Result<(), Failure> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        other => other.map_err(|error| Failure::Other(format!("standard output: {error}"))),
+    }
+}
+
+/// Lays out rows in columns, two spaces apart, under headings.
+pub fn table<const COLUMNS: usize>(headings: [&str; COLUMNS], rows: &[[String; COLUMNS]]) -> String {
+    lay_out(Columns::default(), headings, rows)
+}
+
+fn lay_out<const COLUMNS: usize>(
+    mut columns: Columns<COLUMNS>,
+    headings: [&str; COLUMNS],
+    rows: &[[String; COLUMNS]],
+) -> String {
+    for row in rows {
+        columns.make_room(&cells(row));
+    }
+    let mut lines = vec![columns.line(headings)];
+    lines.extend(rows.iter().map(|row| columns.line(cells(row))));
+    lines.join("\n")
+}
+
+/// Columns of a table, as wide as what was in them so far: for rows that come one by one.
+pub struct Columns<const COLUMNS: usize> {
+    widths: [usize; COLUMNS],
+    reader: Reader,
+}
+
+impl<const COLUMNS: usize> Default for Columns<COLUMNS> {
+    fn default() -> Self {
+        Self::read_by(Reader::of(&io::stdout()))
+    }
+}
+
+impl<const COLUMNS: usize> Columns<COLUMNS> {
+    fn read_by(reader: Reader) -> Self {
+        let widths = [0; COLUMNS];
+        Self { widths, reader }
+    }
+
+    /// Lays out the next line.
+    pub fn line(&mut self, cells: [&str; COLUMNS]) -> String {
+        self.make_room(&cells);
+        let padded = cells
+            .iter()
+            .zip(self.widths)
+            .map(|(cell, width)| format!("{:width$}", harmless(cell, Format::Text, self.reader)));
+        padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    }
+
+    fn make_room(&mut self, cells: &[&str; COLUMNS]) {
+        for (width, cell) in self.widths.iter_mut().zip(cells) {
+            let shown = harmless(cell, Format::Text, self.reader);
+            *width = shown.chars().count().max(*width);
+        }
+    }
+}
+
+/// A row as [`Columns`] take it.
+pub fn cells<const COLUMNS: usize>(row: &[String; COLUMNS]) -> [&str; COLUMNS] {
+    std::array::from_fn(|column| row[column].as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_line_up() {
+        let rows = [["a".into(), "1".into()], ["longer".into(), "2".into()]];
+        assert_eq!(table(["NAME", "N"], &rows), "NAME    N\na       1\nlonger  2");
+        assert_eq!(table(["NAME"], &[]), "NAME");
+        let mut columns = Columns::default();
+        let lines = [["NAME", "N"], ["longer", "1"], ["a", "2"]].map(|cells| columns.line(cells));
+        assert_eq!(lines, ["NAME  N", "longer  1", "a       2"]);
+    }
+
+    const READERS: [Reader; 2] = [Reader::Person, Reader::Program];
+
+    #[test]
+    fn nobody_is_told_anything_but_text() {
+        for reader in READERS {
+            let shown = |text| harmless(text, Format::Text, reader).into_owned();
+            assert_eq!(shown("a\tb\nü"), "a\tb\nü");
+            assert_eq!(shown("a\x1b[2Jb\r\u{9b}"), "a\u{fffd}[2Jb\u{fffd}\u{fffd}");
+        }
+    }
+
+    #[test]
+    fn people_see_what_is_invisible_and_programs_get_the_name() {
+        let name = "pass\u{200d}word\u{202e}";
+        let shown = |reader| harmless(name, Format::Text, reader).into_owned();
+        assert_eq!(shown(Reader::Person), "pass\\u200dword\\u202e");
+        assert_eq!(shown(Reader::Program), name);
+    }
+
+    #[test]
+    fn json_keeps_its_meaning() {
+        let text = "a\u{85}b\u{200b}\u{2028}\u{e0001}ü";
+        let json = serde_json::to_string(text).unwrap();
+        for reader in READERS {
+            let shown = harmless(&json, Format::Json, reader);
+            assert!(!shown.contains(is_control));
+            assert_eq!(shown.contains(is_format_character), reader == Reader::Program);
+            assert_eq!(serde_json::from_str::<String>(&shown).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn what_is_escaped_has_room_in_its_column() {
+        let rows = [["a\u{200b}b".into(), "1".into()], ["a".into(), "2".into()]];
+        let table = lay_out(Columns::read_by(Reader::Person), ["N", "V"], &rows);
+        assert_eq!(table, "N         V\na\\u200bb  1\na         2");
+    }
+}

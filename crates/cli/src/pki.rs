@@ -1,0 +1,421 @@
+//! `conclave pki init|node|client`: certificates for people without an authority of their own.
+//! `conclave pki list|revoke`: which certificates callers show, and what to do when one was stolen.
+//! `conclave pki rotate`: another authority for machines that join, whose key only the cluster has.
+
+use super::{
+    Failure,
+    connection::Connection,
+    input::confirm_on_terminal,
+    output::{Format, table, write_line},
+};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use clap::{Args, Subcommand};
+use conclave_files as files;
+use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, PkiError, Validity};
+use conclave_proto::messages::{KnownCertificate, RevokeCertificate, RotateAuthority};
+use conclave_raft::transport::certificates::Fingerprint;
+use jiff::Timestamp;
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use serde_json::json;
+use std::{
+    collections::BTreeMap,
+    fs::{self, DirBuilder, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+/// Makes CAs and certificates, and revokes those that were stolen.
+#[derive(Args, Debug)]
+pub struct Pki {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    /// Makes both CAs: node-ca.pem (also what clients trust) and client-ca.pem, with their keys.
+    Init {
+        #[command(flatten)]
+        folder: Folder,
+        #[command(flatten)]
+        cluster: ClusterName,
+        /// For how many days they are valid.
+        #[arg(long, default_value_t = 3_650)]
+        days: u32,
+    },
+    /// Makes a node's certificates: NAME.pem for the cluster, NAME-api.pem for the API.
+    Node {
+        /// The node's name.
+        name: String,
+        /// A DNS name or IP address under which nodes and clients reach it; may be repeated.
+        #[arg(long = "host", required = true)]
+        hosts: Vec<String>,
+        #[command(flatten)]
+        folder: Folder,
+        #[command(flatten)]
+        cluster: ClusterName,
+        /// For how many days they are valid.
+        #[arg(long, default_value_t = 397)]
+        days: u32,
+    },
+    /// Lists the certificates that callers and nodes showed to the known nodes since these started, and
+    /// all that are revoked.
+    List {
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Revokes a client's or a node's certificate: from then on every node refuses it, also on open
+    /// connections. Nothing takes that back. Others of the same name go on.
+    #[command(group(clap::ArgGroup::new("which").required(true)))]
+    Revoke {
+        /// The certificate's PEM file; of a chain the first is meant.
+        #[arg(group = "which")]
+        certificate: Option<PathBuf>,
+        /// Its SHA-256 fingerprint, where the file is gone: `conclave pki list` shows it, and DIR/issued.txt.
+        #[arg(long, value_name = "HEX", group = "which")]
+        fingerprint: Option<String>,
+        /// Do not ask on a terminal, and revoke it even if you call with it or a node uses it now.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Has another CA sign for machines that join (`conclave join`). Its key lies sealed in the cluster. Every node trusts
+    /// it at once; the old one is trusted until its last certificate has expired, seven days at most.
+    Rotate {
+        /// The old one's key may have been stolen: none of its certificates counts any more, and every machine has to join
+        /// again.
+        #[arg(long)]
+        after_leak: bool,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Makes a client's certificate.
+    Client {
+        /// The principal, as grants name it: uri:…, email:…, dns:… or cn:….
+        principal: String,
+        /// The files' name: FILE.pem and FILE.key in the folder.
+        #[arg(long, default_value = "client")]
+        file: String,
+        #[command(flatten)]
+        folder: Folder,
+        /// For how many days it is valid.
+        #[arg(long, default_value_t = 397)]
+        days: u32,
+    },
+}
+
+#[derive(Args, Debug)]
+struct Folder {
+    /// The folder that holds the CAs and gets the certificates. Made with mode 0700.
+    #[arg(long = "dir", value_name = "DIR", default_value = "pki")]
+    path: PathBuf,
+}
+
+#[derive(Args, Debug)]
+struct ClusterName {
+    /// The cluster's configured name.
+    #[arg(long = "cluster", value_name = "NAME", default_value = "conclave")]
+    cluster_name: String,
+}
+
+impl Folder {
+    fn pem(&self, name: &str) -> PathBuf {
+        self.path.join(format!("{name}.pem"))
+    }
+
+    fn key(&self, name: &str) -> PathBuf {
+        self.path.join(format!("{name}.key"))
+    }
+
+    fn load(&self, kind: AuthorityKind, name: &str) -> Result<Authority, Failure> {
+        Ok(Authority::load(kind, &self.pem(name), &self.key(name))?)
+    }
+
+    /// Writes what was issued, and notes its fingerprint: who has lost the file finds it there.
+    fn keep(
+        &self,
+        issued: &Issued,
+        file: &str,
+        name: &str,
+        validity: Validity,
+        format: Format,
+    ) -> Result<(), Failure> {
+        let (certificate, key) = (self.pem(file), self.key(file));
+        issued.write(&certificate, &key)?;
+        let der = CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes())
+            .map_err(|error| Failure::Other(error.to_string()))?;
+        let fingerprint = Fingerprint::of(&der);
+        let until = Timestamp::try_from(validity.until).map_or_else(|_| "?".to_owned(), day);
+        let line = format!(
+            "{fingerprint}  until {until}  {name}  {}\n",
+            certificate.display()
+        );
+        let path = self.path.join(ISSUED);
+        let noted = OpenOptions::new().append(true).create(true).open(&path);
+        noted
+            .and_then(|mut noted| noted.write_all(line.as_bytes()))
+            .map_err(|error| Failure::Other(format!("{}: {error}", path.display())))?;
+        format.print(
+            &json!({"certificate": certificate, "key": key, "fingerprint": fingerprint.to_string()}),
+            || format!("{} with {}", certificate.display(), key.display()),
+        )
+    }
+}
+
+/// Lists what was issued, a line each.
+const ISSUED: &str = "issued.txt";
+/// A file with more bytes is no certificate.
+const CERTIFICATE_BYTES_MAX: u64 = 256 * 1024;
+
+/// The first certificate of a file, and nothing else of it: there may be a key.
+fn read_certificate(path: &Path) -> Result<String, String> {
+    let size_bytes = fs::metadata(path).map_err(|error| error.to_string())?.len();
+    if size_bytes > CERTIFICATE_BYTES_MAX {
+        return Err(format!("has more than {CERTIFICATE_BYTES_MAX} bytes"));
+    }
+    let chain = files::pem::certificates(path).map_err(|fault| fault.reason)?;
+    Ok(chain.first().map(|leaf| in_pem(leaf)).unwrap_or_default())
+}
+
+fn in_pem(certificate: &[u8]) -> String {
+    let encoded = BASE64_STANDARD.encode(certificate);
+    format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n")
+}
+
+/// Asks every known node: each knows what was shown to it. One that does not answer is named.
+async fn list(connection: &Connection, format: Format) -> Result<(), Failure> {
+    let client = connection.client()?;
+    let asked = client.addresses().enumerate().map(|(position, address)| {
+        let (node, address) = (
+            client.at(position),
+            address.as_str().trim_end_matches('/').to_owned(),
+        );
+        async move { (address, node.certificates().await) }
+    });
+    let mut known: BTreeMap<String, KnownCertificate> = BTreeMap::new();
+    let (mut answers, mut failure) = (0, None);
+    for (address, answer) in futures::future::join_all(asked).await {
+        match answer {
+            Ok(list) => {
+                answers += 1;
+                for certificate in list.certificates {
+                    known
+                        .entry(certificate.fingerprint.clone())
+                        .and_modify(|other| merge(other, &certificate))
+                        .or_insert(certificate);
+                }
+            }
+            Err(error) => {
+                eprintln!("{address} is left out: {error}");
+                failure = Some(error);
+            }
+        }
+    }
+    if let Some(error) = failure.filter(|_| answers == 0) {
+        return Err(error.into());
+    }
+    match format {
+        Format::Json => known
+            .values()
+            .try_for_each(|certificate| format.print(certificate, String::new)),
+        Format::Text => {
+            let rows: Vec<_> = known.into_values().map(row).collect();
+            write_line(&table(
+                [
+                    "FINGERPRINT",
+                    "NAME",
+                    "REVOKED",
+                    "UNTIL",
+                    "LAST SHOWN",
+                    "FROM",
+                    "OPEN",
+                ],
+                &rows,
+            ))
+        }
+    }
+}
+
+/// What two nodes know of one certificate: the latest sight of it, and all connections.
+fn merge(one: &mut KnownCertificate, other: &KnownCertificate) {
+    let open_connections = one.open_connections + other.open_connections;
+    let (revoked, revoked_ms) = (one.revoked || other.revoked, one.revoked_ms.or(other.revoked_ms));
+    // What a node shows itself comes from nowhere.
+    let order =
+        |certificate: &KnownCertificate| (certificate.shown_from.is_some(), certificate.last_shown_ms);
+    if order(other) > order(one) {
+        *one = other.clone();
+    }
+    one.open_connections = open_connections;
+    (one.revoked, one.revoked_ms) = (revoked, revoked_ms);
+}
+
+fn row(certificate: KnownCertificate) -> [String; 7] {
+    let time = |time_ms: Option<u64>| time_ms.and_then(time_at);
+    let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let second = |time: Timestamp| format!("{time:.0}");
+    let revoked = time(certificate.revoked_ms).map(second);
+    [
+        certificate.fingerprint,
+        or_none(certificate.name),
+        if certificate.revoked {
+            revoked.unwrap_or_else(|| "yes".to_owned())
+        } else {
+            "-".to_owned()
+        },
+        or_none(time(certificate.expires_ms).map(day)),
+        or_none(time(certificate.last_shown_ms).map(second)),
+        or_none(certificate.shown_from),
+        certificate.open_connections.to_string(),
+    ]
+}
+
+fn time_at(time_ms: u64) -> Option<Timestamp> {
+    let time_ms = i64::try_from(time_ms).ok()?;
+    Timestamp::from_millisecond(time_ms).ok()
+}
+
+fn day(time: Timestamp) -> String {
+    time.strftime("%Y-%m-%d").to_string()
+}
+
+impl Pki {
+    pub async fn run(self, format: Format) -> Result<(), Failure> {
+        match self.action {
+            Action::List { connection } => list(&connection, format).await,
+            Action::Revoke {
+                certificate,
+                fingerprint,
+                yes,
+                connection,
+            } => {
+                let read = |path: PathBuf| {
+                    read_certificate(&path)
+                        .map_err(|reason| Failure::Invalid(format!("{}: {reason}", path.display())))
+                };
+                let request = RevokeCertificate {
+                    certificate: certificate.map(read).transpose()?,
+                    fingerprint,
+                    although_in_use: yes,
+                };
+                let client = connection.client()?;
+                if !yes {
+                    confirm_on_terminal(
+                        "The certificate will be revoked on every node. This cannot be undone.",
+                    )?;
+                }
+                let revoked = client.revoke_certificate(&request).await?;
+                format.print(&revoked, || {
+                    let name = revoked.name.as_deref().unwrap_or("unknown name");
+                    let since = if revoked.was_revoked {
+                        "was revoked before"
+                    } else {
+                        "is revoked"
+                    };
+                    format!("the certificate of {name} {since}: {}", revoked.fingerprint)
+                })
+            }
+            Action::Rotate {
+                after_leak,
+                connection,
+            } => {
+                let request = RotateAuthority { after_leak };
+                let rotated = connection.client()?.rotate_authority(&request).await?;
+                format.print(&rotated, || {
+                    let until = rotated.earlier_until_ms.and_then(time_at);
+                    let earlier = match until {
+                        Some(until) => format!("certificates of earlier ones count until {until:.0}"),
+                        None => "no certificate counts that another one signed".to_owned(),
+                    };
+                    format!("a new CA signs for machines that join; {earlier}")
+                })
+            }
+            Action::Init {
+                folder,
+                cluster,
+                days,
+            } => {
+                create_private(&folder.path)?;
+                for (kind, name) in [
+                    (AuthorityKind::Nodes, NODE_CA),
+                    (AuthorityKind::Clients, CLIENT_CA),
+                ] {
+                    let authority = Authority::generate(kind, &cluster.cluster_name, Validity::days(days))?;
+                    authority.write(&folder.pem(name), &folder.key(name))?;
+                    format.print(
+                        &json!({"certificate": folder.pem(name), "key": folder.key(name)}),
+                        || {
+                            format!(
+                                "{} with {}",
+                                folder.pem(name).display(),
+                                folder.key(name).display()
+                            )
+                        },
+                    )?;
+                }
+                Ok(())
+            }
+            Action::Node {
+                name,
+                hosts,
+                folder,
+                cluster,
+                days,
+            } => {
+                let node_name = NodeName::new(&cluster.cluster_name, &name)
+                    .map_err(|error| Failure::Invalid(error.to_string()))?;
+                let authority = folder.load(AuthorityKind::Nodes, NODE_CA)?;
+                let api = format!("{name}-api");
+                let validity = Validity::days(days);
+                let node = authority.issue_node(&node_name, validity)?;
+                folder.keep(&node, &name, &node_name.to_string(), validity, format)?;
+                let server = authority.issue_api_server(&hosts, validity)?;
+                folder.keep(
+                    &server,
+                    &api,
+                    &format!("the API at {}", hosts.join(", ")),
+                    validity,
+                    format,
+                )
+            }
+            Action::Client {
+                principal,
+                file,
+                folder,
+                days,
+            } => {
+                let name = ClientName::parse(&principal).ok_or_else(|| {
+                    Failure::Invalid(format!("{principal:?} is not uri:…, email:…, dns:… or cn:…"))
+                })?;
+                let validity = Validity::days(days);
+                let issued = folder
+                    .load(AuthorityKind::Clients, CLIENT_CA)?
+                    .issue_client(&name, validity)?;
+                folder.keep(&issued, &file, &name.to_string(), validity, format)
+            }
+        }
+    }
+}
+
+const NODE_CA: &str = "node-ca";
+const CLIENT_CA: &str = "client-ca";
+
+fn create_private(folder: &Path) -> Result<(), Failure> {
+    match DirBuilder::new().recursive(true).mode(0o700).create(folder) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+            Err(Failure::Other(format!("{}: {error}", folder.display())))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl From<PkiError> for Failure {
+    fn from(error: PkiError) -> Self {
+        match error {
+            PkiError::Name { .. } | PkiError::WrongAuthority(_) => Self::Invalid(error.to_string()),
+            PkiError::Certificate(_) | PkiError::File(_) => Self::Other(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,447 @@
+//! `conclave seal generate-key|status|retry|rotate|rekey`: what opens and closes the nodes.
+
+use super::{
+    Failure,
+    connection::Connection,
+    new_file::NewFile,
+    output::{Format, Stream, table},
+    progress::Progress,
+};
+use clap::{Args, Subcommand};
+use conclave_client::{Client, ClientError};
+use conclave_proto::messages::{Rekey, SealStatus};
+use conclave_seal::KeyFile;
+use serde_json::json;
+use std::{future::Future, path::PathBuf, time::Duration};
+
+/// Makes seal keys, and shows and changes how the nodes are sealed.
+#[derive(Args, Debug)]
+pub struct Seal {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    /// Makes a seal key: a file of 32 random bytes with mode 0600. An existing file is never
+    /// overwritten. Keep a copy: without it nobody can open the cluster again.
+    GenerateKey {
+        /// The file to write; "-" is standard output.
+        file: PathBuf,
+    },
+    /// Shows how each known node's seal stands.
+    Status {
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Lets each known node try its seal key again, once. Exit code 6 when one stays sealed or does
+    /// not answer.
+    Retry {
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Adds a data-key term, and seals everything again under it in the background.
+    Rotate {
+        /// Wait until everything is sealed again. A write that was under way on a node which did not
+        /// know of the rotation yet is sealed again about a minute later.
+        #[arg(long)]
+        wait: bool,
+        /// After the seal key leaked, and `conclave seal rekey` replaced it: also makes new keys for the digests of
+        /// values and for signing checkpoints and backups. Give auditors the new `conclave audit key`.
+        #[arg(long)]
+        after_leak: bool,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Wraps the keyring under another key file. Give the file to every node first, and let their
+    /// configurations name it afterwards. One node does it, which --addresses has to name alone. Keep the
+    /// previous key: earlier backups can only be restored with it.
+    Rekey {
+        /// The new key file, by its absolute path on that node.
+        key_file: PathBuf,
+        #[command(flatten)]
+        connection: Connection,
+    },
+}
+
+impl Seal {
+    pub async fn run(self, format: Format) -> Result<(), Failure> {
+        match self.action {
+            Action::GenerateKey { file } => {
+                let (id, stream) = match NewFile::special(&file)? {
+                    Some(mut special) => {
+                        let id = KeyFile::generate_into(&mut special)?;
+                        let stream = special.summary_stream();
+                        special.finish()?;
+                        (id, stream)
+                    }
+                    None => {
+                        let made = KeyFile::generate(&file);
+                        (
+                            made.map_err(|error| Failure::Other(error.to_string()))?,
+                            Stream::Output,
+                        )
+                    }
+                };
+                format.print_to(stream, &json!({"file": file, "seal_key_id": id}), || {
+                    format!("{} holds the seal key {id}", file.display())
+                })
+            }
+            Action::Status { connection } => {
+                let answers = each(
+                    &connection.client()?,
+                    |node| async move { node.seal_status().await },
+                )
+                .await;
+                show(&answers, format)?;
+                all_answered(answers).map(drop)
+            }
+            Action::Retry { connection } => {
+                let answers = each(
+                    &connection.client()?,
+                    |node| async move { node.seal_retry().await },
+                )
+                .await;
+                show(&answers, format)?;
+                none_is_sealed(&all_answered(answers)?)
+            }
+            Action::Rotate {
+                wait,
+                after_leak,
+                connection,
+            } => {
+                let client = connection.client()?;
+                let mut status = if after_leak {
+                    client.seal_rotate_after_leak().await.map_err(of_older_node)?
+                } else {
+                    client.seal_rotate().await?
+                };
+                if after_leak && format == Format::Text {
+                    eprintln!(
+                        "The new keys are wrapped under the seal key {}. If that is the one that leaked, run \
+                         `conclave seal rekey`, and this once more.",
+                        status.seal_key_id.as_deref().unwrap_or("?")
+                    );
+                }
+                if wait {
+                    status = wait_until_resealed(&client, &status, format).await?;
+                }
+                format.print(&status, || {
+                    let term = status
+                        .key_term
+                        .map_or_else(|| "?".to_owned(), |term| term.to_string());
+                    format!("data-key term {term}; {}", progress_of(&status))
+                })
+            }
+            Action::Rekey { key_file, connection } => {
+                let key_file = key_file
+                    .into_os_string()
+                    .into_string()
+                    .map_err(|_| Failure::Usage("the key file's path must be UTF-8".into()))?;
+                let client = connection.client()?;
+                let mut addresses = client
+                    .addresses()
+                    .map(|url| url.as_str().trim_end_matches('/').to_owned());
+                let (Some(address), None) = (addresses.next(), addresses.next()) else {
+                    // The path is one of one node's, so no other may answer in its place.
+                    let message =
+                        "the key file is looked for on one node: name that one alone with --addresses";
+                    return Err(Failure::Usage(message.into()));
+                };
+                let before = client.seal_status().await.ok();
+                let previous = before.and_then(|status| status.seal_key_id);
+                let status = client.seal_rekey(&Rekey { key_file }).await?;
+                let warning =
+                    earlier_backups_warning(previous.filter(|id| Some(id) != status.seal_key_id.as_ref()));
+                if format == Format::Text {
+                    format.say(&format!("Warning: {warning}"));
+                }
+                format.print(
+                    &json!({"address": address, "seal": status, "warning": warning}),
+                    || {
+                        format!(
+                            "{address}: the keyring is wrapped under the seal key {}",
+                            status.seal_key_id.as_deref().unwrap_or("?")
+                        )
+                    },
+                )
+            }
+        }
+    }
+}
+
+fn earlier_backups_warning(previous_key_id: Option<String>) -> String {
+    let id = previous_key_id.map(|id| format!(" {id}")).unwrap_or_default();
+    format!(
+        "earlier backups can only be restored with the previous seal key{id}. Keep it as long as you keep them, and \
+         take a new backup now."
+    )
+}
+
+/// A node that does not know the route answers 404, in plain text.
+fn of_older_node(error: ClientError) -> ClientError {
+    match error {
+        ClientError::Other(said) if said.contains("404") => ClientError::Invalid(
+            "the node runs a version that cannot replace these keys; upgrade every node first".to_owned(),
+        ),
+        other => other,
+    }
+}
+
+/// What one node answered.
+struct NodeAnswer {
+    address: String,
+    answer: Result<SealStatus, ClientError>,
+}
+
+/// Asks each known node.
+async fn each<F: Future<Output = Result<SealStatus, ClientError>>>(
+    client: &Client,
+    ask: impl Fn(Client) -> F,
+) -> Vec<NodeAnswer> {
+    let answers =
+        futures::future::join_all((0..client.addresses().len()).map(|position| ask(client.at(position))))
+            .await;
+    let addresses = client
+        .addresses()
+        .map(|url| url.as_str().trim_end_matches('/').to_owned());
+    addresses
+        .zip(answers)
+        .map(|(address, answer)| NodeAnswer { address, answer })
+        .collect()
+}
+
+fn show(answers: &[NodeAnswer], format: Format) -> Result<(), Failure> {
+    match format {
+        Format::Json => {
+            for NodeAnswer { address, answer } in answers {
+                let line = match answer {
+                    Ok(status) => json!({"address": address, "seal": status}),
+                    Err(error) => json!({"address": address, "error": error.to_string()}),
+                };
+                format.print(&line, String::new)?;
+            }
+            Ok(())
+        }
+        Format::Text => {
+            let rows: Vec<_> = answers
+                .iter()
+                .map(|node| row(&node.address, &node.answer))
+                .collect();
+            super::output::write_line(&table(["ADDRESS", "SEAL", "KEY", "TERM", "NOTE"], &rows))
+        }
+    }
+}
+
+/// The nodes with how their seals stand; fails with the first error.
+fn all_answered(answers: Vec<NodeAnswer>) -> Result<Vec<(String, SealStatus)>, Failure> {
+    answers
+        .into_iter()
+        .map(|node| Ok((node.address, node.answer?)))
+        .collect()
+}
+
+fn none_is_sealed(nodes: &[(String, SealStatus)]) -> Result<(), Failure> {
+    let without_keys: Vec<String> = nodes
+        .iter()
+        .filter_map(|(address, status)| match (&status.reason, &status.waits_for) {
+            (None, Some(what)) => Some(format!(
+                "{address} is not sealed and waits, which no other try of its seal key ends: {what}"
+            )),
+            (reason, _) if status.sealed => {
+                let reason = reason.as_deref().unwrap_or("it says no reason");
+                Some(format!("{address} stays sealed: {reason}"))
+            }
+            _ => None,
+        })
+        .collect();
+    if without_keys.is_empty() {
+        Ok(())
+    } else {
+        Err(ClientError::Unavailable(without_keys.join("; ")).into())
+    }
+}
+
+/// How a node's seal stands, in a word: who only waits for keys has nothing wrong with its own.
+pub(super) fn standing(sealed: bool, reason: Option<&String>, waits_for: Option<&String>) -> &'static str {
+    match (reason, waits_for) {
+        (None, Some(_)) => "waits",
+        _ if sealed => "sealed",
+        _ => "open",
+    }
+}
+
+fn row(address: &str, answer: &Result<SealStatus, ClientError>) -> [String; 5] {
+    match answer {
+        Err(error) => [
+            address.to_owned(),
+            "?".into(),
+            "-".into(),
+            "-".into(),
+            error.to_string(),
+        ],
+        Ok(status) => [
+            address.to_owned(),
+            standing(status.sealed, status.reason.as_ref(), status.waits_for.as_ref()).to_owned(),
+            status.seal_key_id.clone().unwrap_or_else(|| "-".to_owned()),
+            status
+                .key_term
+                .map_or_else(|| "-".to_owned(), |term| term.to_string()),
+            (status.reason.clone())
+                .or_else(|| status.waits_for.clone())
+                .or_else(|| status.warning.clone())
+                .unwrap_or_else(|| progress_of(status)),
+        ],
+    }
+}
+
+fn progress_of(status: &SealStatus) -> String {
+    match &status.reseal {
+        None => "nothing is being sealed again".to_owned(),
+        Some(reseal) if reseal.finished => format!("everything is sealed under term {}", reseal.key_term),
+        Some(reseal) => {
+            let (seen, replaced) = (reseal.secrets_seen, reseal.parts_resealed);
+            format!(
+                "sealing again under term {}: {seen} secrets seen, {replaced} parts replaced",
+                reseal.key_term
+            )
+        }
+    }
+}
+
+/// Each look is an operation with a record of its own, so there are few after the first.
+const FIRST_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const LONGEST_LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Each node reports only its own work, so all are asked.
+async fn wait_until_resealed(
+    client: &Client,
+    rotated: &SealStatus,
+    format: Format,
+) -> Result<SealStatus, Failure> {
+    let progress = Progress::start(format, "sealing again".into());
+    let mut interval = FIRST_LOOK_INTERVAL;
+    loop {
+        let mut nodes = Vec::new();
+        for position in 0..client.addresses().len() {
+            let node = client.at(position).with_timeout(Duration::from_secs(2));
+            if let Ok(status) = node.seal_status().await {
+                if resealed_term(&status) >= rotated.key_term {
+                    progress.say(progress_of(&status));
+                }
+                nodes.push(status);
+            }
+        }
+        if nodes.iter().all(|status| status.key_term.is_none()) {
+            return Err(ClientError::Unavailable("no node that has keys answers any more".into()).into());
+        }
+        if let Some(status) = resealed(rotated, nodes) {
+            return Ok(status);
+        }
+        tokio::time::sleep(interval).await;
+        interval = (interval * 2).min(LONGEST_LOOK_INTERVAL);
+    }
+}
+
+/// What a node says of it, once one has finished, none works any more and each that has keys has the new one. Who did
+/// nothing for this rotation may still tell of an earlier one.
+fn resealed(rotated: &SealStatus, nodes: Vec<SealStatus>) -> Option<SealStatus> {
+    let has_old_keys = |status: &SealStatus| status.key_term.is_some() && status.key_term < rotated.key_term;
+    if nodes.iter().any(has_old_keys) {
+        return None;
+    }
+    let mut at_work = nodes;
+    at_work.retain(|status| resealed_term(status) >= rotated.key_term);
+    let has_finished = |status: &SealStatus| status.reseal.as_ref().is_some_and(|reseal| reseal.finished);
+    let all_have = at_work.iter().all(has_finished);
+    at_work.into_iter().max_by_key(resealed_term).filter(|_| all_have)
+}
+
+/// The term that a node seals everything under again, or did last.
+fn resealed_term(status: &SealStatus) -> Option<u32> {
+    status.reseal.as_ref().map(|reseal| reseal.key_term)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_proto::messages::ResealProgress;
+
+    fn open() -> SealStatus {
+        SealStatus {
+            sealed: false,
+            reason: None,
+            waits_for: None,
+            seal_key_id: None,
+            keyring_id: None,
+            key_term: None,
+            reseal: None,
+            warning: None,
+        }
+    }
+
+    #[test]
+    fn a_node_that_stays_sealed_is_named_with_its_reason() {
+        let open = open();
+        let sealed = SealStatus {
+            sealed: true,
+            reason: Some("no seal key is configured".to_owned()),
+            ..open.clone()
+        };
+        let named = |address: &str, status: &SealStatus| (address.to_owned(), status.clone());
+        assert!(none_is_sealed(&[named("a", &open)]).is_ok());
+        let failure = none_is_sealed(&[named("a", &open), named("b", &sealed)]).unwrap_err();
+        assert_eq!(
+            failure.to_string(),
+            "unavailable: b stays sealed: no seal key is configured"
+        );
+    }
+
+    #[test]
+    fn a_node_that_waits_for_the_cluster_says_what_helps() {
+        let help = "`conclave cluster replace` lets it in at once";
+        let waiting = SealStatus {
+            sealed: true,
+            waits_for: Some(help.to_owned()),
+            ..open()
+        };
+        let row = row("a", &Ok(waiting.clone()));
+        assert_eq!((row[1].as_str(), row[4].as_str()), ("waits", help));
+        let failure = none_is_sealed(&[("a".to_owned(), waiting)]).unwrap_err();
+        let said = failure.to_string();
+        assert!(said.contains("a is not sealed") && said.contains(help), "{said}");
+    }
+
+    #[test]
+    fn a_rotation_is_over_once_a_node_has_finished_that_one() {
+        let node = |key_term: Option<u32>, reseal: Option<(u32, bool)>| SealStatus {
+            key_term,
+            reseal: reseal.map(|(key_term, finished)| ResealProgress {
+                key_term,
+                secrets_seen: 0,
+                parts_resealed: 0,
+                finished,
+            }),
+            ..open()
+        };
+        let (rotated, earlier) = (node(Some(3), Some((3, false))), node(Some(3), Some((2, true))));
+        let (idle, sealed) = (node(Some(3), None), node(None, None));
+        let finished = node(Some(3), Some((3, true)));
+        let after = |nodes: &[&SealStatus]| resealed(&rotated, nodes.iter().copied().cloned().collect());
+        // Who does it did not answer, or still works.
+        assert_eq!(after(&[&earlier, &idle]), None);
+        assert_eq!(after(&[&earlier, &rotated, &finished]), None);
+        assert_eq!(after(&[&finished, &node(Some(2), Some((2, true)))]), None);
+        let over = after(&[&earlier, &finished, &idle, &sealed]);
+        assert_eq!(over, Some(finished));
+    }
+
+    #[test]
+    fn a_node_that_will_start_sealed_says_so() {
+        let status = SealStatus {
+            warning: Some("wrong seal key".to_owned()),
+            ..open()
+        };
+        assert_eq!(row("a", &Ok(status))[4], "wrong seal key");
+    }
+}

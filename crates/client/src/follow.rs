@@ -1,0 +1,274 @@
+//! Follows a stream from node to node, whatever becomes of the connection.
+//!
+//! Invariant: each event is given once and in order. Where a connection ended, the next begins after the
+//! last number that was seen.
+
+use super::{
+    Client, ClientError,
+    own::{ROOT, failure},
+    refused_certificate::Refusal,
+    transport::{FIRST_PAUSE, LONGEST_PAUSE, asks_to_try_again, origin},
+};
+use bytes::Bytes;
+use conclave_outbound as outbound;
+use conclave_proto::events::{ClosingEvent, ClosingReason, CloudEvent, StreamRequest};
+use futures::stream::{self, BoxStream, StreamExt};
+use reqwest::{Response, StatusCode, Url};
+use serde_json::Value;
+use std::{io, sync::atomic::Ordering, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::{
+    codec::{FramedRead, LinesCodec},
+    io::StreamReader,
+};
+
+/// Follows one stream.
+pub struct Follower {
+    client: Client,
+    path: &'static str,
+    /// Its `after` is the last number that was seen.
+    request: StreamRequest,
+    open: Option<Lines>,
+    /// Once it was connected it tries for ever.
+    was_connected: bool,
+}
+
+/// How far a stream is, and what it said there.
+pub struct Followed {
+    /// The number to go on after.
+    pub after: u64,
+    /// `None`: only that it is so far.
+    pub event: Option<Received>,
+}
+
+/// An event.
+pub struct Received {
+    /// As it came.
+    pub json: String,
+    pub event: CloudEvent<Value>,
+}
+
+type Lines = FramedRead<StreamReader<BoxStream<'static, io::Result<Bytes>>, Bytes>, LinesCodec>;
+
+/// What stands between two empty lines.
+#[derive(Default)]
+struct Block {
+    id: Option<u64>,
+    data: String,
+}
+
+/// One node's refusal to open a stream.
+enum Refused {
+    /// Another node, or a later time, may do better.
+    Here(String),
+    /// It does not take our certificate, which was read at the start.
+    Certificate(String),
+    Everywhere(ClientError),
+}
+
+/// A node that says nothing for so long is gone: it sends a heartbeat every 15 seconds.
+pub(super) const SILENCE: Duration = Duration::from_secs(45);
+/// How long a node may take to open a stream.
+const OPENING: Duration = Duration::from_secs(10);
+/// The longest line, and the longest refusal.
+const LINE_BYTES: usize = 1 << 20;
+
+impl Client {
+    /// Follows the audit. Needs `audit`.
+    pub fn follow_audit(&self, request: StreamRequest) -> Follower {
+        Follower::new(self, "audit/stream", request)
+    }
+
+    /// Follows changes of the secrets that the caller has `info` for.
+    pub fn follow_events(&self, request: StreamRequest) -> Follower {
+        Follower::new(self, "events/stream", request)
+    }
+}
+
+impl Follower {
+    fn new(client: &Client, path: &'static str, request: StreamRequest) -> Self {
+        Self {
+            client: client.clone(),
+            path,
+            request,
+            open: None,
+            was_connected: false,
+        }
+    }
+
+    /// What comes next; `None` once everything that was asked for was told.
+    ///
+    /// # Errors
+    /// The stream is refused, or no node can be reached from the start.
+    pub async fn next(&mut self) -> Result<Option<Followed>, ClientError> {
+        loop {
+            let lines = match &mut self.open {
+                Some(lines) => lines,
+                none => {
+                    let target = format!("{}?{}", self.path, self.request.to_query());
+                    let response = connect(&self.client, &target, self.was_connected).await?;
+                    self.was_connected = true;
+                    none.insert(lines(response))
+                }
+            };
+            let Some(block) = next_block(lines).await else {
+                self.leave();
+                continue;
+            };
+            let event = match &*block.data {
+                "" => None,
+                json => Some(read(json)?),
+            };
+            let Some(after) = block.id else {
+                if event.as_ref().and_then(closing) == Some(ClosingReason::Finished) {
+                    return Ok(None);
+                }
+                if event.is_some() {
+                    self.leave();
+                }
+                continue;
+            };
+            if event.is_some() && Some(after) <= self.request.after {
+                continue;
+            }
+            self.request.after = Some(after);
+            // It was for the beginning.
+            self.request.since_ms = None;
+            return Ok(Some(Followed { after, event }));
+        }
+    }
+
+    /// Goes on at the next node.
+    fn leave(&mut self) {
+        self.open = None;
+        self.client.preferred.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Opens a stream at whichever node does. `target` is its path below [`ROOT`], with the query.
+pub(super) async fn connect(
+    client: &Client,
+    target: &str,
+    was_connected: bool,
+) -> Result<Response, ClientError> {
+    let deadline = Instant::now() + client.timeout();
+    let mut pause = FIRST_PAUSE;
+    loop {
+        let mut reasons = Vec::new();
+        // Those that do not take our certificate: only where no other is left is it hopeless.
+        let mut refusals = Vec::new();
+        for _ in 0..client.addresses.len() {
+            let position = client.preferred.load(Ordering::Relaxed) % client.addresses.len();
+            let address = &client.addresses[position];
+            match open(client, address, target).await {
+                Ok(response) => return Ok(response),
+                Err(Refused::Everywhere(error)) => return Err(error),
+                Err(Refused::Here(reason)) => reasons.push(format!("{}: {reason}", origin(address))),
+                Err(Refused::Certificate(reason)) => {
+                    let reason = format!("{}: {reason}", origin(address));
+                    refusals.push(ClientError::Denied(reason.clone()));
+                    reasons.push(reason);
+                }
+            }
+            client.preferred.store(position + 1, Ordering::Relaxed);
+        }
+        if refusals.len() == client.addresses.len()
+            && let Some(error) = refusals.into_iter().next()
+        {
+            return Err(error);
+        }
+        if !was_connected && Instant::now() + pause >= deadline {
+            return Err(ClientError::Unavailable(reasons.join("; ")));
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(LONGEST_PAUSE);
+    }
+}
+
+async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, Refused> {
+    let url = address
+        .join(&format!("{ROOT}/{target}"))
+        .expect("an origin and an absolute path are a URL");
+    let refused = |error: reqwest::Error| Refused::Here(outbound::describe(error));
+    let slow = |_| Refused::Here("it does not answer".to_owned());
+    let asking = timeout(OPENING, client.http.get(url).send());
+    let mut response = match asking.await.map_err(slow)? {
+        Ok(response) => response,
+        Err(error) => {
+            return Err(match client.refusal(address, &error).await {
+                Some(Refusal::Ours(reason)) => Refused::Certificate(reason),
+                Some(Refusal::Nodes(reason)) => Refused::Here(reason),
+                None => Refused::Here(outbound::describe(error)),
+            });
+        }
+    };
+    let status = response.status();
+    if status == StatusCode::OK {
+        return Ok(response);
+    }
+    let mut body = Vec::new();
+    while body.len() < LINE_BYTES
+        && let Some(chunk) = timeout(OPENING, response.chunk())
+            .await
+            .map_err(slow)?
+            .map_err(refused)?
+    {
+        body.extend_from_slice(&chunk);
+    }
+    let error = failure(status, &body);
+    Err(if asks_to_try_again(status, false) {
+        Refused::Here(error.to_string())
+    } else {
+        Refused::Everywhere(error)
+    })
+}
+
+fn lines(response: Response) -> Lines {
+    let chunks = stream::try_unfold(response, |mut response| async move {
+        let chunk = timeout(SILENCE, response.chunk()).await?;
+        let chunk = chunk.map_err(io::Error::other)?;
+        Ok::<_, io::Error>(chunk.map(|chunk| (chunk, response)))
+    });
+    let codec = LinesCodec::new_with_max_length(LINE_BYTES);
+    FramedRead::new(StreamReader::new(chunks.boxed()), codec)
+}
+
+/// What the stream says next; `None` once it has ended, however it did.
+async fn next_block(lines: &mut Lines) -> Option<Block> {
+    let mut block = Block::default();
+    loop {
+        let line = lines.next().await?.ok()?;
+        if line.is_empty() {
+            if block.id.is_some() || !block.data.is_empty() {
+                return Some(block);
+            }
+            continue;
+        }
+        let (field, value) = line.split_once(':').unwrap_or((&line, ""));
+        let value = value.strip_prefix(' ').unwrap_or(value);
+        match field {
+            "id" => block.id = value.parse().ok(),
+            "data" => block.data += value,
+            // When to try again we know better; what has no name is a comment.
+            _ => {}
+        }
+    }
+}
+
+fn read(json: &str) -> Result<Received, ClientError> {
+    let event = serde_json::from_str(json);
+    let event =
+        event.map_err(|error| ClientError::Other(format!("an event cannot be understood: {error}")))?;
+    Ok(Received {
+        json: json.to_owned(),
+        event,
+    })
+}
+
+fn closing(received: &Received) -> Option<ClosingReason> {
+    if received.event.kind != ClosingEvent::KIND {
+        return None;
+    }
+    let closing: ClosingEvent = serde_json::from_value(received.event.data.clone()).ok()?;
+    Some(closing.reason)
+}

@@ -1,0 +1,208 @@
+//! APIs that know their callers by what they present: Vault's and Scaleway's, of our nodes or of other servers.
+
+use super::{
+    Client, ClientError, Repetition, SettingsError,
+    settings::parse_server,
+    source_retries::SourceRetries,
+    transport::{Accept, Request},
+};
+use bytes::Bytes;
+use conclave_outbound::{self as outbound, ServerTrust};
+use conclave_types::plaintext;
+use reqwest::{
+    Method, StatusCode,
+    header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue},
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{path::Path, sync::Arc, time::Duration};
+use zeroize::Zeroizing;
+
+/// A client that presents something with every request. Cheap to clone.
+#[derive(Clone)]
+pub struct KeyedClient {
+    client: Client,
+    headers: HeaderMap,
+    /// `None` for our own cluster, whose nodes the client tries in turn.
+    retries: Option<Arc<SourceRetries>>,
+}
+
+/// An answer, whatever its status. It may hold a value, so it cannot be printed.
+pub struct KeyedAnswer {
+    /// Its status.
+    pub status: StatusCode,
+    body: Zeroizing<Vec<u8>>,
+}
+
+impl KeyedClient {
+    /// Of another server, whose certificate is of the given authority, or of one that this system trusts. Proxies are those of
+    /// the environment. `allow_http`: also without TLS where the server is on another machine.
+    pub fn of_server(
+        address: &str,
+        authority: Option<&Path>,
+        allow_http: bool,
+        timeout: Duration,
+    ) -> Result<Self, SettingsError> {
+        let address = parse_server(address, allow_http)?;
+        let http = outbound::to_server(&address, ServerTrust::from_file(authority)?);
+        Ok(Self {
+            client: Client::with(http, [address].into(), None, timeout)?,
+            headers: HeaderMap::new(),
+            retries: Some(Arc::default()),
+        })
+    }
+
+    /// Of the cluster that a client knows.
+    pub fn of_cluster(client: &Client) -> Self {
+        Self {
+            client: client.clone(),
+            headers: HeaderMap::new(),
+            retries: None,
+        }
+    }
+
+    /// The same, and presents this. `None`: it cannot stand in a header.
+    pub fn presenting(mut self, header: &'static str, presented: &str) -> Option<Self> {
+        let mut presented = HeaderValue::from_str(presented).ok()?;
+        presented.set_sensitive(true);
+        self.headers.insert(HeaderName::from_static(header), presented);
+        Some(self)
+    }
+
+    /// Reads something. It is asked for again while the server is busy, sealed, or cannot be reached.
+    pub async fn get(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
+        let asked = self.ask(Method::GET, path, Bytes::new());
+        asked.await.map_err(ClientError::of_reading)
+    }
+
+    /// Writes something that may be written twice.
+    pub async fn post(&self, path: &str, body: &impl Serialize) -> Result<KeyedAnswer, ClientError> {
+        let body = Bytes::from_owner(plaintext::json(body));
+        self.ask(Method::POST, path, body).await
+    }
+
+    async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<KeyedAnswer, ClientError> {
+        let mut headers = self.headers.clone();
+        if !body.is_empty() {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        let request = |accept| Request {
+            method: method.clone(),
+            path: path.to_owned(),
+            headers: headers.clone(),
+            body: body.clone(),
+            repetition: Repetition::Harmless,
+            accept,
+        };
+        let response = match &self.retries {
+            Some(retries) => {
+                retries
+                    .send(&self.client, || request(Accept::ServedOrRateLimited))
+                    .await?
+            }
+            None => self.client.send(request(Accept::Served)).await?,
+        };
+        Ok(KeyedAnswer {
+            status: response.status,
+            body: response.body,
+        })
+    }
+}
+
+impl KeyedAnswer {
+    /// Its body, of which parts may be borrowed. No message repeats anything of it.
+    pub fn read<'a, T: Deserialize<'a>>(&'a self) -> Result<T, ClientError> {
+        serde_json::from_slice(&self.body).map_err(|error| {
+            let place = format!("line {}, column {}", error.line(), error.column());
+            ClientError::Other(format!("the server's answer cannot be understood ({place})"))
+        })
+    }
+
+    /// The same of an answer that has to be a success.
+    pub fn expect<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
+        match self.status.is_success() {
+            true => self.read(),
+            false => Err(self.refusal()),
+        }
+    }
+
+    /// What an answer says that is no success.
+    pub fn refusal(&self) -> ClientError {
+        let reason = told(&self.body);
+        match self.status {
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ClientError::Denied(reason),
+            StatusCode::NOT_FOUND => ClientError::NotFound(reason),
+            status if status.is_redirection() => ClientError::Invalid(
+                "the server sends its callers elsewhere: name the one that leads, or a load balancer"
+                    .to_owned(),
+            ),
+            status if status.is_client_error() => ClientError::Invalid(reason),
+            status => ClientError::Other(format!("the server answered {status}: {reason}")),
+        }
+    }
+}
+
+/// The reason in an error's body: Vault has several in a list, Scaleway one.
+pub(super) fn told(body: &[u8]) -> String {
+    #[derive(Deserialize)]
+    struct Told {
+        #[serde(default)]
+        errors: Vec<String>,
+        #[serde(default)]
+        message: Option<String>,
+    }
+    let reasons = serde_json::from_slice::<Told>(body).map(|told| {
+        let reasons = told.errors.into_iter().chain(told.message);
+        reasons.collect::<Vec<_>>().join("; ")
+    });
+    let text = match reasons {
+        Ok(reasons) if !reasons.is_empty() => reasons,
+        Ok(_) => "no reason is given".to_owned(),
+        Err(_) => String::from_utf8_lossy(body).trim().to_owned(),
+    };
+    // A page of a proxy says no more in its tenth line than in its first.
+    text.chars().take(REASON_CHARACTERS_MAX).collect()
+}
+
+const REASON_CHARACTERS_MAX: usize = 500;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reasons_are_told_in_words() {
+        for (body, reason) in [
+            (r#"{"errors":["Vault is sealed"]}"#, "Vault is sealed"),
+            (r#"{"errors":["a","b"]}"#, "a; b"),
+            (r#"{"errors":[]}"#, "no reason is given"),
+            (
+                r#"{"message":"authentication is denied","type":"denied"}"#,
+                "authentication is denied",
+            ),
+            ("<html>Bad Gateway</html>\n", "<html>Bad Gateway</html>"),
+        ] {
+            assert_eq!(told(body.as_bytes()), reason);
+        }
+    }
+
+    #[test]
+    fn without_tls_only_this_machine_is_asked() {
+        let client = |address: &str, allow_http| {
+            KeyedClient::of_server(address, None, allow_http, Duration::from_secs(1)).map(drop)
+        };
+        for own in [
+            "http://127.0.0.1:1",
+            "http://[::1]:1",
+            "http://localhost:1",
+            "https://vault.example",
+        ] {
+            assert!(client(own, false).is_ok(), "{own}");
+        }
+        let refused = client("http://vault.example", false)
+            .expect_err("it is refused")
+            .0;
+        assert!(refused.contains("--allow-http"), "{refused}");
+        assert!(client("http://vault.example", true).is_ok());
+        assert!(client("ftp://127.0.0.1", true).is_err());
+    }
+}

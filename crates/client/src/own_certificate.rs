@@ -1,0 +1,135 @@
+//! Our certificate, as its files are when a connection begins. Certificates are renewed while a command runs that follows
+//! something for months; from the next connection on it shows the new one.
+
+use super::SettingsError;
+use conclave_files::{certificate_flaws::CertificateFlaw, pem};
+use rustls::{
+    SignatureScheme,
+    client::ResolvesClientCert,
+    crypto::{CryptoProvider, ring::default_provider},
+    sign::CertifiedKey,
+};
+use std::{
+    fmt, fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+/// Shows it.
+pub(super) struct OwnCertificate {
+    certificate: PathBuf,
+    key: PathBuf,
+    provider: CryptoProvider,
+    shown: Mutex<Shown>,
+}
+
+/// What was read last, and of which files.
+struct Shown {
+    files: [Option<FileState>; 2],
+    certified: Arc<CertifiedKey>,
+}
+
+/// Each writing gives a file another of these.
+type FileState = (u64, i64, i64);
+
+impl OwnCertificate {
+    /// Reads both files; they may be one.
+    pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, SettingsError> {
+        let provider = default_provider();
+        let files = states(certificate, key);
+        let certified = read(certificate, key, &provider)?;
+        Ok(Self {
+            certificate: certificate.to_owned(),
+            key: key.to_owned(),
+            provider,
+            shown: Mutex::new(Shown { files, certified }),
+        })
+    }
+}
+
+impl ResolvesClientCert for OwnCertificate {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let files = states(&self.certificate, &self.key);
+        // Of two files one may be new and the other not yet: the old pair goes on until they fit.
+        if files != shown.files
+            && let Ok(certified) = read(&self.certificate, &self.key, &self.provider)
+        {
+            *shown = Shown { files, certified };
+        }
+        Some(shown.certified.clone())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+impl fmt::Debug for OwnCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("OwnCertificate")
+    }
+}
+
+fn read(
+    certificate: &Path,
+    key: &Path,
+    provider: &CryptoProvider,
+) -> Result<Arc<CertifiedKey>, SettingsError> {
+    let chain = pem::certificates(certificate)?;
+    // The nodes could only say that they do not know it.
+    if let Some(flaw) = chain.first().and_then(|leaf| CertificateFlaw::of_version(leaf)) {
+        return Err(SettingsError(format!("{}: {flaw}", certificate.display())));
+    }
+    let certified = CertifiedKey::from_der(chain, pem::private_key(key)?, provider);
+    certified.map(Arc::new).map_err(|error| {
+        let (certificate, key) = (certificate.display(), key.display());
+        SettingsError(format!("{certificate} with {key}: {error}"))
+    })
+}
+
+fn states(certificate: &Path, key: &Path) -> [Option<FileState>; 2] {
+    [certificate, key].map(|path| {
+        let file = fs::metadata(path).ok()?;
+        Some((file.ino(), file.mtime(), file.mtime_nsec()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, Validity};
+
+    #[test]
+    fn what_was_renewed_is_shown_next_and_half_of_it_never() {
+        let folder = tempfile::tempdir().unwrap();
+        let (certificate, key) = (folder.path().join("a.pem"), folder.path().join("a.key"));
+        let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+        let issue = |name: &str| {
+            let name = ClientName::parse(name).unwrap();
+            authority.issue_client(&name, Validity::days(1)).unwrap()
+        };
+        let replace = |path: &Path, pem: &str| {
+            let new = path.with_extension("new");
+            fs::write(&new, pem).unwrap();
+            fs::rename(new, path).unwrap();
+        };
+        let write = |issued: &Issued| {
+            replace(&certificate, &issued.certificate_pem);
+            replace(&key, &issued.private_key_pem);
+        };
+        write(&issue("cn:first"));
+        let own = OwnCertificate::read(&certificate, &key).unwrap();
+        let shown = || own.resolve(&[], &[]).unwrap().cert[0].clone();
+        let first = shown();
+        let second = issue("cn:second");
+        replace(&certificate, &second.certificate_pem);
+        assert_eq!(shown(), first, "its key is not there yet");
+        replace(&key, &second.private_key_pem);
+        let renewed = shown();
+        assert_ne!(renewed, first);
+        fs::remove_file(&certificate).unwrap();
+        assert_eq!(shown(), renewed);
+    }
+}

@@ -1,0 +1,170 @@
+//! Why there is no connection, if it is for a certificate: ours or the node's.
+//!
+//! With TLS 1.3 a node looks at our certificate only after our side of the handshake is done. What it says of it may be
+//! lost with the connection, since the request is on its way by then. So a connection that was closed without a word
+//! is made once more, and nothing is sent on it.
+
+use conclave_outbound::{certificate_problem, format_time, tls_error};
+use conclave_pki::CertificateSubject;
+use reqwest::Url;
+use rustls::{AlertDescription, ClientConfig, Error as TlsError, SignatureScheme};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use std::{sync::Arc, time::Duration};
+use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
+use tokio_rustls::TlsConnector;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// Which certificate is not taken, and why, in words.
+pub(super) enum Refusal {
+    /// Ours. Another node may trust another CA, while these are replaced.
+    Ours(String),
+    /// The node's. Another node has another one.
+    Nodes(String),
+}
+
+/// How long a node may take to say what it has against us. One that has nothing speaks at once too: HTTP/2 begins so.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// What a failed request failed for, in words. `tls` has our certificate, if we have one.
+pub(super) async fn explain(
+    address: &Url,
+    error: &reqwest::Error,
+    tls: Option<&Arc<ClientConfig>>,
+) -> Option<Refusal> {
+    let said = match (tls_error(error), tls) {
+        (Some(said), _) => Some(said),
+        (None, Some(tls)) if !error.is_connect() && !error.is_timeout() => listen(address, tls.clone()).await,
+        _ => None,
+    };
+    let own = tls.and_then(|tls| own_certificate(tls));
+    match said? {
+        TlsError::AlertReceived(alert) => what_node_says(alert, own.as_ref()).map(Refusal::Ours),
+        TlsError::InvalidCertificate(error) => {
+            let reason = certificate_problem(&error);
+            Some(Refusal::Nodes(format!("the server's certificate {reason}")))
+        }
+        _ => None,
+    }
+}
+
+/// What the node says to a connection on which nothing is sent.
+async fn listen(address: &Url, tls: Arc<ClientConfig>) -> Option<TlsError> {
+    let host = address.host_str()?.trim_matches(['[', ']']);
+    let port = address.port_or_known_default()?;
+    let name = ServerName::try_from(host.to_owned()).ok()?;
+    let listening = async {
+        let stream = TcpStream::connect((host, port)).await?;
+        let mut stream = TlsConnector::from(tls).connect(name, stream).await?;
+        stream.read_u8().await
+    };
+    let error = timeout(PATIENCE, listening).await.ok()?.err()?;
+    tls_error(&error)
+}
+
+fn own_certificate(tls: &ClientConfig) -> Option<CertificateDer<'static>> {
+    let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
+    let key = tls.client_auth_cert_resolver.resolve(&[], &schemes)?;
+    key.cert.first().cloned()
+}
+
+/// In words. `None`: it is about something else than certificates.
+fn what_node_says(alert: AlertDescription, own: Option<&CertificateDer<'static>>) -> Option<String> {
+    let own = own.map(CertificateDer::as_ref);
+    let parsed = own.and_then(|own| X509Certificate::from_der(own).ok());
+    let parsed = parsed.as_ref().map(|(_, parsed)| parsed);
+    let said = match alert {
+        AlertDescription::CertificateExpired => match parsed.and_then(out_of_date) {
+            Some(reason) => format!("the client certificate {reason}"),
+            None => "the client certificate is out of date by the node's clock, and not by this machine's"
+                .to_owned(),
+        },
+        AlertDescription::CertificateRevoked => "the client certificate was revoked".to_owned(),
+        // The second: of one with the same name and another key.
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+            "the client certificate is of no CA that the node trusts (`tls.client_authority`)".to_owned()
+        }
+        AlertDescription::CertificateRequired => "the node wants a client certificate".to_owned(),
+        AlertDescription::BadCertificate
+        | AlertDescription::UnsupportedCertificate
+        | AlertDescription::CertificateUnknown
+        | AlertDescription::AccessDenied => {
+            let unnamed = own.and_then(|own| CertificateSubject::of(own).err());
+            match unnamed {
+                Some(reason) => format!("the client certificate is not taken: {reason}"),
+                None if alert == AlertDescription::UnsupportedCertificate => {
+                    "the client certificate is not made for clients (extended key usage clientAuth)"
+                        .to_owned()
+                }
+                None => format!("the client certificate is not taken ({alert:?})"),
+            }
+        }
+        _ => return None,
+    };
+    Some(said)
+}
+
+fn out_of_date(certificate: &X509Certificate<'_>) -> Option<String> {
+    let now_s = i64::try_from(UnixTime::now().as_secs()).ok()?;
+    let (from, until) = (
+        certificate.validity().not_before.timestamp(),
+        certificate.validity().not_after.timestamp(),
+    );
+    if now_s > until {
+        Some(format!("expired on {}", format_time(until)))
+    } else if now_s < from {
+        Some(format!("is not valid before {}", format_time(from)))
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
+    use rustls_pki_types::pem::PemObject;
+    use std::time::SystemTime;
+
+    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+    fn certificate(validity: Validity) -> CertificateDer<'static> {
+        let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1)).expect("a CA");
+        let name = ClientName::parse("cn:app").expect("a name");
+        let issued = authority.issue_client(&name, validity).expect("a certificate");
+        CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).expect("a certificate")
+    }
+
+    #[test]
+    fn each_alert_about_a_certificate_has_words() {
+        let own = certificate(Validity::days(1));
+        for (alert, part) in [
+            (AlertDescription::CertificateExpired, "clock"),
+            (AlertDescription::CertificateRevoked, "revoked"),
+            (AlertDescription::UnknownCA, "no CA that the node trusts"),
+            (AlertDescription::DecryptError, "no CA that the node trusts"),
+            (
+                AlertDescription::CertificateRequired,
+                "wants a client certificate",
+            ),
+            (AlertDescription::UnsupportedCertificate, "clientAuth"),
+            (AlertDescription::BadCertificate, "not taken"),
+        ] {
+            let said = what_node_says(alert, Some(&own)).expect("words");
+            assert!(said.contains(part), "{said}");
+        }
+        assert_eq!(what_node_says(AlertDescription::InternalError, Some(&own)), None);
+    }
+
+    #[test]
+    fn expired_and_not_valid_yet_are_told_apart() {
+        let now = SystemTime::now();
+        for (from, until, part) in [
+            (now - 3 * DAY, now - DAY, "expired on"),
+            (now + DAY, now + 3 * DAY, "is not valid before"),
+        ] {
+            let own = certificate(Validity { from, until });
+            let said = what_node_says(AlertDescription::CertificateExpired, Some(&own)).expect("words");
+            assert!(said.contains(part), "{said}");
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! setec's own server, to read from. It knows its callers by their tailnet addresses: they show no certificate.
+
+use super::{Client, SettingsError, settings::parse_address};
+use conclave_outbound::{self as outbound, ServerTrust};
+use std::{path::Path, time::Duration};
+
+impl Client {
+    /// A client of setec's methods alone. The server's certificate is of the given authority, or of one that this system
+    /// trusts. Proxies are those of the environment, as the official client has it: some machines reach their tailnet
+    /// only so.
+    pub fn of_setec_server(
+        address: &str,
+        authority: Option<&Path>,
+        timeout: Duration,
+    ) -> Result<Self, SettingsError> {
+        let address = parse_address(address)?;
+        let http = outbound::to_server(&address, ServerTrust::from_file(authority)?);
+        Self::with(http, [address].into(), None, timeout)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_pki::{Authority, AuthorityKind, Validity};
+    use std::fs;
+
+    #[test]
+    fn the_authoritys_file_is_read_like_every_other_one() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("ca.pem");
+        let pem = |name| {
+            let authority = Authority::generate(AuthorityKind::Nodes, name, Validity::days(1)).expect("a CA");
+            authority.certificate_pem().trim_end().to_owned()
+        };
+        let client = || Client::of_setec_server("setec.example", Some(&path), Duration::from_secs(1));
+        // Saved with a byte-order mark, and joined without a line end between them.
+        fs::write(&path, format!("\u{feff}{}{}", pem("a"), pem("b"))).expect("written");
+        assert!(client().is_ok());
+        fs::write(&path, "no certificate").expect("written");
+        let refused = client().err().expect("it is refused").0;
+        assert!(
+            refused.contains("ca.pem") && refused.contains("no certificate"),
+            "{refused}"
+        );
+    }
+}

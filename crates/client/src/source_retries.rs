@@ -1,0 +1,74 @@
+//! Retries against another server that is being imported from: rate limits, elections and lagging standbys.
+
+use super::{
+    Client, ClientError,
+    keyed::told,
+    transport::{FIRST_PAUSE, LONGEST_PAUSE, Request, Response},
+};
+use conclave_outbound::Backoff;
+use reqwest::StatusCode;
+use std::time::Duration;
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
+
+/// The pauses before each retry of a 500 or 412. There are few, because a corrupt secret always gives 500.
+const ERROR_PAUSES_MS: [u64; 4] = [250, 500, 1000, 2000];
+
+/// Shared by all concurrent requests to one server.
+#[derive(Default)]
+pub(super) struct SourceRetries {
+    /// The queue of rate-limited requests. Only its head retries and new requests wait behind it, so none starves.
+    /// It holds the time since which the server has admitted none of them.
+    rejected_since: Mutex<Option<Instant>>,
+}
+
+impl SourceRetries {
+    /// `request` must be safe to repeat, and must accept a 429 as a response.
+    pub(super) async fn send(
+        &self,
+        client: &Client,
+        request: impl Fn() -> Request,
+    ) -> Result<Response, ClientError> {
+        let mut pauses_ms = ERROR_PAUSES_MS.into_iter();
+        loop {
+            let response = self.send_within_rate_limit(client, &request).await?;
+            let is_transient = [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::PRECONDITION_FAILED]
+                .contains(&response.status);
+            match pauses_ms.next().filter(|_| is_transient) {
+                Some(pause_ms) => sleep(Duration::from_millis(pause_ms)).await,
+                None => return Ok(response),
+            }
+        }
+    }
+
+    async fn send_within_rate_limit(
+        &self,
+        client: &Client,
+        request: &impl Fn() -> Request,
+    ) -> Result<Response, ClientError> {
+        drop(self.rejected_since.lock().await);
+        let response = client.send(request()).await?;
+        if response.status != StatusCode::TOO_MANY_REQUESTS {
+            return Ok(response);
+        }
+        let mut rejected_since = self.rejected_since.lock().await;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut reason = told(&response.body);
+        // If the server has stopped responding, the whole queue fails after one timeout, not one for each request.
+        while rejected_since.get_or_insert_with(Instant::now).elapsed() < client.timeout() {
+            let response = client.send(request()).await?;
+            if response.status != StatusCode::TOO_MANY_REQUESTS {
+                *rejected_since = None;
+                return Ok(response);
+            }
+            reason = told(&response.body);
+            sleep(backoff.pause()).await;
+        }
+        Err(ClientError::Unavailable(format!(
+            "the server's rate limit admitted no request for {} s ({reason}); if its interval is longer, raise --timeout-s",
+            client.timeout().as_secs()
+        )))
+    }
+}

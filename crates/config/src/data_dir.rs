@@ -1,0 +1,28 @@
+//! Creation of the data directory.
+
+use super::Config;
+use std::{
+    fs, io,
+    os::unix::fs::{DirBuilderExt, PermissionsExt},
+};
+
+const LOG_TARGET: &str = "conclave::server::node";
+
+/// Creates the data directory with mode 0700, and warns if an existing one is open to others.
+pub fn make_data_dir(config: &Config) -> io::Result<()> {
+    let data_dir = &config.data_dir;
+    if !data_dir.exists() {
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(data_dir)?;
+    }
+    let mode = fs::metadata(data_dir)?.permissions().mode() & 0o777;
+    if mode & 0o077 != 0 {
+        tracing::warn!(target: LOG_TARGET,
+            mode = format!("{mode:o}"),
+            "the data directory can be entered by others"
+        );
+    }
+    Ok(())
+}

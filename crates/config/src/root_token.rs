@@ -1,0 +1,119 @@
+//! The root token of a development cluster: whoever presents it has all rights, in APIs whose callers are known by a
+//! token. Only its digest is kept, so that no log can show it.
+
+use conclave_files::{Exposure, Fault, FileFault, text};
+use sha2::{Digest, Sha256};
+use std::{
+    fs::{self, OpenOptions},
+    io::Write,
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+};
+use subtle::ConstantTimeEq;
+use zeroize::Zeroizing;
+
+/// What a token has to be to be recognised.
+pub struct RootToken([u8; 32]);
+
+/// Why a text is no token. The message does not repeat it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("a token has 1 to {LIMIT_BYTES} characters of ASCII, without spaces")]
+pub struct NoToken;
+
+/// The longest token.
+const LIMIT_BYTES: usize = 256;
+
+impl RootToken {
+    /// Refuses what no header could carry.
+    pub fn check(token: &str) -> Result<(), NoToken> {
+        let fits = (1..=LIMIT_BYTES).contains(&token.len());
+        (fits && token.bytes().all(|byte| byte.is_ascii_graphic()))
+            .then_some(())
+            .ok_or(NoToken)
+    }
+
+    /// Writes a token into a file that only its owner reads.
+    pub fn write(token: &str, path: &Path) -> std::io::Result<()> {
+        let new = path.with_extension("new");
+        // One that was left there may be open to others.
+        if let Err(error) = fs::remove_file(&new)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
+            return Err(error);
+        }
+        let mut file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&new)?;
+        file.write_all(token.as_bytes())?;
+        file.write_all(b"\n")?;
+        fs::rename(&new, path)
+    }
+
+    /// The token in a file, for its owner.
+    pub fn text_in(path: &Path) -> Result<Zeroizing<String>, FileFault> {
+        let refused = |reason: String| Fault::of_all(reason).of(path);
+        let metadata = fs::metadata(path).map_err(|error| refused(error.to_string()))?;
+        if Exposure::of(&metadata) == Exposure::ToOthers {
+            return Err(refused("can be read by others; chmod 600 it".to_owned()));
+        }
+        let text = Zeroizing::new(text::read(path, 2 * LIMIT_BYTES as u64)?);
+        let token = text.trim_end_matches(['\r', '\n']);
+        Self::check(token).map_err(|error| refused(error.to_string()))?;
+        Ok(Zeroizing::new(token.to_owned()))
+    }
+
+    /// Recognises the token in a file.
+    pub fn read(path: &Path) -> Result<Self, FileFault> {
+        Self::text_in(path).map(|token| Self::of(&token))
+    }
+
+    /// Recognises this token.
+    pub fn of(token: &str) -> Self {
+        Self(digest(token.as_bytes()))
+    }
+
+    /// Whether this is it. That takes as long however much of it is right.
+    pub fn is(&self, presented: &[u8]) -> bool {
+        self.0.ct_eq(&digest(presented)).into()
+    }
+}
+
+fn digest(token: &[u8]) -> [u8; 32] {
+    Sha256::digest(token).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn it_is_read_from_a_file_of_its_owner_alone() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("root-token");
+        let token = "s.0123456789";
+        RootToken::write("first", &path).unwrap();
+        RootToken::write(token, &path).unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(*RootToken::text_in(&path).unwrap(), token);
+        let root = RootToken::read(&path).unwrap();
+        assert!(root.is(token.as_bytes()));
+        for other in [&b""[..], b"first", &token.as_bytes()[1..]] {
+            assert!(!root.is(other));
+        }
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+        assert!(RootToken::read(&path).is_err());
+    }
+
+    #[test]
+    fn tokens_fit_into_a_header() {
+        for token in ["root", "s.abc", &"t".repeat(LIMIT_BYTES)] {
+            assert_eq!(RootToken::check(token), Ok(()), "{token}");
+        }
+        for token in ["", "a b", "a\n", "é", &"t".repeat(LIMIT_BYTES + 1)] {
+            assert_eq!(RootToken::check(token), Err(NoToken), "{token}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! `[scaleway]`: where the projects and regions of Scaleway's API lead.
+
+use conclave_types::name::{NamespacePath, StoreName, Uuid};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// `[scaleway]`. All nodes have to say the same here.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ScalewaySection {
+    /// The id of the project that is the root namespace, and the organization's id as well. Default
+    /// `00000000-0000-4000-8000-000000000000`.
+    pub default_project: Uuid,
+    /// Other projects: the namespace that each is, by the project's id. New keys are made for what is said here; a key
+    /// keeps the namespace that it was made for. Default none.
+    pub projects: BTreeMap<Uuid, NamespacePath>,
+    /// The regions, and where the key/value store of each is mounted in a project's namespace. Default:
+    /// `fr-par` at `secret`, `nl-ams` and `pl-waw` at their own names.
+    pub regions: BTreeMap<Region, StoreName>,
+}
+
+/// A region's name as clients can say it: `fr-par`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct Region(String);
+
+/// A text names no region.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("a region is two small letters, a hyphen, and three to seven small letters")]
+pub struct NoRegion;
+
+impl ScalewaySection {
+    /// The region that callers get where nobody says one.
+    pub const DEFAULT_REGION: &str = "fr-par";
+
+    /// The namespace that a project is.
+    pub fn namespace_of(&self, project: Uuid) -> Option<NamespacePath> {
+        let configured = self.projects.get(&project).cloned();
+        configured.or_else(|| (project == self.default_project).then(NamespacePath::root))
+    }
+
+    /// A region by its name, and where its store is mounted.
+    pub fn region(&self, name: &str) -> Option<(&str, &StoreName)> {
+        let (region, store) = self.regions.get_key_value(&Region(name.to_owned()))?;
+        Some((&region.0, store))
+    }
+}
+
+impl Default for ScalewaySection {
+    fn default() -> Self {
+        let region = |name: &str, store: &str| {
+            let store = StoreName::new(store).expect("these are short and plain");
+            (Region(name.to_owned()), store)
+        };
+        Self {
+            default_project: Uuid::of_random([0; 16]),
+            projects: BTreeMap::new(),
+            regions: BTreeMap::from([
+                region(Self::DEFAULT_REGION, StoreName::SETEC),
+                region("nl-ams", "nl-ams"),
+                region("pl-waw", "pl-waw"),
+            ]),
+        }
+    }
+}
+
+impl From<Region> for String {
+    fn from(region: Region) -> Self {
+        region.0
+    }
+}
+
+impl TryFrom<String> for Region {
+    type Error = NoRegion;
+
+    fn try_from(text: String) -> Result<Self, NoRegion> {
+        let is_part = |part: &str, least: usize, most: usize| {
+            (least..=most).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_lowercase())
+        };
+        match text.split_once('-') {
+            Some((country, city)) if is_part(country, 2, 2) && is_part(city, 3, 7) => Ok(Self(text)),
+            _ => Err(NoRegion),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_project_is_the_root_unless_it_is_said_to_be_another() {
+        let other = Uuid::of_random([1; 16]);
+        let mut section = ScalewaySection::default();
+        assert!(section.namespace_of(section.default_project) == Some(NamespacePath::root()));
+        assert!(section.namespace_of(other).is_none());
+        let team = NamespacePath::new("team").unwrap();
+        section.projects = BTreeMap::from([(other, team.clone()), (section.default_project, team.clone())]);
+        assert!(section.namespace_of(other) == Some(team.clone()));
+        assert!(section.namespace_of(section.default_project) == Some(team));
+    }
+
+    #[test]
+    fn it_is_read_as_people_write_it() {
+        let read = |text: &str| toml::from_str::<ScalewaySection>(text);
+        let section = read(
+            r#"
+            default_project = "6170692D-7363-616c-6577-61792e636f6d"
+            projects = { 11111111-1111-1111-1111-111111111111 = "team/app" }
+            regions = { fr-par = "secret" }
+            "#,
+        )
+        .unwrap();
+        assert_eq!(section.region("fr-par").unwrap().1.as_str(), "secret");
+        assert!(section.region("nl-ams").is_none() && section.region("FR-PAR").is_none());
+        for wrong in [
+            r#"default_project = "team""#,
+            r#"projects = { team = "team" }"#,
+            r#"projects = { 11111111-1111-1111-1111-111111111111 = "/team" }"#,
+            r#"regions = { Paris = "secret" }"#,
+            r#"regions = { fr-par = "" }"#,
+        ] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+}

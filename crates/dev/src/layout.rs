@@ -1,0 +1,539 @@
+//! What lies in the folder: CAs, certificates, the seal key, and a folder for each node.
+//!
+//! ```text
+//! DIR/.conclave-dev          our mark
+//! DIR/dev.json               what programs read (see `Announcement`)
+//! DIR/ca.pem                 the node CA, which also signs the API's certificates
+//! DIR/client-ca.pem          the client CA
+//! DIR/client.pem, .key       a client with all rights
+//! DIR/grants.toml            who may do what; after a change, SIGHUP makes a node read it again
+//! DIR/seal.key               one seal key for all nodes, or
+//! DIR/unseal-keys.json       the shares of one that nobody has, once the cluster was initialised
+//! DIR/root-token             by which callers of Vault's API have all rights
+//! DIR/scaleway-keys.json     the keys of callers of Scaleway's API, once there are any
+//! DIR/api-key                the key of callers of Tailscale's API, likewise
+//! DIR/node-1/node.toml       its configuration
+//! DIR/node-1/data/           log and state
+//! DIR/node-1/node.log        what it said
+//! ```
+
+use super::{DevError, Folder, NodeAnnouncement, Ports, ports::NodePorts};
+use conclave_config::RootToken;
+use conclave_pki::{
+    Authority, AuthorityKind, ClientName, Issued, NodeName, PkiError, Validity, write_private_file,
+};
+use conclave_types::random::random_bytes;
+use std::{
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+use toml::{Table, Value};
+use zeroize::Zeroizing;
+
+/// What a new cluster looks like.
+#[derive(Clone, Debug)]
+pub struct LayoutOptions {
+    /// How many nodes, 1 to [`Self::MOST_NODES`].
+    pub nodes: usize,
+    /// Keys that are laid over every node's configuration: (`cluster.snapshot_log_bytes`, `65536`).
+    pub settings: Vec<(String, String)>,
+    /// Whether callers without a certificate have all rights, as developers like it.
+    pub dev: bool,
+    /// What opens the nodes.
+    pub seal: Seal,
+}
+
+/// What opens the nodes of a cluster.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Seal {
+    /// A key file that all of them read.
+    #[default]
+    Keyfile,
+    /// Shares, as people enter them.
+    Shamir,
+}
+
+/// A cluster's files.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    folder: PathBuf,
+    seal: Seal,
+    nodes: Vec<NodeLayout>,
+}
+
+/// One node's files and addresses.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodeLayout {
+    pub name: String,
+    /// The configuration file.
+    pub config: PathBuf,
+    pub data_dir: PathBuf,
+    /// Its standard output and standard error, appended to.
+    pub log: PathBuf,
+    pub ports: NodePorts,
+}
+
+impl LayoutOptions {
+    /// More make no sense on one machine.
+    pub const MOST_NODES: usize = 15;
+}
+
+impl Layout {
+    /// Makes a cluster's files in an empty folder.
+    pub fn make(folder: &Folder, ports: &Ports, options: &LayoutOptions) -> Result<Self, DevError> {
+        if options.nodes == 0
+            || options.nodes > LayoutOptions::MOST_NODES
+            || options.nodes != ports.nodes().len()
+        {
+            return Err(DevError(format!(
+                "{} nodes: 1 to {} are possible",
+                options.nodes,
+                LayoutOptions::MOST_NODES
+            )));
+        }
+        let layout = Self::describe(folder.path(), options.seal, ports.nodes());
+        let authorities = make_shared(&layout)?;
+        for node in &layout.nodes {
+            make_node(&layout, node, &authorities, options)?;
+        }
+        if options.dev {
+            layout.set_root_token(None)?;
+        }
+        Ok(layout)
+    }
+
+    /// Finds the files of a cluster that was made before; `None` where there is none.
+    pub fn find(folder: &Folder) -> Result<Option<Self>, DevError> {
+        let (mut ports, mut seal) = (Vec::new(), Seal::Keyfile);
+        loop {
+            let config = folder.path().join(node_name(ports.len())).join(CONFIG);
+            if !config.exists() {
+                break;
+            }
+            let read = conclave_config::load(&config, &[]).map_err(|error| DevError(error.to_string()))?;
+            ports.push(NodePorts {
+                api: read.api.listen.port(),
+                cluster: read.cluster.listen.port(),
+                metrics: read.metrics.listen.port(),
+            });
+            if read.seal.shares {
+                seal = Seal::Shamir;
+            }
+        }
+        Ok((!ports.is_empty()).then(|| Self::describe(folder.path(), seal, &ports)))
+    }
+
+    /// Gives the nodes other ports; none of them may run.
+    pub fn move_to(&self, ports: &Ports) -> Result<Self, DevError> {
+        let moved = Self::describe(&self.folder, self.seal, ports.nodes());
+        assert_eq!(moved.nodes.len(), self.nodes.len(), "each node gets ports");
+        for node in &moved.nodes {
+            let wrong = |error: String| DevError::at(&node.config, error);
+            let mut config = read_config(&node.config)?;
+            let nodes: Vec<Table> = moved.nodes.iter().map(address).collect();
+            for (section, key, value) in [
+                ("api", "listen", listen(node.ports.api).into()),
+                ("cluster", "listen", listen(node.ports.cluster).into()),
+                ("cluster", "nodes", nodes.into()),
+                ("metrics", "listen", listen(node.ports.metrics).into()),
+            ] {
+                let section = config
+                    .entry(section)
+                    .or_insert_with(|| Table::new().into())
+                    .as_table_mut();
+                let section = section.ok_or_else(|| wrong(format!("{key} has no section")))?;
+                section.insert(key.to_owned(), value);
+            }
+            write_config(&node.config, &config)?;
+        }
+        Ok(moved)
+    }
+
+    /// Gives the cluster this root token; none of its nodes may run. `None`: it keeps the one that it has, or gets a new
+    /// one.
+    pub fn set_root_token(&self, chosen: Option<&str>) -> Result<(), DevError> {
+        let path = self.root_token_file();
+        let written = match chosen {
+            Some(token) => RootToken::write(token, &path),
+            None if path.exists() => Ok(()),
+            None => RootToken::write(&new_token(), &path),
+        };
+        written.map_err(|error| DevError::at(&path, error))?;
+        for node in &self.nodes {
+            let mut config = read_config(&node.config)?;
+            // A cluster that was made by an earlier build knows of none.
+            if !config.contains_key(ROOT_TOKEN_FILE) {
+                config.insert(
+                    ROOT_TOKEN_FILE.to_owned(),
+                    path.to_string_lossy().into_owned().into(),
+                );
+                write_config(&node.config, &config)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The root token. It is a secret like any other.
+    pub fn root_token(&self) -> Result<Zeroizing<String>, DevError> {
+        RootToken::text_in(&self.root_token_file()).map_err(|fault| DevError(fault.to_string()))
+    }
+
+    /// Where the nodes find it.
+    fn root_token_file(&self) -> PathBuf {
+        self.folder.join("root-token")
+    }
+
+    /// The keys by which callers of Scaleway's API are known.
+    pub fn scaleway_keys(&self) -> PathBuf {
+        self.folder.join("scaleway-keys.json")
+    }
+
+    /// The key by which callers of Tailscale's API are known.
+    pub fn api_key(&self) -> PathBuf {
+        self.folder.join("api-key")
+    }
+
+    /// The nodes, in order.
+    pub fn nodes(&self) -> &[NodeLayout] {
+        &self.nodes
+    }
+
+    /// The folder that everything lies in.
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// The CA that clients trust.
+    pub fn authority(&self) -> PathBuf {
+        self.folder.join("ca.pem")
+    }
+
+    /// The certificate and key of a client with all rights.
+    pub fn client(&self) -> (PathBuf, PathBuf) {
+        (self.folder.join("client.pem"), self.folder.join("client.key"))
+    }
+
+    /// The CA that signs clients, and its key, for further clients.
+    pub fn client_authority(&self) -> (PathBuf, PathBuf) {
+        (
+            self.folder.join("client-ca.pem"),
+            self.folder.join("client-ca.key"),
+        )
+    }
+
+    /// What opens the nodes.
+    pub fn seal(&self) -> Seal {
+        self.seal
+    }
+
+    /// The seal key that all nodes share, where they have one.
+    pub fn seal_key(&self) -> PathBuf {
+        self.folder.join("seal.key")
+    }
+
+    /// The shares that open them else.
+    pub fn unseal_keys(&self) -> PathBuf {
+        self.folder.join("unseal-keys.json")
+    }
+
+    /// Who may do what, beside callers without a certificate.
+    pub fn grants(&self) -> PathBuf {
+        self.folder.join("grants.toml")
+    }
+
+    /// What programs read.
+    pub fn announcement(&self) -> PathBuf {
+        self.folder.join("dev.json")
+    }
+
+    fn describe(folder: &Path, seal: Seal, ports: &[NodePorts]) -> Self {
+        let node = |(position, ports): (usize, &NodePorts)| {
+            let name = node_name(position);
+            let own = folder.join(&name);
+            NodeLayout {
+                name,
+                config: own.join(CONFIG),
+                data_dir: own.join(DATA),
+                log: own.join("node.log"),
+                ports: *ports,
+            }
+        };
+        Self {
+            folder: folder.to_owned(),
+            seal,
+            nodes: ports.iter().enumerate().map(node).collect(),
+        }
+    }
+}
+
+impl NodeLayout {
+    /// `https://…` of its API.
+    pub fn api(&self) -> String {
+        format!("https://127.0.0.1:{}", self.ports.api)
+    }
+
+    /// What is announced of it, once it runs as process `pid` with Raft id `id`.
+    pub fn announce(&self, id: u64, pid: u32) -> NodeAnnouncement {
+        NodeAnnouncement {
+            id,
+            api: self.api(),
+            cluster: format!("127.0.0.1:{}", self.ports.cluster),
+            metrics: format!("http://127.0.0.1:{}/metrics", self.ports.metrics),
+            pid,
+            data_dir: self.data_dir.clone(),
+            config: self.config.clone(),
+        }
+    }
+}
+
+pub(super) const CONFIG: &str = "node.toml";
+pub(super) const DATA: &str = "data";
+/// A seal key file holds this many random bytes and nothing else.
+const SEAL_KEY_BYTES: usize = 32;
+const CLUSTER_NAME: &str = "dev";
+const ROOT_TOKEN_FILE: &str = "root_token_file";
+const CLIENT: &str = "uri:conclave-dev://client";
+const GRANTS: &str = r#"# Principals with their grants, for all nodes. A node reads it again on SIGHUP.
+"uri:conclave-dev://client" = [
+    { action = ["get", "info", "put", "create-version", "activate", "delete"], secret = ["*"] },
+    { action = ["audit", "operate"] },
+]
+"#;
+const VALID_DAYS: u32 = 3_650;
+
+/// 128 random bits.
+fn new_token() -> Zeroizing<String> {
+    Zeroizing::new(format!("s.{:032x}", u128::from_be_bytes(random_bytes())))
+}
+
+pub(super) fn node_name(position: usize) -> String {
+    format!("node-{}", position + 1)
+}
+
+fn make_shared(layout: &Layout) -> Result<Authority, DevError> {
+    let folder = layout.folder();
+    let validity = Validity::days(VALID_DAYS);
+    let nodes = Authority::generate(AuthorityKind::Nodes, CLUSTER_NAME, validity)?;
+    nodes.write(&folder.join("ca.pem"), &folder.join("node-ca.key"))?;
+    let clients = Authority::generate(AuthorityKind::Clients, CLUSTER_NAME, validity)?;
+    clients.write(&folder.join("client-ca.pem"), &folder.join("client-ca.key"))?;
+    let client = ClientName::parse(CLIENT).expect("the name is a URI");
+    write(&clients.issue_client(&client, validity)?, folder, "client")?;
+    if layout.seal == Seal::Keyfile {
+        let seal_key = layout.seal_key();
+        generate_seal_key(&seal_key).map_err(|error| DevError::at(&seal_key, error))?;
+    }
+    let grants = folder.join("grants.toml");
+    fs::write(&grants, GRANTS).map_err(|error| DevError::at(&grants, error))?;
+    Ok(nodes)
+}
+
+fn make_node(
+    layout: &Layout,
+    node: &NodeLayout,
+    authority: &Authority,
+    options: &LayoutOptions,
+) -> Result<(), DevError> {
+    let own = node
+        .config
+        .parent()
+        .expect("a configuration file lies in the node's folder");
+    DirBuilder::new()
+        .mode(0o700)
+        .create(own)
+        .map_err(|error| DevError::at(own, error))?;
+    let (hosts, validity) = (
+        ["127.0.0.1".to_owned(), "localhost".to_owned()],
+        Validity::days(VALID_DAYS),
+    );
+    let name = NodeName::new(CLUSTER_NAME, &node.name).map_err(|error| DevError(error.to_string()))?;
+    write(&authority.issue_node(&name, validity)?, own, "node")?;
+    write(&authority.issue_api_server(&hosts, validity)?, own, "api")?;
+    let mut config = config(layout, node, own, options.dev);
+    for (key, value) in &options.settings {
+        lay_over(&mut config, key, value)?;
+    }
+    write_config(&node.config, &config)
+}
+
+fn read_config(path: &Path) -> Result<Table, DevError> {
+    let text = fs::read_to_string(path).map_err(|error| DevError::at(path, error))?;
+    text.parse().map_err(|error| DevError::at(path, error))
+}
+
+/// Replaces the file as a whole.
+fn write_config(path: &Path, config: &Table) -> Result<(), DevError> {
+    let text = format!(
+        "# Made by `conclave dev`. Start this node with: conclave server --config {CONFIG}\n\n{config}"
+    );
+    let new = path.with_extension("toml.new");
+    fs::write(&new, text)
+        .and_then(|()| fs::rename(&new, path))
+        .map_err(|error| DevError::at(path, error))
+}
+
+fn listen(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
+
+/// A node in `cluster.nodes`.
+fn address(node: &NodeLayout) -> Table {
+    table([
+        ("name", node.name.clone().into()),
+        ("address", listen(node.ports.cluster).into()),
+    ])
+}
+
+fn config(layout: &Layout, node: &NodeLayout, own: &Path, dev: bool) -> Table {
+    let path = |path: PathBuf| path.to_string_lossy().into_owned();
+    let nodes: Vec<Table> = layout.nodes.iter().map(address).collect();
+    let seal = match layout.seal {
+        Seal::Keyfile => ("key_file", path(layout.seal_key()).into()),
+        Seal::Shamir => ("shares", true.into()),
+    };
+    table([
+        ("node_name", node.name.clone().into()),
+        ("cluster_name", CLUSTER_NAME.into()),
+        ("data_dir", path(node.data_dir.clone()).into()),
+        ("dev", dev.into()),
+        ("api", table([("listen", listen(node.ports.api).into())]).into()),
+        (
+            "cluster",
+            table([
+                ("listen", listen(node.ports.cluster).into()),
+                ("nodes", nodes.into()),
+                // A developer's disk may be nearly full.
+                ("reserve_bytes", (64_i64 << 20).into()),
+                ("last_reserve_bytes", (16_i64 << 20).into()),
+            ])
+            .into(),
+        ),
+        (
+            "metrics",
+            table([("listen", listen(node.ports.metrics).into())]).into(),
+        ),
+        (
+            "tls",
+            table([
+                ("api_certificate", path(own.join("api.pem")).into()),
+                ("api_private_key", path(own.join("api.key")).into()),
+                ("client_authority", path(layout.client_authority().0).into()),
+                ("node_certificate", path(own.join("node.pem")).into()),
+                ("node_private_key", path(own.join("node.key")).into()),
+                ("node_authority", path(layout.authority()).into()),
+            ])
+            .into(),
+        ),
+        ("seal", table([seal]).into()),
+        ("grants", table([("file", path(layout.grants()).into())]).into()),
+    ])
+}
+
+fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
+    entries
+        .into_iter()
+        .map(|(key, value)| (key.to_owned(), value))
+        .collect()
+}
+
+/// Sets a key, as TOML where the text is TOML, else as a string.
+fn lay_over(config: &mut Table, key: &str, text: &str) -> Result<(), DevError> {
+    let parsed = toml::from_str::<Table>(&format!("value = {text}"))
+        .ok()
+        .and_then(|mut table| table.remove("value"));
+    let value = parsed.unwrap_or_else(|| text.into());
+    let (sections, last) = key
+        .rsplit_once('.')
+        .map_or((None, key), |(sections, last)| (Some(sections), last));
+    let mut section = config;
+    for name in sections.into_iter().flat_map(|sections| sections.split('.')) {
+        let entry = section.entry(name).or_insert_with(|| Table::new().into());
+        section = entry
+            .as_table_mut()
+            .ok_or_else(|| DevError(format!("{key}: {name} is not a section")))?;
+    }
+    section.insert(last.to_owned(), value);
+    Ok(())
+}
+
+fn write(issued: &Issued, folder: &Path, name: &str) -> Result<(), DevError> {
+    Ok(issued.write(
+        &folder.join(format!("{name}.pem")),
+        &folder.join(format!("{name}.key")),
+    )?)
+}
+
+/// Writes a new seal key file with mode 0600. An existing file is never overwritten.
+pub fn generate_seal_key(path: &Path) -> std::io::Result<()> {
+    write_private_file(path, &*Zeroizing::new(random_bytes::<SEAL_KEY_BYTES>()))
+}
+
+impl From<PkiError> for DevError {
+    fn from(error: PkiError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::PortChoice;
+    use conclave_config as config;
+    use conclave_config_check as config_check;
+
+    #[test]
+    fn every_node_gets_a_configuration_that_can_be_used() {
+        let outer = tempfile::tempdir().expect("a temporary folder");
+        let folder = Folder::open(outer.path()).expect("a new folder");
+        assert!(Layout::find(&folder).expect("an empty folder").is_none());
+        let ports = Ports::choose(PortChoice::Free, 3).expect("free ports");
+        let settings = vec![("cluster.election_timeout_ms".to_owned(), "700".to_owned())];
+        let options = LayoutOptions {
+            nodes: 3,
+            settings,
+            dev: true,
+            seal: Seal::default(),
+        };
+        let layout = Layout::make(&folder, &ports, &options).expect("a layout");
+        for node in layout.nodes() {
+            let (read, findings) = config_check::check(&node.config, &[]);
+            let errors: Vec<_> = findings
+                .iter()
+                .filter(|finding| finding.severity == config_check::Severity::Error)
+                .collect();
+            assert!(errors.is_empty(), "{errors:?}");
+            let read = read.expect("a configuration");
+            assert_eq!((read.cluster.election_timeout_ms, read.dev), (Some(700), true));
+            let token = RootToken::read(read.root_token_file.as_deref().expect("a root token"));
+            let presented = layout.root_token().expect("a root token");
+            assert!(token.expect("a root token").is(presented.as_bytes()));
+            assert_eq!(
+                read.own_node().map(|own| own.name.as_str()),
+                Some(node.name.as_str())
+            );
+        }
+        let found = Layout::find(&folder).expect("a layout").expect("a layout");
+        assert_eq!(found.nodes(), layout.nodes());
+
+        // Chosen, and kept.
+        for chosen in [Some("root"), None] {
+            found.set_root_token(chosen).expect("the file is written");
+            assert_eq!(*found.root_token().expect("a root token"), "root");
+        }
+
+        // Elsewhere, and all else as it was.
+        let elsewhere = Ports::choose(PortChoice::Free, 3).expect("free ports");
+        let moved = found.move_to(&elsewhere).expect("the files are rewritten");
+        let found = Layout::find(&folder).expect("a layout").expect("a layout");
+        assert_eq!(found.nodes(), moved.nodes());
+        for (node, ports) in moved.nodes().iter().zip(elsewhere.nodes()) {
+            let read = config::load(&node.config, &[]).expect("a configuration");
+            assert_eq!(node.ports, *ports);
+            assert_eq!(read.cluster.election_timeout_ms, Some(700));
+            let own = read.own_node().expect("it is there");
+            assert_eq!(own.address, read.cluster.listen.to_string());
+            assert_eq!(read.cluster.listen.port(), ports.cluster);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! `conclave dev`: a whole cluster on one machine, for developers and for programs.
+//!
+//! Each node is a process of its own that runs from its own configuration file, exactly as in
+//! production; only the certificates, keys and ports were chosen here. Everything lies in one folder
+//! that bears our mark, and nothing outside of a marked folder is ever deleted.
+//!
+//! May depend on the client, `conclave-config` and the crates below them. It runs nodes as processes, so black-box
+//! tests that use it are not recompiled when the server changes.
+
+mod announcement;
+mod folder;
+mod layout;
+mod ports;
+mod process;
+mod readiness;
+mod scaleway;
+mod shares;
+mod stray;
+mod tailnet;
+
+pub use announcement::{Announcement, Keys, NodeAnnouncement};
+pub use folder::{Folder, default_folder};
+pub use layout::{Layout, LayoutOptions, NodeLayout, Seal, generate_seal_key};
+pub use ports::{NodePorts, PortChoice, Ports};
+pub use process::{NodeProcess, Stopped};
+pub use readiness::{Readiness, find_leader, wait_until_serving};
+pub use scaleway::ScalewayAccess;
+pub use shares::open_with_shares;
+pub use stray::{Stray, find_strays};
+pub use tailnet::api_key_file;
+
+use std::{
+    fs::{self, OpenOptions},
+    io::Write,
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+    time::Duration,
+};
+
+/// Making keys waits for a leader, which may just have changed.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Replaces a file of which nobody but its owner reads anything, so that readers see the old content or the new one.
+fn write_for_owner(path: &Path, line: &str) -> Result<(), DevError> {
+    let beside = path.with_extension("json.new");
+    let named = |error: std::io::Error| DevError::at(path, error);
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&beside)
+        .map_err(named)?;
+    file.write_all(format!("{line}\n").as_bytes()).map_err(named)?;
+    fs::rename(&beside, path).map_err(named)
+}
+
+/// Why a development cluster could not be made or started. The message names the file, port or node.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct DevError(pub String);
+
+impl DevError {
+    fn at(path: &Path, error: impl std::fmt::Display) -> Self {
+        Self(format!("{}: {error}", path.display()))
+    }
+}

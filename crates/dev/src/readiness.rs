@@ -1,0 +1,133 @@
+//! When a cluster serves: every node knows the same cluster and a leader, and is not sealed.
+
+use super::{DevError, Layout};
+use conclave_client::{Client, Settings};
+use conclave_proto::messages::HealthState;
+use futures::stream::{FuturesUnordered, StreamExt};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+/// A cluster that serves.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Readiness {
+    pub cluster_id: String,
+    /// Each node's Raft id, in the layout's order.
+    pub node_ids: Vec<u64>,
+    pub leader_id: u64,
+}
+
+/// Waits until all nodes serve.
+///
+/// # Errors
+/// When they do not within `time`; the message says what each one lacks.
+pub async fn wait_until_serving(layout: &Layout, time: Duration) -> Result<Readiness, DevError> {
+    let client = client(layout)?;
+    let deadline = Instant::now() + time;
+    loop {
+        let is_late = Instant::now() >= deadline;
+        // Looking at a status is recorded: what a node that cannot record yet owed would hold up its stop.
+        if is_late || all_may_serve(&client, layout).await {
+            match look(&client, layout).await {
+                Ok(readiness) => return Ok(readiness),
+                Err(reason) if is_late => {
+                    return Err(DevError(format!(
+                        "the cluster does not serve after {} s: {reason}",
+                        time.as_secs()
+                    )));
+                }
+                Err(_) => {}
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// The position of the node that leads, if one does and says so soon.
+pub async fn find_leader(layout: &Layout) -> Option<usize> {
+    let client = client(layout).ok()?.with_timeout(FIND_TIMEOUT);
+    let asked = (0..layout.nodes().len()).map(|position| {
+        let node = client.at(position);
+        async move { (position, node.health().await) }
+    });
+    let mut answers: FuturesUnordered<_> = asked.collect();
+    while let Some((position, answer)) = answers.next().await {
+        if answer.is_ok_and(|health| health.state == HealthState::Leader) {
+            return Some(position);
+        }
+    }
+    None
+}
+
+pub(super) fn client(layout: &Layout) -> Result<Client, DevError> {
+    Client::new(&settings(layout)).map_err(|error| DevError(error.to_string()))
+}
+
+pub(super) fn settings(layout: &Layout) -> Settings {
+    Settings {
+        addresses: layout.nodes().iter().map(super::NodeLayout::api).collect(),
+        authority: layout.authority(),
+        identity: Some(layout.client()),
+        timeout: ASK_TIMEOUT,
+    }
+}
+
+const FIND_TIMEOUT: Duration = Duration::from_millis(300);
+const ASK_TIMEOUT: Duration = Duration::from_millis(1_000);
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Whether no node says that it waits for keys or for the others.
+async fn all_may_serve(client: &Client, layout: &Layout) -> bool {
+    let asked = (0..layout.nodes().len()).map(|position| async move { client.at(position).health().await });
+    let answers = futures::future::join_all(asked).await;
+    answers.into_iter().all(|answer| {
+        answer.is_ok_and(|health| !matches!(health.state, HealthState::Sealed | HealthState::NoQuorum))
+    })
+}
+
+async fn look(client: &Client, layout: &Layout) -> Result<Readiness, String> {
+    let answers = futures::future::join_all(
+        (0..layout.nodes().len()).map(|position| async move { client.at(position).status().await }),
+    )
+    .await;
+    let mut clusters = BTreeSet::new();
+    let mut leaders = BTreeSet::new();
+    let mut node_ids = Vec::new();
+    let mut lacking = Vec::new();
+    for (node, answer) in layout.nodes().iter().zip(answers) {
+        match answer {
+            Err(error) => lacking.push(format!("{}: {error}", node.name)),
+            Ok(status) => match (status.cluster_id, status.node_id, status.leader_id) {
+                _ if status.sealed || status.waits_for.is_some() => {
+                    let what = match status.sealed_reason {
+                        Some(reason) => format!("sealed: {reason}"),
+                        None => status.waits_for.unwrap_or_default(),
+                    };
+                    lacking.push(format!("{}: {what}", node.name));
+                }
+                (Some(cluster), Some(id), Some(leader)) => {
+                    clusters.insert(cluster);
+                    leaders.insert(leader);
+                    node_ids.push(id);
+                }
+                _ => lacking.push(format!(
+                    "{}: has not joined a cluster with a leader yet",
+                    node.name
+                )),
+            },
+        }
+    }
+    if !lacking.is_empty() {
+        return Err(lacking.join("; "));
+    }
+    if clusters.len() != 1 || leaders.len() != 1 {
+        return Err("the nodes do not agree on cluster and leader yet".to_owned());
+    }
+    let (cluster_id, leader_id) = (clusters.pop_first(), leaders.pop_first());
+    Ok(Readiness {
+        cluster_id: cluster_id.expect("there is exactly one"),
+        node_ids,
+        leader_id: leader_id.expect("there is exactly one"),
+    })
+}

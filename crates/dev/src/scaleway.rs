@@ -1,0 +1,87 @@
+//! Keys for Scaleway's API in a development cluster. They are made by its own API once it serves, and lie beside its other
+//! keys, so that they are the same when it is started again.
+
+use super::{DevError, Layout, PATIENCE, readiness, write_for_owner};
+use conclave_client::{Client, ClientError};
+use conclave_config::ScalewaySection;
+use conclave_proto::{
+    Permission,
+    messages::{CreateScalewayKey, ScalewayKey},
+};
+use serde::{Deserialize, Serialize};
+use std::{fs, io::ErrorKind, path::Path};
+
+/// What clients of Scaleway's API need to know. Programs rely on these fields.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScalewayAccess {
+    /// The id of a key that may do everything with secrets.
+    pub access_key: String,
+    /// What its holder presents.
+    pub secret_key: String,
+    /// The same of one that only reads.
+    pub read_only_access_key: String,
+    pub read_only_secret_key: String,
+    /// The project that both are for.
+    pub project_id: String,
+    pub region: String,
+}
+
+impl ScalewayAccess {
+    /// The keys of a cluster that serves. Where there are none yet, or somebody deleted them, they are made.
+    pub async fn of(layout: &Layout) -> Result<Self, DevError> {
+        let client = readiness::client(layout)?.with_timeout(PATIENCE);
+        let refused = |error| DevError(format!("no keys for Scaleway's API could be made: {error}"));
+        let path = layout.scaleway_keys();
+        if let Some(kept) = Self::read(&path)? {
+            let living = client.api_keys().await.map_err(refused)?.keys;
+            let lives = |id: &str| living.iter().any(|key| key.id == id);
+            if lives(&kept.access_key) && lives(&kept.read_only_access_key) {
+                return Ok(kept);
+            }
+        }
+        let full = make(&client, Permission::Full).await.map_err(refused)?;
+        let read_only = make(&client, Permission::Read).await.map_err(refused)?;
+        let made = Self {
+            access_key: full.access_key,
+            secret_key: full.secret_key.to_string(),
+            read_only_access_key: read_only.access_key,
+            read_only_secret_key: read_only.secret_key.to_string(),
+            project_id: full.project_id,
+            region: ScalewaySection::DEFAULT_REGION.to_owned(),
+        };
+        let json = serde_json::to_string(&made).expect("texts always have a JSON form");
+        write_for_owner(&path, &json)?;
+        Ok(made)
+    }
+
+    fn read(path: &Path) -> Result<Option<Self>, DevError> {
+        match fs::read_to_string(path) {
+            Ok(text) => serde_json::from_str(&text).map_err(|error| DevError::at(path, error)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(DevError::at(path, error)),
+        }
+    }
+
+    /// The variables that Scaleway's SDKs and command read. They know one node.
+    pub fn environment(&self, address: String) -> [(&'static str, String); 6] {
+        [
+            ("SCW_API_URL", address),
+            ("SCW_ACCESS_KEY", self.access_key.clone()),
+            ("SCW_SECRET_KEY", self.secret_key.clone()),
+            ("SCW_DEFAULT_PROJECT_ID", self.project_id.clone()),
+            // It is the default project's, as there.
+            ("SCW_DEFAULT_ORGANIZATION_ID", self.project_id.clone()),
+            ("SCW_DEFAULT_REGION", self.region.clone()),
+        ]
+    }
+}
+
+async fn make(client: &Client, permission: Permission) -> Result<ScalewayKey, ClientError> {
+    let request = CreateScalewayKey {
+        project_id: None,
+        permission,
+        path: None,
+        ttl_ms: None,
+    };
+    client.create_scaleway_key(&request).await
+}

@@ -1,0 +1,117 @@
+//! A development cluster that shares open. They lie in its folder, so that it is opened with them whenever it is started.
+
+use super::{DevError, Layout, NodeLayout, Seal, readiness, write_for_owner};
+use conclave_outbound as outbound;
+use serde_json::{Value, json};
+use std::{
+    fs,
+    io::ErrorKind,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+/// As `vault operator init` has it.
+const SHARES: u8 = 5;
+const THRESHOLD: u8 = 3;
+
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Initialises a new cluster, opens each node that is sealed, and answers the shares. None where a key file opens it.
+///
+/// # Errors
+/// When it is not open within `time`; the message says why.
+pub async fn open_with_shares(layout: &Layout, time: Duration) -> Result<Vec<String>, DevError> {
+    if layout.seal() != Seal::Shamir {
+        return Ok(Vec::new());
+    }
+    let (operator, deadline) = (Operator::of(layout)?, Instant::now() + time);
+    let path = layout.unseal_keys();
+    let keys = match kept(&path)? {
+        Some(keys) => keys,
+        None => {
+            let first = &layout.nodes()[0];
+            let made = until(deadline, async || operator.initialise(first).await).await;
+            // Whoever stopped it at that moment lost them.
+            let hint =
+                |DevError(reason)| DevError(format!("{reason}; without its shares only --fresh helps"));
+            let keys = made.map_err(hint)?;
+            write_for_owner(&path, &json!(keys).to_string())?;
+            keys
+        }
+    };
+    for node in layout.nodes() {
+        until(deadline, async || operator.open(node, &keys).await).await?;
+    }
+    Ok(keys)
+}
+
+fn kept(path: &Path) -> Result<Option<Vec<String>>, DevError> {
+    match fs::read_to_string(path) {
+        Ok(text) => serde_json::from_str(&text).map_err(|error| DevError::at(path, error)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(DevError::at(path, error)),
+    }
+}
+
+/// Tries until it is done. Nodes that have just started do not know each other yet.
+async fn until<T>(
+    deadline: Instant,
+    mut attempt: impl AsyncFnMut() -> Result<T, String>,
+) -> Result<T, DevError> {
+    loop {
+        match attempt().await {
+            Ok(done) => return Ok(done),
+            Err(reason) if Instant::now() >= deadline => return Err(DevError(reason)),
+            Err(_) => tokio::time::sleep(PAUSE).await,
+        }
+    }
+}
+
+/// Does what people do with `vault operator`.
+struct Operator(reqwest::Client);
+
+impl Operator {
+    fn of(layout: &Layout) -> Result<Self, DevError> {
+        let settings = readiness::settings(layout);
+        let tls = settings.tls().map_err(|error| DevError(error.to_string()))?;
+        let client = outbound::to_nodes(tls).timeout(super::PATIENCE).build();
+        client.map(Self).map_err(|error| DevError(error.to_string()))
+    }
+
+    async fn initialise(&self, node: &NodeLayout) -> Result<Vec<String>, String> {
+        let wanted = json!({ "secret_shares": SHARES, "secret_threshold": THRESHOLD });
+        let made = self.ask(node, "init", wanted).await?;
+        let keys = made["keys_base64"].as_array().into_iter().flatten();
+        Ok(keys.filter_map(Value::as_str).map(str::to_owned).collect())
+    }
+
+    /// Some may have been entered before: then the others are enough.
+    async fn open(&self, node: &NodeLayout, keys: &[String]) -> Result<(), String> {
+        let mut reason = String::new();
+        for key in keys {
+            match self.ask(node, "unseal", json!({ "key": key })).await {
+                Ok(status) if status["sealed"] == false => return Ok(()),
+                Ok(_) => {}
+                Err(refused) => reason = refused,
+            }
+        }
+        Err(format!("{} stays sealed: {reason}", node.name))
+    }
+
+    async fn ask(&self, node: &NodeLayout, path: &str, body: Value) -> Result<Value, String> {
+        let url = format!("{}/v1/sys/{path}", node.api());
+        let answer = self.0.put(url).json(&body).send().await;
+        let answer = answer.map_err(|error| format!("{}: {}", node.name, outbound::describe(error)))?;
+        let is_done = answer.status().is_success();
+        let said: Value = answer.json().await.map_err(|error| error.to_string())?;
+        if is_done {
+            Ok(said)
+        } else {
+            Err(format!(
+                "{}: {}",
+                node.name,
+                said["errors"][0].as_str().unwrap_or_default()
+            ))
+        }
+    }
+}

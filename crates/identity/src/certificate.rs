@@ -1,0 +1,171 @@
+//! A client certificate as a node sees it: its principal, expiry and fingerprint.
+
+use super::joined::ShownDevice;
+use conclave_pki::{CertificateNameError, CertificateSubject, Named};
+use conclave_raft::transport::certificates::Fingerprint;
+use conclave_types::grants::Principal;
+use std::{sync::Arc, time::SystemTime};
+
+/// What a client's certificate says.
+#[derive(Clone)]
+pub struct ClientCertificate {
+    /// Whom it names.
+    pub principal: Principal,
+    /// When it expires.
+    pub not_after: SystemTime,
+    /// By which it is told from others of the same name.
+    pub fingerprint: Fingerprint,
+    /// Where it names a machine that joined: whether the cluster signed it is not said yet.
+    pub(super) device: Option<Arc<ShownDevice>>,
+}
+
+impl ClientCertificate {
+    /// Reads a certificate.
+    pub fn of(der: &[u8]) -> Result<Self, CertificateNameError> {
+        let fingerprint = Fingerprint::of(der);
+        let CertificateSubject { named, not_after } = CertificateSubject::of(der)?;
+        let (principal, device) = match named {
+            Named::Client(principal) => (principal, None),
+            Named::Device(name, principal) => (principal, Some(Arc::new(ShownDevice::new(name, der)))),
+        };
+        Ok(Self {
+            principal,
+            not_after,
+            fingerprint,
+            device,
+        })
+    }
+
+    /// Whether it names a machine that joined.
+    pub fn is_device(&self) -> bool {
+        self.device.is_some()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use rcgen::{CertificateParams, DnType, KeyPair, SanType};
+
+    pub(crate) fn certificate(common_names: &[&str], names: &[SanType]) -> Vec<u8> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        for name in common_names {
+            params.distinguished_name.push(DnType::CommonName, *name);
+        }
+        params.subject_alt_names = names.to_vec();
+        params
+            .self_signed(&KeyPair::generate().unwrap())
+            .unwrap()
+            .der()
+            .to_vec()
+    }
+
+    pub(crate) fn uri(name: &str) -> SanType {
+        SanType::URI(name.try_into().unwrap())
+    }
+
+    fn dns(name: &str) -> SanType {
+        SanType::DnsName(name.try_into().unwrap())
+    }
+
+    fn email(name: &str) -> SanType {
+        SanType::Rfc822Name(name.try_into().unwrap())
+    }
+
+    /// One for each type of name, one with all, one of a node, and one of a machine.
+    pub(crate) fn certificate_seeds() -> Vec<Vec<u8>> {
+        vec![
+            certificate(&["c"], &[]),
+            certificate(&[], &[dns("d.example")]),
+            certificate(&[], &[email("e@x.example")]),
+            certificate(&["c"], &[dns("d"), email("e@x"), uri("spiffe://x/y")]),
+            certificate(&["c", "d"], &[dns("d"), dns("e")]),
+            certificate(&[], &[uri("conclave://blue/n1"), dns("n1.example")]),
+            certificate(&[], &[uri("conclave-device://blue/n3Xk9")]),
+        ]
+    }
+
+    fn principal(common_names: &[&str], names: &[SanType]) -> Result<String, CertificateNameError> {
+        ClientCertificate::of(&certificate(common_names, names)).map(|read| read.principal.to_string())
+    }
+
+    #[test]
+    fn the_first_type_wins() {
+        assert_eq!(
+            principal(&["c"], &[dns("d"), email("e@x"), uri("u:x")]).unwrap(),
+            "uri:u:x"
+        );
+        assert_eq!(principal(&["c"], &[dns("d"), email("e@x")]).unwrap(), "email:e@x");
+        assert_eq!(principal(&["c"], &[dns("d")]).unwrap(), "dns:d");
+        assert_eq!(principal(&["c"], &[]).unwrap(), "cn:c");
+        assert_eq!(principal(&[], &[]), Err(CertificateNameError::NoName));
+    }
+
+    #[test]
+    fn two_names_of_the_winning_type_are_refused() {
+        assert_eq!(
+            principal(&[], &[dns("a"), dns("b")]),
+            Err(CertificateNameError::TwoNames("DNS"))
+        );
+        assert_eq!(
+            principal(&[], &[uri("u:x"), dns("a"), dns("b")]).unwrap(),
+            "uri:u:x"
+        );
+    }
+
+    #[test]
+    fn control_characters_are_refused() {
+        for name in ["a\nb", "a\u{0}b", "a\u{85}"] {
+            assert_eq!(
+                principal(&[name], &[]),
+                Err(CertificateNameError::Name(PrincipalError::ControlCharacter)),
+                "{name:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_node_is_no_client() {
+        for name in ["conclave://test/a", "CONCLAVE://test/a"] {
+            assert_eq!(
+                principal(&["c"], &[uri("u:x"), uri(name)]),
+                Err(CertificateNameError::Node)
+            );
+        }
+    }
+
+    #[test]
+    fn a_machine_is_named_alone() {
+        let machine = uri("conclave-device://blue/n3Xk9");
+        assert_eq!(
+            principal(&[], std::slice::from_ref(&machine)).unwrap(),
+            "device:n3Xk9"
+        );
+        for (common_names, names) in [
+            (&["c"][..], &[machine.clone()][..]),
+            (&[], &[machine.clone(), dns("d")]),
+            (&[], &[uri("u:x"), machine.clone()]),
+            (&[], &[uri("Conclave-Device://blue/n3Xk9")]),
+            (&[], &[uri("conclave-device://blue/n3Xk9/x")]),
+        ] {
+            assert_eq!(principal(common_names, names), Err(CertificateNameError::Device));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn garbage_never_panics(bytes: Vec<u8>) {
+            prop_assert_eq!(ClientCertificate::of(&bytes).map(drop), Err(CertificateNameError::Malformed));
+        }
+
+        #[test]
+        fn damaged_certificates_never_panic(position in 0..300_usize, byte: u8) {
+            let mut der = certificate(&["c"], &[uri("u:x")]);
+            let position = position % der.len();
+            der[position] = byte;
+            let _ = ClientCertificate::of(&der);
+        }
+    }
+}

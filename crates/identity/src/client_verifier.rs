@@ -1,0 +1,286 @@
+//! Whom the clients' CA vouches for. A certificate is bad where it did not sign it for a client's use, where it is out of date
+//! or revoked, and where it names nobody, or a node.
+//!
+//! That of a machine which joined is let through, if it has no other name: `joined` says who judges it. Where no client CA
+//! is configured, any other certificate is nobody's, and does no harm.
+
+use super::{certificate::ClientCertificate, vouching::check_use};
+use conclave_files::certificate_flaws::{CertificateFlaw, explained};
+use conclave_pki::{Authority, AuthorityKind, CertificateNameError, PkiError, Validity};
+use conclave_raft::transport::{
+    certificates::{Certificates, Fingerprint},
+    revocation_lists::RevocationLists,
+};
+use rustls::{
+    CertificateError, DistinguishedName, Error, RootCertStore,
+    crypto::CryptoProvider,
+    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
+};
+use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+/// Tells clients by what is configured: the chain, then that it names one principal and was not revoked.
+pub struct ClientVerifier {
+    /// `None`: no CA is configured that vouches for clients.
+    chain: Option<Arc<dyn ClientCertVerifier>>,
+    /// Clients that have several certificates choose by these.
+    hints: Vec<DistinguishedName>,
+    lists: RevocationLists,
+    certificates: Arc<Certificates>,
+}
+
+/// Why a certificate is no client's.
+#[derive(PartialEq, Debug)]
+pub struct NoClient {
+    pub(super) error: Error,
+    /// Whoever vouches for it, it is good for nothing.
+    pub(super) is_for_good: bool,
+}
+
+impl ClientVerifier {
+    /// For certificates of these authorities, with what these revoked and what the cluster did.
+    pub fn new(
+        authorities: RootCertStore,
+        lists: &RevocationLists,
+        certificates: Arc<Certificates>,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Arc<Self>, Error> {
+        let general = |error: String| Error::General(error);
+        let mut hints = authorities.subjects();
+        hints.extend(devices_authority().map_err(|error| general(error.to_string()))?);
+        let chain: Option<Arc<dyn ClientCertVerifier>> = if authorities.is_empty() {
+            None
+        } else {
+            let chain = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider)
+                .allow_unauthenticated()
+                .build()
+                .map_err(|error| general(error.to_string()))?;
+            Some(chain)
+        };
+        Ok(Arc::new(Self {
+            chain,
+            hints,
+            lists: lists.clone(),
+            certificates,
+        }))
+    }
+
+    /// Whose certificate it is that comes first. `None`: nobody's, where no CA vouches for clients.
+    pub fn judge(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<Option<ClientCertificate>, NoClient> {
+        let shown = ClientCertificate::of(end_entity);
+        let device = shown.as_ref().ok().filter(|shown| shown.is_device());
+        match (&self.chain, device) {
+            (_, Some(device)) => {
+                let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
+                if device.not_after < now {
+                    return Err(NoClient::for_good(CertificateError::Expired));
+                }
+                if self.certificates.is_revoked(&device.fingerprint) {
+                    return Err(NoClient::for_good(CertificateError::Revoked));
+                }
+            }
+            (None, None) => return Ok(None),
+            (Some(chain), None) => {
+                let fingerprint = match &shown {
+                    Ok(shown) => shown.fingerprint,
+                    Err(_) => Fingerprint::of(end_entity),
+                };
+                if self.certificates.is_revoked(&fingerprint) {
+                    return Err(NoClient::for_good(CertificateError::Revoked));
+                }
+                chain
+                    .verify_client_cert(end_entity, intermediates, now)
+                    .map_err(|error| NoClient {
+                        // Nor does it help to leave out the certificate between whose list names this one.
+                        is_for_good: is_for_good(end_entity, &shown, now)
+                            || self.lists.revoke(end_entity, intermediates),
+                        error: explained(end_entity, error),
+                    })?;
+                if self.lists.revoke(end_entity, intermediates) {
+                    return Err(NoClient::for_good(CertificateError::Revoked));
+                }
+            }
+        }
+        match shown {
+            Ok(certificate) => Ok(Some(certificate)),
+            Err(ref error) => Err(NoClient {
+                is_for_good: names_no_client(&shown),
+                error: match error {
+                    CertificateNameError::Malformed => CertificateError::BadEncoding,
+                    _ => CertificateError::ApplicationVerificationFailure,
+                }
+                .into(),
+            }),
+        }
+    }
+
+    /// Whose certificates count: those of the clients' CA, and of machines that joined.
+    pub(super) fn hints(&self) -> &[DistinguishedName] {
+        &self.hints
+    }
+}
+
+impl NoClient {
+    fn for_good(error: CertificateError) -> Self {
+        Self {
+            error: error.into(),
+            is_for_good: true,
+        }
+    }
+}
+
+/// Whether no other authority could vouch for such a certificate either: for what it is itself, whoever signed it.
+fn is_for_good(
+    certificate: &CertificateDer<'_>,
+    shown: &Result<ClientCertificate, CertificateNameError>,
+    now: UnixTime,
+) -> bool {
+    CertificateFlaw::of_version(certificate).is_some()
+        || check_use(certificate, now).is_err()
+        || names_no_client(shown)
+}
+
+/// Whether a certificate is a node's, or poses as a machine's: nobody comes in by it.
+fn names_no_client(shown: &Result<ClientCertificate, CertificateNameError>) -> bool {
+    use CertificateNameError::{Device, Node};
+    matches!(shown, Err(Device | Node))
+}
+
+/// What the authority of machines that join is called: always the same, so that a node knows it which cannot read yet who
+/// that is.
+fn devices_authority() -> Result<Vec<DistinguishedName>, PkiError> {
+    let authority = Authority::generate(AuthorityKind::Devices, "", Validity::days(1))?;
+    let mut named = RootCertStore::empty();
+    named.add_parsable_certificates(CertificateDer::from_pem_slice(
+        authority.certificate_pem().as_bytes(),
+    ));
+    Ok(named.subjects())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::certificate::tests::{certificate, uri};
+    use conclave_pki::{ClientName, NodeName};
+    use rcgen::KeyPair;
+    use std::fs;
+    use x509_parser::prelude::{FromDer, X509Certificate};
+
+    #[test]
+    fn where_no_ca_vouches_for_clients_machines_are_let_through_and_others_are_nobody() {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let certificates = Arc::new(Certificates::default());
+        let lists = RevocationLists::default();
+        let verifier =
+            ClientVerifier::new(RootCertStore::empty(), &lists, certificates.clone(), provider).unwrap();
+        let shown = |der: Vec<u8>| {
+            let judged = verifier.judge(&CertificateDer::from(der), &[], UnixTime::now());
+            let named = judged.map(|client| client.map(|client| client.principal.to_string()));
+            named.map_err(|refused| refused.error)
+        };
+        let machine = certificate(&[], &[uri("conclave-device://blue/n3Xk9")]);
+        assert_eq!(shown(machine.clone()), Ok(Some("device:n3Xk9".to_owned())));
+        assert_eq!(shown(certificate(&["c"], &[])), Ok(None));
+        assert_eq!(shown(vec![1, 2, 3]), Ok(None));
+        assert_eq!(verifier.hints().len(), 1);
+        certificates.revoke([Fingerprint::of(&machine).start()]);
+        assert_eq!(shown(machine), Err(CertificateError::Revoked.into()));
+    }
+
+    #[test]
+    fn the_verifier_wants_chain_and_name() {
+        let clients = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1)).unwrap();
+        let nodes = Authority::generate(AuthorityKind::Nodes, "test", Validity::days(1)).unwrap();
+        let mut roots = RootCertStore::empty();
+        for authority in [&clients, &nodes] {
+            roots
+                .add(CertificateDer::from_pem_slice(authority.certificate_pem().as_bytes()).unwrap())
+                .unwrap();
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let certificates = Arc::new(Certificates::default());
+        let lists = RevocationLists::default();
+        let verifier = ClientVerifier::new(roots, &lists, certificates.clone(), provider).unwrap();
+        let accepts = |pem: &str| {
+            let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+            verifier.judge(&certificate, &[], UnixTime::now()).is_ok()
+        };
+        let client = clients
+            .issue_client(&ClientName::parse("cn:a").unwrap(), Validity::days(1))
+            .unwrap();
+        // Even were the node CA trusted here by mistake, a node stays no client.
+        let node = nodes
+            .issue_node(&NodeName::new("test", "a").unwrap(), Validity::days(1))
+            .unwrap();
+        assert!(accepts(&client.certificate_pem));
+        assert!(!accepts(&node.certificate_pem));
+
+        let again = clients
+            .issue_client(&ClientName::parse("cn:a").unwrap(), Validity::days(1))
+            .unwrap();
+        let stolen = CertificateDer::from_pem_slice(client.certificate_pem.as_bytes()).unwrap();
+        certificates.revoke([Fingerprint::of(&stolen).start()]);
+        assert!(!accepts(&client.certificate_pem));
+        assert!(accepts(&again.certificate_pem), "of the same name");
+    }
+
+    /// A CA that was renewed with a new key keeps its name.
+    #[test]
+    fn a_list_of_the_old_key_locks_out_nobody_whom_the_new_one_signed() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let make = || Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+        let (old, new) = (make(), make());
+        old.write(&path("old.pem"), &path("old.key")).unwrap();
+        let issue = |authority: &Authority| {
+            let name = ClientName::parse("cn:a").unwrap();
+            let issued = authority.issue_client(&name, Validity::days(1)).unwrap();
+            CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).unwrap()
+        };
+        let (stolen, kept, renewed) = (issue(&old), issue(&old), issue(&new));
+        let serial = X509Certificate::from_der(&stolen)
+            .unwrap()
+            .1
+            .raw_serial()
+            .to_vec();
+        let key = KeyPair::from_pem(&fs::read_to_string(path("old.key")).unwrap()).unwrap();
+        let issuer = rcgen::Issuer::from_ca_cert_pem(old.certificate_pem(), key).unwrap();
+        let list = rcgen::CertificateRevocationListParams {
+            this_update: rcgen::date_time_ymd(2020, 1, 1),
+            next_update: rcgen::date_time_ymd(2200, 1, 1),
+            crl_number: rcgen::SerialNumber::from(1),
+            issuing_distribution_point: None,
+            revoked_certs: vec![rcgen::RevokedCertParams {
+                serial_number: rcgen::SerialNumber::from_slice(&serial),
+                revocation_time: rcgen::date_time_ymd(2020, 1, 1),
+                reason_code: None,
+                invalidity_date: None,
+            }],
+            key_identifier_method: rcgen::KeyIdMethod::Sha256,
+        };
+        fs::write(path("lists.pem"), list.signed_by(&issuer).unwrap().pem().unwrap()).unwrap();
+
+        let authorities = [&old, &new]
+            .map(|authority| CertificateDer::from_pem_slice(authority.certificate_pem().as_bytes()).unwrap());
+        let lists = RevocationLists::read(&path("lists.pem"), &authorities).unwrap();
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(authorities);
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let verifier = ClientVerifier::new(roots, &lists, Arc::default(), provider).unwrap();
+        let verify = |shown| {
+            let judged = verifier.judge(shown, &[], UnixTime::now());
+            judged.map(drop).map_err(|refused| refused.error)
+        };
+        assert_eq!(verify(&renewed), Ok(()));
+        assert_eq!(verify(&kept), Ok(()));
+        assert_eq!(verify(&stolen), Err(CertificateError::Revoked.into()));
+    }
+}

@@ -1,0 +1,316 @@
+//! What the configuration says of callers of the CRUD secrets API, ready to use: whose tokens they present, and who decides
+//! what they may do.
+
+use super::{
+    PolicyPoint,
+    jwt::{Published, Site},
+};
+use conclave_config::{Config, CrudSection};
+use conclave_files::{Exposure, pem, text};
+use conclave_pki::certificate_pem;
+use conclave_types::credential;
+use std::{fs, path::Path, sync::Arc, time::Duration};
+use zeroize::Zeroizing;
+
+/// Who calls this API, and who decides.
+#[derive(Default)]
+pub struct CrudSettings {
+    /// Whether nobody is served without a token.
+    pub needs_token: bool,
+    /// Whether a token needs the scope of what is asked.
+    pub needs_scope: bool,
+    /// For whom a token has to be made out, if it says for whom it is.
+    pub audiences: Vec<String>,
+    /// Whose tokens count.
+    pub provider: Option<Provider>,
+    /// Who is asked before anything is done. `None`: grants decide.
+    pub decision_point: Option<PolicyPoint>,
+    /// What it is told that a read is for.
+    pub read_purpose: String,
+    /// How many names a listing answers, at most.
+    pub list_limit: u32,
+    /// Whether the store for development is written to, and the routes for development are there.
+    pub is_for_development: bool,
+}
+
+impl CrudSettings {
+    /// What the decision point is told of a secret beside its name: pairs that Vault's API shows too.
+    const TOLD: [&str; 3] = ["created_by", "created_at", "owner"];
+
+    /// Whether somebody decides by this pair of a secret's: then no other API changes it.
+    pub fn decides_by(&self, key: &str) -> bool {
+        self.decision_point.is_some() && Self::TOLD.contains(&key)
+    }
+}
+
+/// An identity provider.
+pub struct Provider {
+    /// Who it says that it is. Empty: that is not compared.
+    pub issuer: String,
+    /// Where its keys lie.
+    pub keys: Published,
+}
+
+/// A key that cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{key}: {reason}")]
+pub struct CrudFault {
+    /// Which.
+    pub key: &'static str,
+    /// Why.
+    pub reason: String,
+    /// Whether it is about a file that the configuration names: others may mend that.
+    pub is_of_file: bool,
+}
+
+impl CrudFault {
+    fn new(key: &'static str, reason: impl Into<String>) -> Self {
+        Self {
+            key,
+            reason: reason.into(),
+            is_of_file: false,
+        }
+    }
+
+    fn of_file(key: &'static str, reason: String) -> Self {
+        Self {
+            is_of_file: true,
+            ..Self::new(key, reason)
+        }
+    }
+}
+
+impl CrudSettings {
+    /// From a configuration that was checked.
+    ///
+    /// # Errors
+    /// The key that is wrong, and why.
+    pub fn of(config: &Config) -> Result<Self, CrudFault> {
+        let crud = &config.crud;
+        let is_strict = !config.dev;
+        for (key, wanted) in [
+            ("crud.require_auth", crud.require_auth),
+            ("crud.enforce_scopes", crud.enforce_scopes),
+        ] {
+            if is_strict && wanted == Some(false) {
+                let reason = "can be false only in a cluster for development (dev = true)";
+                return Err(CrudFault::new(key, reason));
+            }
+        }
+        check_values(crud)?;
+        Ok(Self {
+            needs_token: crud.require_auth.unwrap_or(is_strict),
+            needs_scope: crud.enforce_scopes.unwrap_or(is_strict),
+            audiences: vec![crud.audience.clone()],
+            provider: Provider::of(crud)?,
+            decision_point: decision_point(crud)?,
+            read_purpose: crud.read_purpose.clone(),
+            list_limit: crud.list_limit,
+            is_for_development: crud.is_for_development(config.dev),
+        })
+    }
+
+    /// Keys with addresses at which others could answer in place of whoever is asked there, and what that leads to.
+    pub fn unencrypted(crud: &CrudSection) -> impl Iterator<Item = (&'static str, &'static str)> {
+        const WHO: &str = "is asked without TLS: whoever is on the way there can say who calls";
+        const WHAT: &str = "is asked without TLS: whoever is on the way there can decide what callers may do";
+        let is_open = |address: &&String| Site::new(address, "").is_ok_and(|site| site.is_open_to_others());
+        // With `jwks_url` the issuer is only compared.
+        let issuer = crud.issuer.as_ref().filter(|_| crud.jwks_url.is_none());
+        [
+            ("crud.issuer", issuer, WHO),
+            ("crud.jwks_url", crud.jwks_url.as_ref(), WHO),
+            ("crud.decision_point", crud.decision_point.as_ref(), WHAT),
+        ]
+        .into_iter()
+        .filter(move |(_, address, _)| address.as_ref().is_some_and(is_open))
+        .map(|(key, _, why)| (key, why))
+    }
+}
+
+/// The most names of a page, whatever is configured.
+const LIST_LIMIT_MAX: u32 = 10_000;
+/// The longest that a decision may take: some of a request's time is left for what follows.
+const DECISION_TIMEOUT_MS_MAX: u64 = 3_000;
+
+fn check_values(crud: &CrudSection) -> Result<(), CrudFault> {
+    let says = |key, text: &str| match text.trim().is_empty() {
+        true => Err(CrudFault::new(key, "is empty")),
+        false => Ok(()),
+    };
+    says("crud.audience", &crud.audience)?;
+    says("crud.read_purpose", &crud.read_purpose)?;
+    if !(1..=DECISION_TIMEOUT_MS_MAX).contains(&crud.decision_timeout_ms) {
+        let reason = format!("must be 1 to {DECISION_TIMEOUT_MS_MAX}");
+        return Err(CrudFault::new("crud.decision_timeout_ms", reason));
+    }
+    if !(1..=LIST_LIMIT_MAX).contains(&crud.list_limit) {
+        let reason = format!("must be 1 to {LIST_LIMIT_MAX}");
+        return Err(CrudFault::new("crud.list_limit", reason));
+    }
+    Ok(())
+}
+
+impl Provider {
+    fn of(crud: &CrudSection) -> Result<Option<Self>, CrudFault> {
+        let issuer = crud.issuer.clone().unwrap_or_default();
+        let authority = authority("crud.provider_authority", crud.provider_authority.as_deref())?;
+        let keys = match &crud.jwks_url {
+            Some(address) => Published::Jwks(site("crud.jwks_url", address, &authority)?),
+            None if issuer.is_empty() => return Ok(None),
+            None => Published::Issuer(site("crud.issuer", &issuer, &authority)?, issuer.as_str().into()),
+        };
+        Ok(Some(Self { issuer, keys }))
+    }
+}
+
+fn decision_point(crud: &CrudSection) -> Result<Option<PolicyPoint>, CrudFault> {
+    let Some(address) = &crud.decision_point else {
+        return Ok(None);
+    };
+    let authority = authority(
+        "crud.decision_point_authority",
+        crud.decision_point_authority.as_deref(),
+    )?;
+    let token = crud.decision_point_token_file.as_deref();
+    let token = token.map(read_token).transpose()?;
+    Ok(Some(PolicyPoint {
+        site: site("crud.decision_point", address, &authority)?,
+        token: token.map(|token| Arc::new(Zeroizing::new(credential::trim(&token).to_owned()))),
+        timeout: Duration::from_millis(crud.decision_timeout_ms),
+        retries: crud.decision_retries,
+        advisory: crud.advisory_obligations.clone(),
+    }))
+}
+
+fn site(key: &'static str, address: &str, authority: &str) -> Result<Site, CrudFault> {
+    Site::new(address, authority).map_err(|error| CrudFault::new(key, error.to_string()))
+}
+
+fn authority(key: &'static str, path: Option<&Path>) -> Result<String, CrudFault> {
+    let Some(path) = path else {
+        return Ok(String::new());
+    };
+    let certificates = pem::certificates(path).map_err(|fault| CrudFault::of_file(key, fault.to_string()))?;
+    let bundle: String = certificates.iter().map(|der| certificate_pem(der)).collect();
+    Site::check_ca_bundle(&bundle).map_err(|fault| CrudFault::of_file(key, fault.of(path).to_string()))?;
+    Ok(bundle)
+}
+
+fn read_token(path: &Path) -> Result<Zeroizing<String>, CrudFault> {
+    const KEY: &str = "crud.decision_point_token_file";
+    let token = read(KEY, path)?;
+    let is_exposed = fs::metadata(path).is_ok_and(|file| Exposure::of(&file) == Exposure::ToOthers);
+    if is_exposed {
+        let reason = format!("{} can be read by others; chmod 600 it", path.display());
+        return Err(CrudFault::of_file(KEY, reason));
+    }
+    Ok(token)
+}
+
+fn read(key: &'static str, path: &Path) -> Result<Zeroizing<String>, CrudFault> {
+    let text = text::read(path, FILE_BYTES_MAX).map(Zeroizing::new);
+    text.map_err(|fault| CrudFault::of_file(key, fault.to_string()))
+}
+
+/// Far more than any token.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(dev: bool, crud: CrudSection) -> Config {
+        Config {
+            dev,
+            crud,
+            ..Config::default()
+        }
+    }
+
+    #[test]
+    fn only_development_goes_without_tokens() {
+        let plain = |dev| CrudSettings::of(&config(dev, CrudSection::default())).expect("it is right");
+        assert!(plain(false).needs_token && plain(false).needs_scope);
+        assert!(!plain(true).needs_token && !plain(true).needs_scope);
+        let open = || CrudSection {
+            require_auth: Some(false),
+            ..CrudSection::default()
+        };
+        assert!(CrudSettings::of(&config(true, open())).is_ok());
+        let refused = CrudSettings::of(&config(false, open())).err();
+        assert_eq!(refused.map(|fault| fault.key), Some("crud.require_auth"));
+    }
+
+    #[test]
+    fn addresses_and_files_are_named_that_cannot_be_used() {
+        let refused = |crud: CrudSection| CrudSettings::of(&config(true, crud)).err().map(|fault| fault.key);
+        let text = |text: &str| Some(text.to_owned());
+        let none = CrudSection::default;
+        for (crud, key) in [
+            (
+                CrudSection {
+                    issuer: text("idp"),
+                    ..none()
+                },
+                "crud.issuer",
+            ),
+            (
+                CrudSection {
+                    jwks_url: text("ftp://idp"),
+                    ..none()
+                },
+                "crud.jwks_url",
+            ),
+            (
+                CrudSection {
+                    decision_point: text(""),
+                    ..none()
+                },
+                "crud.decision_point",
+            ),
+            (
+                CrudSection {
+                    audience: String::new(),
+                    ..none()
+                },
+                "crud.audience",
+            ),
+            (
+                CrudSection {
+                    decision_timeout_ms: 60_000,
+                    ..none()
+                },
+                "crud.decision_timeout_ms",
+            ),
+            (
+                CrudSection {
+                    list_limit: 0,
+                    ..none()
+                },
+                "crud.list_limit",
+            ),
+        ] {
+            assert_eq!(refused(crud), Some(key));
+        }
+        let mut open = CrudSection {
+            issuer: text("http://idp.example"),
+            decision_point: text("http://127.0.0.1:1"),
+            ..none()
+        };
+        assert_eq!(
+            CrudSettings::unencrypted(&open)
+                .map(|(key, _)| key)
+                .collect::<Vec<_>>(),
+            ["crud.issuer"]
+        );
+        open.issuer = text("https://idp.example");
+        assert_eq!(CrudSettings::unencrypted(&open).count(), 0);
+        let missing = CrudSection {
+            issuer: text("https://idp.example"),
+            provider_authority: Some("/nowhere/ca.pem".into()),
+            ..none()
+        };
+        assert_eq!(refused(missing), Some("crud.provider_authority"));
+    }
+}

@@ -1,0 +1,163 @@
+//! Development clusters: callers without a certificate are `dev`, with all rights, and so is whoever presents the root
+//! token where a token is wanted.
+//!
+//! Only where the cluster was marked so when it was made, the configuration says so too, every
+//! listener is on loopback, and Tailscale is off; so no configuration mistake on a real cluster can
+//! open it.
+
+use super::Identity;
+use conclave_config::{Config, RootToken};
+use conclave_types::grants::{Grants, Principal, PrincipalKind};
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+const LOG_TARGET: &str = "conclave::identity::development";
+
+/// Whether callers without a certificate are `dev`.
+pub struct Development {
+    allowed: bool,
+    marked: Arc<AtomicBool>,
+    root_token: Option<RootToken>,
+}
+
+/// The name of the root token in audit records.
+const ROOT: &str = "root";
+
+impl Development {
+    /// As the configuration allows; in force once [`Self::mark`] told that the cluster is marked.
+    pub fn from_config(config: &Config) -> Self {
+        let listeners = [config.api.listen, config.cluster.listen, config.metrics.listen];
+        let on_loopback = listeners.iter().all(|address| address.ip().is_loopback());
+        let allowed = config.dev && on_loopback && !config.tailscale.enabled;
+        let root_token = config.root_token_file.as_deref().filter(|_| allowed);
+        let root_token = root_token.and_then(|path| match RootToken::read(path) {
+            Ok(token) => Some(token),
+            Err(fault) => {
+                tracing::error!(target: LOG_TARGET, %fault, "the root token cannot be used");
+                None
+            }
+        });
+        Self {
+            allowed,
+            marked: Arc::new(AtomicBool::new(false)),
+            root_token,
+        }
+    }
+
+    /// To be set when the cluster, once known, turns out to bear the mark.
+    pub fn mark(&self) -> Arc<AtomicBool> {
+        self.marked.clone()
+    }
+
+    /// Whether the configuration allows it.
+    pub fn is_allowed(&self) -> bool {
+        self.allowed
+    }
+
+    pub(super) fn identity(&self, remote: SocketAddr) -> Option<Identity> {
+        self.is_in_force(remote).then(|| all_rights(Principal::dev()))
+    }
+
+    pub(super) fn identity_by_token(&self, remote: SocketAddr, token: &[u8]) -> Option<Identity> {
+        let is_root = self.root_token.as_ref().is_some_and(|root| root.is(token));
+        (is_root && self.is_in_force(remote)).then(|| {
+            let principal = Principal::new(PrincipalKind::Token, ROOT);
+            all_rights(principal.expect("the name is short and plain"))
+        })
+    }
+
+    /// Whether the configuration allows it, and the cluster bears the mark.
+    pub(super) fn is_for_development(&self) -> bool {
+        self.allowed && self.marked.load(Ordering::Acquire)
+    }
+
+    fn is_in_force(&self, remote: SocketAddr) -> bool {
+        self.is_for_development() && remote.ip().is_loopback()
+    }
+
+    #[cfg(test)]
+    pub(super) fn enabled() -> Self {
+        Self {
+            allowed: true,
+            marked: Arc::new(AtomicBool::new(true)),
+            root_token: Some(RootToken::of("root")),
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn disabled() -> Self {
+        Self {
+            allowed: false,
+            marked: Arc::new(AtomicBool::new(true)),
+            root_token: Some(RootToken::of("root")),
+        }
+    }
+}
+
+fn all_rights(principal: Principal) -> Identity {
+    Identity {
+        principal,
+        device: None,
+        grants: Arc::new(Grants::all()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config() -> Config {
+        let mut config = Config {
+            dev: true,
+            ..Config::default()
+        };
+        config.api.listen = "127.0.0.1:0".parse().unwrap();
+        config.cluster.listen = "127.0.0.1:1".parse().unwrap();
+        config
+    }
+
+    /// By itself and by the root token, which are always in force together.
+    fn is_dev(config: &Config, marked: bool, remote: &str) -> bool {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("root-token");
+        RootToken::write("root", &path).unwrap();
+        let config = Config {
+            root_token_file: Some(path),
+            ..config.clone()
+        };
+        let development = Development::from_config(&config);
+        development.mark().store(marked, Ordering::Release);
+        let remote = remote.parse().unwrap();
+        let is_dev = development.identity(remote).is_some();
+        assert_eq!(development.identity_by_token(remote, b"root").is_some(), is_dev);
+        assert!(development.identity_by_token(remote, b"toor").is_none());
+        is_dev
+    }
+
+    #[test]
+    fn every_condition_is_needed() {
+        let local = "127.0.0.1:9";
+        assert!(is_dev(&config(), true, local));
+        assert!(!is_dev(&config(), false, local));
+        assert!(!is_dev(&config(), true, "192.0.2.1:9"));
+        assert!(!is_dev(
+            &Config {
+                dev: false,
+                ..config()
+            },
+            true,
+            local
+        ));
+        let mut open = config();
+        open.metrics.listen = "0.0.0.0:8202".parse().unwrap();
+        assert!(!is_dev(&open, true, local));
+        let mut on_tailnet = config();
+        on_tailnet.tailscale.enabled = true;
+        assert!(!is_dev(&on_tailnet, true, local));
+    }
+}

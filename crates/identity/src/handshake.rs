@@ -1,0 +1,272 @@
+//! One handshake: what its client shows, and who that is. Certificates are asked for, not required; a bad one fails it.
+//!
+//! A certificate is good where the clients' CA vouches for it (`client_verifier`), or a role by which somebody logs in
+//! (`vouching`). Then it names nobody: whoever shows it has no rights, and can log in.
+//!
+//! Clients are told by name whose certificates count, and roles change nothing of that: many choose by it which certificate
+//! they show, or none, and one that they showed because somebody made a role would take from them who they are.
+
+use super::{
+    CHAIN_MAX, KnowsRoles,
+    certificate::ClientCertificate,
+    client_verifier::{ClientVerifier, NoClient},
+};
+use rustls::{
+    DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+    client::danger::HandshakeSignatureValid,
+    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
+    server::danger::{ClientCertVerified, ClientCertVerifier},
+};
+use rustls_pki_types::{CertificateDer, UnixTime};
+use std::{
+    fmt, iter,
+    sync::{Arc, OnceLock},
+};
+
+/// Judges the client of one handshake, and keeps who it is.
+pub struct Handshake {
+    clients: Arc<ClientVerifier>,
+    /// `None`: there are no roles that could speak for anybody.
+    roles: Option<Arc<dyn KnowsRoles>>,
+    /// Whether clients are not told whose certificates count.
+    asks_for_any: bool,
+    provider: Arc<CryptoProvider>,
+    judged: OnceLock<Judged>,
+    /// That whoever showed the certificate has its key.
+    proof: OnceLock<()>,
+}
+
+/// Whose certificate was shown.
+enum Judged {
+    /// A client's, or a machine's that joined.
+    Client(ClientCertificate),
+    /// One that only a role speaks for, or may speak for.
+    OfRole,
+    /// Any, where no CA is configured that vouches for clients.
+    Any,
+}
+
+impl Handshake {
+    /// The next one, of a client that is judged by these.
+    pub fn new(
+        clients: Arc<ClientVerifier>,
+        provider: Arc<CryptoProvider>,
+        roles: Option<Arc<dyn KnowsRoles>>,
+        asks_for_any: bool,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            clients,
+            roles,
+            asks_for_any,
+            provider,
+            judged: OnceLock::new(),
+            proof: OnceLock::new(),
+        })
+    }
+
+    /// Who it was, once it is done.
+    pub fn client(&self) -> Option<&ClientCertificate> {
+        match self.judged.get() {
+            Some(Judged::Client(client)) => Some(client),
+            _ => None,
+        }
+    }
+
+    /// Whether the certificate names nobody, whatever else is known of the connection.
+    pub(super) fn is_of_role(&self) -> bool {
+        matches!(self.judged.get(), Some(Judged::OfRole))
+    }
+
+    /// Whether somebody may log in by what was shown, if a role speaks for it: he has its key, and is no machine that joined.
+    pub(super) fn is_for_logins(&self) -> bool {
+        self.proof.get().is_some() && self.client().is_none_or(|client| !client.is_device())
+    }
+
+    /// Asks whether a role speaks for somebody, while the handshake waits. Where nobody can tell, it is let through: each login
+    /// is judged by its role, and nothing else is opened by it.
+    fn may_be_of_role(&self, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
+        let chain = iter::once(end_entity).chain(intermediates);
+        let chain: Vec<CertificateDer<'_>> = chain
+            .map(|certificate| CertificateDer::from(&certificate[..]))
+            .collect();
+        let Some(roles) = self.roles.as_ref().filter(|_| chain.len() <= CHAIN_MAX) else {
+            return false;
+        };
+        roles.speak_for(&chain) != Some(false)
+    }
+
+    fn proved(
+        &self,
+        verified: Result<HandshakeSignatureValid, Error>,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        match verified {
+            Ok(valid) => {
+                self.proof.get_or_init(|| ());
+                Ok(valid)
+            }
+            // Nobody is known by it.
+            Err(_) if matches!(self.judged.get(), Some(Judged::Any)) => {
+                Ok(HandshakeSignatureValid::assertion())
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl fmt::Debug for Handshake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Handshake")
+    }
+}
+
+impl ClientCertVerifier for Handshake {
+    fn offer_client_auth(&self) -> bool {
+        true
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        if self.asks_for_any {
+            &[]
+        } else {
+            self.clients.hints()
+        }
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let judged = match self.clients.judge(end_entity, intermediates, now) {
+            Ok(Some(client)) => Judged::Client(client),
+            Ok(None) => Judged::Any,
+            Err(NoClient {
+                is_for_good: false, ..
+            }) if self.may_be_of_role(end_entity, intermediates) => Judged::OfRole,
+            Err(NoClient { error, .. }) => return Err(error),
+        };
+        self.judged.get_or_init(|| judged);
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let algorithms = &self.provider.signature_verification_algorithms;
+        self.proved(verify_tls12_signature(
+            message,
+            certificate,
+            signature,
+            algorithms,
+        ))
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let algorithms = &self.provider.signature_verification_algorithms;
+        self.proved(verify_tls13_signature(
+            message,
+            certificate,
+            signature,
+            algorithms,
+        ))
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider
+            .signature_verification_algorithms
+            .supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Vouchers, certificate::tests::certificate};
+    use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
+    use conclave_raft::transport::revocation_lists::RevocationLists;
+    use rustls::{CertificateError, RootCertStore};
+    use rustls_pki_types::pem::PemObject;
+
+    /// Speaks for what one authority signed, or cannot tell.
+    struct Speaks(Option<Vouchers>);
+
+    impl KnowsRoles for Speaks {
+        fn speak_for(&self, chain: &[CertificateDer<'_>]) -> Option<bool> {
+            let vouchers = self.0.as_ref()?;
+            Some(vouchers.speak_for(chain, UnixTime::now()).is_ok())
+        }
+    }
+
+    fn authority() -> (Authority, CertificateDer<'static>) {
+        let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+        let certificate = CertificateDer::from_pem_slice(authority.certificate_pem().as_bytes()).unwrap();
+        (authority, certificate)
+    }
+
+    fn issue(authority: &Authority) -> CertificateDer<'static> {
+        let name = ClientName::parse("cn:a").unwrap();
+        let issued = authority.issue_client(&name, Validity::days(1)).unwrap();
+        CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).unwrap()
+    }
+
+    fn handshake(clients: Option<&CertificateDer<'static>>, roles: Option<Speaks>) -> Arc<Handshake> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let mut authorities = RootCertStore::empty();
+        authorities.add_parsable_certificates(clients.cloned());
+        let lists = RevocationLists::default();
+        let clients = ClientVerifier::new(authorities, &lists, Arc::default(), provider.clone()).unwrap();
+        Handshake::new(clients, provider, roles.map(|roles| Arc::new(roles) as _), false)
+    }
+
+    #[test]
+    fn who_is_known_to_a_role_alone_is_let_through_as_nobody() {
+        let ((clients, client_ca), (others, other_ca)) = (authority(), authority());
+        let known = || Some(Speaks(Some(Vouchers::new([&other_ca, &client_ca]))));
+        let shown = |shown: &CertificateDer<'_>, roles| {
+            let handshake = handshake(Some(&client_ca), roles);
+            let verified = handshake.verify_client_cert(shown, &[], UnixTime::now());
+            let named = handshake.client().map(|client| client.principal.to_string());
+            verified.map(|_| (named, handshake.is_of_role()))
+        };
+        let somebody = Ok((Some("cn:a".to_owned()), false));
+        assert_eq!(shown(&issue(&clients), known()), somebody);
+        assert_eq!(shown(&issue(&others), known()), Ok((None, true)));
+        assert!(shown(&CertificateDer::from(certificate(&["a"], &[])), known()).is_err());
+        // Nobody can tell: the login will.
+        assert_eq!(shown(&issue(&others), Some(Speaks(None))), Ok((None, true)));
+        for nobody in [None, Some(Speaks(Some(Vouchers::new([&client_ca]))))] {
+            let refused = shown(&issue(&others), nobody).unwrap_err();
+            let reasons = [CertificateError::UnknownIssuer, CertificateError::BadSignature];
+            assert!(reasons.map(Error::from).contains(&refused), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn without_the_key_nobody_logs_in() {
+        let (_, certificate) = authority();
+        for (configured, is_taken) in [(None, true), (Some(&certificate), false)] {
+            let handshake = handshake(configured, None);
+            let _ = handshake.verify_client_cert(&certificate, &[], UnixTime::now());
+            let forged = Err(Error::from(CertificateError::BadSignature));
+            assert_eq!(handshake.proved(forged).is_ok(), is_taken);
+            assert!(!handshake.is_for_logins());
+            handshake
+                .proved(Ok(HandshakeSignatureValid::assertion()))
+                .unwrap();
+            assert!(handshake.is_for_logins());
+        }
+    }
+}

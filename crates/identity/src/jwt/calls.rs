@@ -1,0 +1,293 @@
+//! Questions to providers: to addresses that an administrator named, or that a provider named whom an administrator
+//! trusts. They may be private ones, for there most providers are.
+//!
+//! What could hurt others is bounded: how long a question takes, how many wait for one provider at once, how long an
+//! answer is. Nobody is sent elsewhere by a redirect, and nothing of an answer stands in a message: who may configure a
+//! provider does not read by it what lies at other addresses.
+
+use conclave_files::{Fault as PemFault, pem};
+use conclave_outbound::{self as outbound, ServerTrust, is_loopback};
+use conclave_types::cache::BoundedCache;
+use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, header::ACCEPT};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use serde::de::DeserializeOwned;
+use std::{fmt, sync::Arc};
+use tokio::{sync::Semaphore, time::Instant};
+use zeroize::Zeroizing;
+
+/// Where a provider is asked, and whose certificates it may show.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Site {
+    url: Url,
+    /// In PEM. `None`: the authorities that this system trusts.
+    authority: Option<Arc<str>>,
+    /// Part of the key under which the provider's keys are cached.
+    revision: u64,
+}
+
+/// Why a text is no site.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum SiteError {
+    /// It is no address.
+    #[error("it must be an address that begins with https:// or http://")]
+    Address,
+    /// The authority cannot be read.
+    #[error("could not parse CA PEM value successfully")]
+    Authority,
+}
+
+/// A provider did not answer as it should. The message names it, and nothing that it said.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{host} {fault}")]
+pub struct ProviderError {
+    host: Arc<str>,
+    fault: Fault,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Fault {
+    Unreachable(Arc<str>),
+    Late,
+    Busy,
+    Status(StatusCode),
+    TooLong,
+    /// It says something else than it should.
+    Unusable(&'static str),
+}
+
+/// An answer, whatever its status.
+pub struct Answered {
+    /// Its status.
+    pub status: StatusCode,
+    /// Its body.
+    pub body: Zeroizing<Vec<u8>>,
+}
+
+/// The connections to providers.
+pub struct Calls(BoundedCache<Line, Arc<Provider>>);
+
+impl Default for Calls {
+    fn default() -> Self {
+        Self(BoundedCache::new(CLIENTS_BYTES_MAX))
+    }
+}
+
+/// What connections are shared by.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Line {
+    origin: String,
+    authority: Option<Arc<str>>,
+}
+
+struct Provider {
+    http: Client,
+    waiting: Semaphore,
+}
+
+impl Site {
+    /// An address, and the authority in PEM that its certificate has to be from; if that is empty, one that this system
+    /// trusts.
+    pub fn new(address: &str, authority: &str) -> Result<Self, SiteError> {
+        let url = Url::parse(address.trim()).map_err(|_| SiteError::Address)?;
+        if !matches!(url.scheme(), "https" | "http") || !url.has_host() {
+            return Err(SiteError::Address);
+        }
+        let authority = authority.trim();
+        if !authority.is_empty() {
+            trust(authority).map_err(|_| SiteError::Authority)?;
+        }
+        Ok(Self {
+            url,
+            authority: (!authority.is_empty()).then(|| authority.into()),
+            revision: 0,
+        })
+    }
+
+    /// Checks a CA bundle that is about to be stored: every certificate in it must be usable. It may be empty.
+    pub(crate) fn check_ca_bundle(text: &str) -> Result<(), PemFault> {
+        if text.trim().is_empty() {
+            return Ok(());
+        }
+        ServerTrust::only(pem::parse_certificates(text)?).map(drop)
+    }
+
+    /// The same site in another revision of its configuration. Revisions do not share cached keys.
+    pub(crate) fn in_revision(self, revision: u64) -> Self {
+        Self { revision, ..self }
+    }
+
+    /// Another address with the same authority, as a provider names it: one that is asked by TLS does not send anybody
+    /// where there is none.
+    pub fn elsewhere(&self, address: &str) -> Option<Self> {
+        let url = Url::parse(address).ok()?;
+        let is_safe = url.scheme() == "https" || (url.scheme() == "http" && !self.is_encrypted());
+        (is_safe && url.has_host()).then(|| Self { url, ..self.clone() })
+    }
+
+    /// A path below it.
+    pub fn below(&self, path: &str) -> Self {
+        let mut url = self.url.clone();
+        url.set_path(&format!("{}/{path}", self.url.path().trim_end_matches('/')));
+        Self { url, ..self.clone() }
+    }
+
+    /// Its address, with these besides in its query.
+    pub(super) fn with_query(&self, said: &[(&str, &str)]) -> String {
+        let mut url = self.url.clone();
+        url.query_pairs_mut().extend_pairs(said);
+        url.into()
+    }
+
+    /// Whether it is asked by TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.url.scheme() == "https"
+    }
+
+    /// Whether others may be on the way there, and read and answer what is asked: it is neither asked by TLS nor on this
+    /// machine.
+    pub fn is_open_to_others(&self) -> bool {
+        !self.is_encrypted() && !is_loopback(&self.url)
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.url.as_str().len() + self.authority.as_deref().map_or(0, str::len)
+    }
+
+    pub(super) fn unusable(&self, why: &'static str) -> ProviderError {
+        self.error(Fault::Unusable(why))
+    }
+
+    /// Where it is, without a path.
+    pub fn host(&self) -> String {
+        let host = self.url.host_str().unwrap_or_default();
+        match self.url.port() {
+            Some(port) => format!("{host}:{port}"),
+            None => host.to_owned(),
+        }
+    }
+
+    pub(super) fn error(&self, fault: Fault) -> ProviderError {
+        ProviderError {
+            host: self.host().into(),
+            fault,
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable(reason) => write!(f, "cannot be asked: {reason}"),
+            Self::Late => f.write_str("did not answer in time"),
+            Self::Busy => f.write_str("is waited for by too many already"),
+            Self::Status(status) if status.is_redirection() => {
+                write!(
+                    f,
+                    "sends elsewhere ({status}), where nobody is asked; give that address itself"
+                )
+            }
+            Self::Status(status) => write!(f, "refused: {status}"),
+            Self::TooLong => write!(f, "gave an answer of more than {ANSWER_BYTES_MAX} bytes"),
+            Self::Unusable(why) => write!(f, "gave an answer that cannot be used: {why}"),
+        }
+    }
+}
+
+impl Answered {
+    /// Its body, if the question was answered.
+    pub fn succeeded(self, site: &Site) -> Result<Zeroizing<Vec<u8>>, ProviderError> {
+        if self.status.is_success() {
+            Ok(self.body)
+        } else {
+            Err(site.error(Fault::Status(self.status)))
+        }
+    }
+
+    /// What its body says in JSON, if the question was answered.
+    pub fn read<T: DeserializeOwned>(self, site: &Site) -> Result<T, ProviderError> {
+        let body = self.succeeded(site)?;
+        serde_json::from_slice(&body).map_err(|_| site.unusable("it is not what the protocol demands"))
+    }
+}
+
+/// Questions to one provider at once. Each keeps a request waiting: an eighth of all that a node works on.
+const WAITING_MAX: usize = 128;
+/// The longest answer. Large sets of keys have some 100 KiB.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// An estimate for one client with its connections and CA certificates, and the limit for all of them.
+const CLIENT_BYTES: usize = 256 << 10;
+const CLIENTS_BYTES_MAX: usize = 64 << 20;
+/// Kubernetes serves its keys only as a JWK set (RFC 7517, section 8.5), and other providers use further types.
+const ACCEPTED_TYPES: &str = "application/json, application/jwk-set+json, */*;q=0.1";
+
+impl Calls {
+    /// Reads what lies there.
+    pub async fn get(&self, site: &Site, deadline: Instant) -> Result<Answered, ProviderError> {
+        self.ask(site, Method::GET, |request| request, deadline).await
+    }
+
+    /// Asks. `with` adds what there is to say beside the address.
+    pub async fn ask(
+        &self,
+        site: &Site,
+        method: Method,
+        with: impl FnOnce(RequestBuilder) -> RequestBuilder,
+        deadline: Instant,
+    ) -> Result<Answered, ProviderError> {
+        let provider = self.provider(site)?;
+        let waiting = provider.waiting.try_acquire();
+        let _waiting = waiting.map_err(|_| site.error(Fault::Busy))?;
+        let left = deadline.saturating_duration_since(Instant::now());
+        let request = provider.http.request(method, site.url.clone());
+        let request = with(request.header(ACCEPT, ACCEPTED_TYPES)).timeout(left);
+        let unanswered = |error: reqwest::Error| {
+            if error.is_timeout() {
+                return site.error(Fault::Late);
+            }
+            site.error(Fault::Unreachable(outbound::describe(error).into()))
+        };
+        let response = request.send().await.map_err(unanswered)?;
+        let status = response.status();
+        let body = outbound::read_body(response, ANSWER_BYTES_MAX)
+            .await
+            .map_err(unanswered)?;
+        let body = body.ok_or_else(|| site.error(Fault::TooLong))?;
+        Ok(Answered { status, body })
+    }
+
+    fn provider(&self, site: &Site) -> Result<Arc<Provider>, ProviderError> {
+        let line = Line {
+            origin: site.url.origin().ascii_serialization(),
+            authority: site.authority.clone(),
+        };
+        if let Some(provider) = self.0.get(&line) {
+            return Ok(provider);
+        }
+        let http = connecting(site).map_err(|reason| site.error(Fault::Unreachable(reason.into())))?;
+        let provider = Arc::new(Provider {
+            http,
+            waiting: Semaphore::new(WAITING_MAX),
+        });
+        Ok(self
+            .0
+            .get_or_insert_with(line, CLIENT_BYTES + site.heap_bytes(), || provider))
+    }
+}
+
+fn connecting(site: &Site) -> Result<Client, String> {
+    let trust = match &site.authority {
+        Some(authority) => trust(authority).map_err(|fault| fault.to_string())?,
+        None => ServerTrust::system(),
+    };
+    let http = outbound::to_server(&site.url, trust).build();
+    http.map_err(|error| outbound::chain(&error))
+}
+
+fn trust(bundle: &str) -> Result<ServerTrust, PemFault> {
+    let certificates = pem::parse_certificates(bundle).or_else(|fault| {
+        // A stored bundle may contain blocks that `check_ca_bundle` rejects. Its plain certificates keep working.
+        let plain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bundle.as_bytes()).collect();
+        plain.ok().filter(|plain| !plain.is_empty()).ok_or(fault)
+    })?;
+    ServerTrust::only(certificates)
+}

@@ -1,0 +1,447 @@
+//! Logins at an issuer of OpenID Connect, who sends people back with a code, or has devices ask until somebody has agreed
+//! elsewhere ([OpenID Connect](https://openid.net/specs/openid-connect-core-1_0.html), [PKCE](https://www.rfc-editor.org/rfc/rfc7636),
+//! [devices](https://www.rfc-editor.org/rfc/rfc8628)).
+
+use super::{
+    Algorithm, Answered, Claims, ClaimsError, Endpoints, Expected, Jwt, Keys, ProviderError, Providers,
+    Published, Site, VerifyError,
+};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use conclave_types::random::random_bytes;
+use form_urlencoded::{Serializer, byte_serialize};
+use reqwest::{Method, RequestBuilder, StatusCode, header::CONTENT_TYPE};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use sha2::{Digest, Sha256};
+use std::time::Duration;
+use tokio::time::Instant;
+use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
+
+const LOG_TARGET: &str = "conclave::identity::jwt::code_flow";
+
+/// As which client an issuer knows us.
+#[derive(Clone, Copy)]
+pub struct Client<'a> {
+    /// The issuer.
+    pub at: &'a Published,
+    /// Our name there.
+    pub id: &'a str,
+    /// What proves that it is ours.
+    pub secret: &'a str,
+    /// By what the issuer may sign.
+    pub algorithms: &'a [Algorithm],
+}
+
+/// A login that was begun, and is known to nobody but us: what comes back has to fit.
+#[derive(Clone, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
+pub struct Attempt {
+    nonce: String,
+    verifier: String,
+    /// Where people are sent back to.
+    redirect_uri: String,
+    /// How long ago they may have proved at the issuer who they are, in seconds; 0: that is all one.
+    max_age_s: u32,
+}
+
+/// What an issuer gives for a code.
+#[derive(Deserialize, Zeroize, ZeroizeOnDrop)]
+pub struct Tokens {
+    /// Who it is, as a JWT.
+    pub id_token: String,
+    /// With which more is told.
+    #[serde(default)]
+    pub access_token: String,
+    /// With which there are new ones.
+    #[serde(default)]
+    pub refresh_token: String,
+}
+
+/// Where somebody is to agree that a device logs in.
+#[derive(Deserialize, Zeroize, ZeroizeOnDrop)]
+pub struct DeviceLogin {
+    /// By which the device asks.
+    pub device_code: String,
+    /// What is typed in there.
+    #[serde(default)]
+    pub user_code: String,
+    /// The address.
+    #[serde(alias = "verification_url")]
+    pub verification_uri: String,
+    /// The address with the code in it.
+    #[serde(alias = "verification_url_complete")]
+    pub verification_uri_complete: Option<String>,
+    /// How long it waits between two questions, in seconds.
+    pub interval: Option<u32>,
+}
+
+/// Why nobody is logged in.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum FlowError {
+    /// The issuer cannot be asked.
+    #[error(transparent)]
+    Provider(#[from] ProviderError),
+    /// It says no, in a word of the protocol.
+    #[error("{0}")]
+    Refused(&'static str),
+    /// What it says does not count.
+    #[error("id_token failed verification: {0}")]
+    Token(String),
+}
+
+impl Attempt {
+    /// A new one.
+    pub fn new(redirect_uri: String, max_age_s: u32) -> Self {
+        let random = || URL_SAFE_NO_PAD.encode(random_bytes::<32>());
+        Self {
+            nonce: random(),
+            verifier: random(),
+            redirect_uri,
+            max_age_s,
+        }
+    }
+}
+
+impl Client<'_> {
+    /// Where somebody logs in. `state` comes back with them.
+    pub async fn login_address(
+        &self,
+        providers: &Providers,
+        attempt: &Attempt,
+        state: &str,
+        scopes: &[String],
+        deadline: Instant,
+    ) -> Result<String, ProviderError> {
+        let endpoints = providers.endpoints(self.at, deadline).await?;
+        let address = self.endpoint(endpoints.authorization, "nobody can log in there")?;
+        let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&attempt.verifier));
+        let scopes = asked_scopes(scopes);
+        let max_age = attempt.max_age_s.to_string();
+        let mut said = vec![
+            ("client_id", self.id),
+            ("code_challenge", &challenge),
+            ("code_challenge_method", "S256"),
+            ("nonce", &attempt.nonce),
+            ("redirect_uri", &attempt.redirect_uri),
+            ("response_type", "code"),
+            ("scope", &scopes),
+            ("state", state),
+        ];
+        if attempt.max_age_s > 0 {
+            said.push(("max_age", &max_age));
+        }
+        Ok(address.with_query(&said))
+    }
+
+    /// Exchanges an authorization code for tokens. The token endpoint gets at least 20 s, even past the deadline.
+    pub async fn exchange(
+        &self,
+        providers: &Providers,
+        attempt: &Attempt,
+        code: &str,
+        deadline: Instant,
+    ) -> Result<Tokens, FlowError> {
+        let said = [
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", &attempt.redirect_uri),
+            ("code_verifier", &attempt.verifier),
+        ];
+        self.tokens(providers, &said, deadline).await
+    }
+
+    /// Begins the login of a device.
+    pub async fn begin_device(
+        &self,
+        providers: &Providers,
+        scopes: &[String],
+        deadline: Instant,
+    ) -> Result<DeviceLogin, FlowError> {
+        let endpoints = providers.endpoints(self.at, deadline).await?;
+        let site = endpoints.device_authorization.clone();
+        let site = self.endpoint(site, "it knows no logins of devices")?;
+        let scopes = asked_scopes(scopes);
+        self.post(providers, &endpoints, &site, &[("scope", &scopes)], deadline)
+            .await
+    }
+
+    /// Asks whether somebody has agreed.
+    pub async fn exchange_device(
+        &self,
+        providers: &Providers,
+        device_code: &str,
+        deadline: Instant,
+    ) -> Result<Tokens, FlowError> {
+        let said = [
+            ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
+            ("device_code", device_code),
+        ];
+        self.tokens(providers, &said, deadline).await
+    }
+
+    /// What an issuer says of somebody who logged in. `attempt`: how that was begun, unless by a device. `audiences`: for one
+    /// of these it has to be.
+    pub async fn verify(
+        &self,
+        providers: &Providers,
+        tokens: &Tokens,
+        attempt: Option<&Attempt>,
+        audiences: &[String],
+        (now_s, deadline): (i64, Instant),
+    ) -> Result<Claims, FlowError> {
+        let keys = Keys::Published(self.at.clone());
+        let jwt = Jwt::read(&tokens.id_token).map_err(VerifyError::from);
+        let verified = match jwt {
+            Ok(jwt) => providers.verify(&jwt, &keys, self.algorithms, deadline).await,
+            Err(error) => Err(error),
+        };
+        let claims = verified.map_err(|error| match error {
+            VerifyError::Provider(error) => FlowError::Provider(error),
+            VerifyError::Jwt(error) => FlowError::Token(error.to_string()),
+        })?;
+        let wrong = |why: &str| FlowError::Token(why.to_owned());
+        let expected = Expected {
+            issuer: self.at.issuer(),
+            audiences,
+            ..Expected::default()
+        };
+        let checked = expected.check(&claims, now_s);
+        checked.map_err(|error: ClaimsError| FlowError::Token(error.to_string()))?;
+        claims
+            .require_expiry()
+            .map_err(|error| wrong(&error.to_string()))?;
+        if claims.text("sub").is_none_or(str::is_empty) {
+            return Err(wrong("it says of nobody who it is (sub)"));
+        }
+        if !self.is_for_us(&claims) {
+            return Err(wrong("it was made out for another client (aud, azp)"));
+        }
+        if let Some(attempt) = attempt {
+            if claims.text("nonce") != Some(&attempt.nonce) {
+                return Err(wrong("invalid id_token nonce"));
+            }
+            let proved = claims.named("auth_time").and_then(serde_json::Value::as_i64);
+            let latest = now_s - i64::from(attempt.max_age_s) - CLOCKS_APART_S;
+            if attempt.max_age_s > 0 && proved.is_none_or(|proved| proved < latest) {
+                return Err(wrong("auth_time is beyond max age"));
+            }
+        }
+        Ok(claims)
+    }
+
+    /// What an issuer says besides of this subject, if it says anything.
+    pub async fn user_info(
+        &self,
+        providers: &Providers,
+        access_token: &str,
+        subject: &str,
+        deadline: Instant,
+    ) -> Result<Option<Claims>, ProviderError> {
+        let endpoints = providers.endpoints(self.at, deadline).await?;
+        let Some(site) = endpoints.user_info.filter(|_| !access_token.is_empty()) else {
+            return Ok(None);
+        };
+        let with = |request: RequestBuilder| request.bearer_auth(access_token);
+        let answer = providers.calls().ask(&site, Method::GET, with, deadline).await?;
+        let answer = answer.succeeded(&site)?;
+        let claims = serde_json::from_slice(&answer).ok().and_then(Claims::new);
+        let claims = claims.filter(|claims| claims.text("sub") == Some(subject));
+        let claims =
+            claims.ok_or_else(|| site.unusable("it says nothing of the user that was asked about"))?;
+        Ok(Some(claims))
+    }
+
+    /// Whether it was made out for this client: for it alone, or for it by name among others.
+    fn is_for_us(&self, claims: &Claims) -> bool {
+        let party = claims.named("azp").map(|party| party.as_str() == Some(self.id));
+        let audiences = claims.audiences().unwrap_or_default();
+        match (party, &*audiences) {
+            (Some(false), _) | (_, []) => false,
+            (Some(true), [_]) => true,
+            (Some(true), audiences) => audiences.contains(&self.id),
+            (None, [one]) => *one == self.id,
+            (None, _) => false,
+        }
+    }
+
+    async fn tokens(
+        &self,
+        providers: &Providers,
+        said: &[(&str, &str)],
+        deadline: Instant,
+    ) -> Result<Tokens, FlowError> {
+        let endpoints = providers.endpoints(self.at, deadline).await?;
+        let site = self.endpoint(endpoints.token.clone(), "no code can be exchanged there")?;
+        let deadline = deadline.max(Instant::now() + TOKEN_ENDPOINT_TIMEOUT);
+        self.post(providers, &endpoints, &site, said, deadline).await
+    }
+
+    /// Sends an authenticated request to the issuer.
+    ///
+    /// Whether the secret goes into the form or into basic authentication is registered per client (OpenID Connect
+    /// Core, section 9), so discovery cannot tell. If one method is rejected the other is tried, and the one that
+    /// worked is used first from then on.
+    async fn post<T: DeserializeOwned>(
+        &self,
+        providers: &Providers,
+        endpoints: &Endpoints,
+        site: &Site,
+        parameters: &[(&str, &str)],
+        deadline: Instant,
+    ) -> Result<T, FlowError> {
+        let in_form = providers
+            .secret_in_form(self.at)
+            .unwrap_or(endpoints.wants_secret_in_body);
+        let mut answer = self.send(providers, site, parameters, in_form, deadline).await?;
+        if may_reject_client(&answer) {
+            let second = self.send(providers, site, parameters, !in_form, deadline).await?;
+            if !may_reject_client(&second) {
+                providers.set_secret_in_form(self.at, !in_form);
+                answer = second;
+            } else {
+                self.log_rejection(site, &second, parameters);
+            }
+        }
+        self.log_rejection(site, &answer, parameters);
+        if let Some(refusal) = refusal(&answer) {
+            return Err(FlowError::Refused(refusal));
+        }
+        Ok(answer.read(site)?)
+    }
+
+    async fn send(
+        &self,
+        providers: &Providers,
+        site: &Site,
+        parameters: &[(&str, &str)],
+        secret_in_form: bool,
+        deadline: Instant,
+    ) -> Result<Answered, ProviderError> {
+        let form = self.form(parameters, secret_in_form);
+        let with = |request: RequestBuilder| {
+            let request = request
+                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(Bytes::from_owner(form));
+            if secret_in_form {
+                return request;
+            }
+            request.basic_auth(&*encoded(self.id), Some(&*encoded(self.secret)))
+        };
+        let answer = providers.calls().ask(site, Method::POST, with, deadline).await;
+        answer.inspect_err(
+            |error| tracing::warn!(target: LOG_TARGET, %error, "a request to an OIDC provider failed"),
+        )
+    }
+
+    /// Logs why the issuer rejected a request. Some issuers quote the request, so its secrets are removed.
+    fn log_rejection(&self, site: &Site, answer: &Answered, parameters: &[(&str, &str)]) {
+        let error = refusal(answer).unwrap_or_default();
+        if answer.status.is_success() || matches!(error, "authorization_pending" | "slow_down") {
+            return;
+        }
+        let response = serde_json::from_slice::<ErrorResponse>(&answer.body).ok();
+        let description = response.and_then(|response| response.error_description);
+        let mut description = Zeroizing::new(description.unwrap_or_default());
+        // The client secret comes first: the caller chooses the code, and could otherwise split it.
+        let mut secrets = vec![self.secret];
+        for (name, value) in parameters {
+            if matches!(*name, "code" | "code_verifier" | "device_code") {
+                secrets.push(value);
+            }
+        }
+        for secret in secrets.into_iter().filter(|secret| !secret.is_empty()) {
+            description = Zeroizing::new(description.replace(secret, "*"));
+            description = Zeroizing::new(description.replace(encoded(secret).as_str(), "*"));
+        }
+        let description: String = description.chars().take(DESCRIPTION_CHARACTERS_MAX).collect();
+        let (host, status) = (site.host(), answer.status.as_u16());
+        tracing::warn!(target: LOG_TARGET, %host, status, error, ?description, "an OIDC provider rejected a request");
+    }
+
+    /// With basic authentication the form must not name the client: Okta takes that for a second credential.
+    fn form(&self, parameters: &[(&str, &str)], secret_in_form: bool) -> Zeroizing<String> {
+        let mut said = parameters.to_vec();
+        if secret_in_form {
+            said.extend([("client_id", self.id), ("client_secret", self.secret)]);
+        }
+        let pair_bytes_max = |(name, text): &(&str, &str)| ENCODED_BYTES_MAX * (name.len() + text.len()) + 2;
+        let bytes_max = said.iter().map(pair_bytes_max).sum();
+        let mut form = Zeroizing::new(String::with_capacity(bytes_max));
+        Serializer::new(&mut *form).extend_pairs(said);
+        form
+    }
+
+    fn endpoint(&self, site: Option<Site>, missing: &'static str) -> Result<Site, ProviderError> {
+        site.ok_or_else(|| self.at.site().unusable(missing))
+    }
+}
+
+/// Of one byte, in a form. Whoever has room for that need not move, and leaves no copies behind.
+const ENCODED_BYTES_MAX: usize = 3;
+
+fn encoded(text: &str) -> Zeroizing<String> {
+    let mut encoded = Zeroizing::new(String::with_capacity(ENCODED_BYTES_MAX * text.len()));
+    encoded.extend(byte_serialize(text.as_bytes()));
+    encoded
+}
+
+/// How far clocks may be apart, in seconds.
+const CLOCKS_APART_S: i64 = 60;
+
+/// What an issuer refuses with. Other words of it are not repeated.
+const REFUSALS: [&str; 11] = [
+    "access_denied",
+    "authorization_pending",
+    "expired_token",
+    "invalid_client",
+    "invalid_grant",
+    "invalid_request",
+    "invalid_scope",
+    "slow_down",
+    "temporarily_unavailable",
+    "unauthorized_client",
+    "unsupported_grant_type",
+];
+
+/// An authorization code can be exchanged only once, so a timeout costs the user the whole login.
+const TOKEN_ENDPOINT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How much of an `error_description` is logged.
+const DESCRIPTION_CHARACTERS_MAX: usize = 300;
+
+/// An error of the token endpoint (RFC 6749, section 5.2).
+#[derive(Deserialize)]
+struct ErrorResponse {
+    error: String,
+    error_description: Option<String>,
+}
+
+fn refusal(answer: &Answered) -> Option<&'static str> {
+    if answer.status.is_success() {
+        return None;
+    }
+    let response: ErrorResponse = serde_json::from_slice(&answer.body).ok()?;
+    REFUSALS.into_iter().find(|known| *known == response.error)
+}
+
+/// Whether an error may be about the client's authentication and not about the grant.
+fn may_reject_client(answer: &Answered) -> bool {
+    match answer.status {
+        StatusCode::UNAUTHORIZED => true,
+        StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN => {
+            matches!(
+                refusal(answer),
+                None | Some("invalid_client" | "invalid_request" | "unauthorized_client")
+            )
+        }
+        _ => false,
+    }
+}
+
+/// The one that the protocol demands, and these.
+fn asked_scopes(scopes: &[String]) -> String {
+    let others = scopes
+        .iter()
+        .map(String::as_str)
+        .filter(|scope| *scope != "openid");
+    let all: Vec<&str> = std::iter::once("openid").chain(others).collect();
+    all.join(" ")
+}

@@ -1,0 +1,246 @@
+//! Public keys, and whether they signed something. A key decides itself by which algorithms it can have signed: what a
+//! JWT's header says is never taken for the kind of a key.
+
+use super::Algorithm;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use conclave_files::{Fault, pem};
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
+    RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256,
+    RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents,
+    UnparsedPublicKey, VerificationAlgorithm,
+};
+use rustls_pki_types::pem::SectionKind;
+use serde::Deserialize;
+use x509_parser::{
+    oid_registry::{OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_NIST_EC_P384, OID_SIG_ED25519},
+    prelude::{FromDer, X509Certificate},
+    public_key::PublicKey as Parsed,
+    x509::SubjectPublicKeyInfo,
+};
+
+/// A key that JWTs are checked by.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PublicKey {
+    /// How its issuer calls it. `None`: any name is its own.
+    id: Option<String>,
+    /// The only algorithm that it is for, if somebody said so.
+    only: Option<Algorithm>,
+    material: Material,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Material {
+    /// Both without zeros at the beginning.
+    Rsa {
+        modulus: Vec<u8>,
+        exponent: Vec<u8>,
+    },
+    P256(Vec<u8>),
+    P384(Vec<u8>),
+    Ed25519(Vec<u8>),
+}
+
+/// Why a text is no key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum KeyError {
+    /// There is no PEM section of the right kind.
+    #[error("data does not contain any valid public keys: it must be a public key or a certificate in PEM")]
+    NoPem,
+    /// It is a key of a kind that signs nothing here.
+    #[error("the public key is neither RSA with 2048 to 8192 bits, nor ECDSA on P-256 or P-384, nor Ed25519")]
+    Unsupported,
+}
+
+impl PublicKey {
+    /// Reads the first public key or certificate in a PEM text.
+    pub fn from_pem(text: &str) -> Result<Self, KeyError> {
+        match pem::parse_blocks(text, &PEM_LABELS).into_iter().flatten().next() {
+            Some((SectionKind::Certificate, der)) => Self::from_certificate(&der),
+            Some((_, der)) => {
+                let (_, key) = SubjectPublicKeyInfo::from_der(&der).map_err(|_| KeyError::NoPem)?;
+                Self::from_info(&key)
+            }
+            None => Err(KeyError::NoPem),
+        }
+    }
+
+    /// Checks keys that are about to be stored, and returns a warning for each entry that holds more than one.
+    pub(crate) fn check_pem_entries(entries: &[String]) -> Result<Vec<String>, Fault> {
+        let mut warnings = Vec::new();
+        for (index, entry) in entries.iter().enumerate() {
+            let blocks: Vec<_> = pem::parse_blocks(entry, &PEM_LABELS)
+                .into_iter()
+                .collect::<Result<_, _>>()?;
+            if blocks.len() > 1 {
+                warnings.push(format!(
+                    "public key {} has {} PEM blocks and only the first is used; give each key as its own list entry",
+                    index + 1,
+                    blocks.len()
+                ));
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// The key of a certificate in DER.
+    pub(crate) fn from_certificate(der: &[u8]) -> Result<Self, KeyError> {
+        let (_, certificate) = X509Certificate::from_der(der).map_err(|_| KeyError::NoPem)?;
+        Self::from_info(certificate.public_key())
+    }
+
+    /// Reads a set of keys as providers publish them. Keys for something else, or of unknown kinds, are left out.
+    pub(super) fn all_from_jwks(json: &[u8]) -> Option<Vec<Self>> {
+        #[derive(Deserialize)]
+        struct Jwks {
+            keys: Vec<serde_json::Value>,
+        }
+        let set: Jwks = serde_json::from_slice(json).ok()?;
+        let keys = set.keys.into_iter().take(KEYS_MAX);
+        let keys = keys.filter_map(|key| serde_json::from_value(key).ok());
+        Some(keys.filter_map(Self::from_jwk).collect())
+    }
+
+    /// Whether it can have signed what is said to be signed by this algorithm with a key of this name.
+    pub(super) fn suits(&self, algorithm: Algorithm, id: Option<&str>) -> bool {
+        let is_meant = match (&self.id, id) {
+            (Some(own), Some(id)) => own == id,
+            _ => true,
+        };
+        is_meant && self.only.is_none_or(|only| only == algorithm) && self.material.signs_by(algorithm)
+    }
+
+    /// Whether it signed this.
+    pub(super) fn signed(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+        let by = |parameters: &'static dyn VerificationAlgorithm, key: &[u8]| {
+            let key = UnparsedPublicKey::new(parameters, key);
+            key.verify(message, signature).is_ok()
+        };
+        match (&self.material, algorithm) {
+            (Material::Rsa { modulus, exponent }, algorithm) => {
+                let key = RsaPublicKeyComponents {
+                    n: modulus,
+                    e: exponent,
+                };
+                let parameters = rsa_parameters(algorithm);
+                parameters.is_some_and(|parameters| key.verify(parameters, message, signature).is_ok())
+            }
+            (Material::P256(key), Algorithm::Es256) => by(&ECDSA_P256_SHA256_FIXED, key),
+            (Material::P384(key), Algorithm::Es384) => by(&ECDSA_P384_SHA384_FIXED, key),
+            (Material::Ed25519(key), Algorithm::EdDsa) => by(&ED25519, key),
+            _ => false,
+        }
+    }
+
+    fn from_info(info: &SubjectPublicKeyInfo<'_>) -> Result<Self, KeyError> {
+        let bits = info.subject_public_key.data.to_vec();
+        let kind = &info.algorithm.algorithm;
+        let material = if *kind == OID_SIG_ED25519 {
+            (bits.len() == 32).then_some(Material::Ed25519(bits))
+        } else if *kind == OID_KEY_TYPE_EC_PUBLIC_KEY {
+            let curve = info.algorithm.parameters.as_ref();
+            let curve = curve.and_then(|curve| curve.as_oid().ok());
+            match curve {
+                Some(curve) if curve == OID_EC_P256 => Some(Material::P256(bits)),
+                Some(curve) if curve == OID_NIST_EC_P384 => Some(Material::P384(bits)),
+                _ => None,
+            }
+        } else if let Ok(Parsed::RSA(key)) = info.parsed() {
+            Material::rsa(key.modulus, key.exponent)
+        } else {
+            None
+        };
+        Ok(Self {
+            id: None,
+            only: None,
+            material: material.ok_or(KeyError::Unsupported)?,
+        })
+    }
+
+    fn from_jwk(key: Jwk) -> Option<Self> {
+        if key.r#use.is_some_and(|r#use| r#use != "sig") {
+            return None;
+        }
+        let bytes = |text: &Option<String>| {
+            let text = text.as_ref()?;
+            URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
+        };
+        let point = |length: usize| {
+            let (x, y) = (bytes(&key.x)?, bytes(&key.y)?);
+            (x.len() == length && y.len() == length).then(|| [&[4], &*x, &*y].concat())
+        };
+        let material = match (key.kty.as_str(), key.crv.as_deref()) {
+            ("RSA", _) => Material::rsa(&bytes(&key.n)?, &bytes(&key.e)?)?,
+            ("EC", Some("P-256")) => Material::P256(point(32)?),
+            ("EC", Some("P-384")) => Material::P384(point(48)?),
+            ("OKP", Some("Ed25519")) => Material::Ed25519(bytes(&key.x).filter(|x| x.len() == 32)?),
+            _ => return None,
+        };
+        let only = match key.alg {
+            None => None,
+            // For something else than signing, or by what is not known here.
+            Some(algorithm) => Some(algorithm.parse().ok()?),
+        };
+        Some(Self {
+            id: key.kid,
+            only,
+            material,
+        })
+    }
+}
+
+const PEM_LABELS: [&str; 2] = ["PUBLIC KEY", "CERTIFICATE"];
+
+/// The most keys of a provider that are looked at.
+const KEYS_MAX: usize = 256;
+
+/// A key as [RFC 7517](https://www.rfc-editor.org/rfc/rfc7517) writes it.
+#[derive(Deserialize)]
+struct Jwk {
+    kty: String,
+    kid: Option<String>,
+    r#use: Option<String>,
+    alg: Option<String>,
+    crv: Option<String>,
+    n: Option<String>,
+    e: Option<String>,
+    x: Option<String>,
+    y: Option<String>,
+}
+
+impl Material {
+    /// `None`: it has fewer bits than are safe, or more than anybody needs.
+    fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<Self> {
+        let stripped = |number: &[u8]| {
+            let zeros = number.iter().take_while(|byte| **byte == 0).count();
+            number[zeros..].to_vec()
+        };
+        let (modulus, exponent) = (stripped(modulus), stripped(exponent));
+        let first_bits = modulus.first()?.ilog2() as usize + 1;
+        let bits = (modulus.len() - 1) * 8 + first_bits;
+        (RSA_BITS.contains(&bits) && !exponent.is_empty()).then_some(Self::Rsa { modulus, exponent })
+    }
+
+    fn signs_by(&self, algorithm: Algorithm) -> bool {
+        match self {
+            Self::Rsa { .. } => rsa_parameters(algorithm).is_some(),
+            Self::P256(_) => algorithm == Algorithm::Es256,
+            Self::P384(_) => algorithm == Algorithm::Es384,
+            Self::Ed25519(_) => algorithm == Algorithm::EdDsa,
+        }
+    }
+}
+
+const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
+
+fn rsa_parameters(algorithm: Algorithm) -> Option<&'static RsaParameters> {
+    Some(match algorithm {
+        Algorithm::Rs256 => &RSA_PKCS1_2048_8192_SHA256,
+        Algorithm::Rs384 => &RSA_PKCS1_2048_8192_SHA384,
+        Algorithm::Rs512 => &RSA_PKCS1_2048_8192_SHA512,
+        Algorithm::Ps256 => &RSA_PSS_2048_8192_SHA256,
+        Algorithm::Ps384 => &RSA_PSS_2048_8192_SHA384,
+        Algorithm::Ps512 => &RSA_PSS_2048_8192_SHA512,
+        Algorithm::Es256 | Algorithm::Es384 | Algorithm::EdDsa => return None,
+    })
+}

@@ -1,0 +1,426 @@
+//! What providers publish: their keys, and where else they are to be asked. It is held, and asked for again at a bounded
+//! rate, however many logins want that.
+//!
+//! Whoever presents a JWT whose key is held waits for nobody. A provider that does not answer delays only those whose key
+//! is not known yet, by one question for all of them.
+
+use super::{Algorithm, Calls, Claims, Jwt, JwtError, ProviderError, PublicKey, Site, calls::Fault};
+use conclave_types::cache::BoundedCache;
+use futures::{StreamExt, stream::FuturesUnordered};
+use serde::Deserialize;
+use std::{
+    sync::{Arc, Mutex, PoisonError, RwLock},
+    time::Duration,
+};
+use tokio::{
+    sync::{Mutex as Turn, Semaphore},
+    time::{Instant, sleep_until, timeout_at},
+};
+
+const LOG_TARGET: &str = "conclave::identity::jwt::published";
+
+/// Whose keys JWTs are checked by.
+pub enum Keys {
+    /// These.
+    Given(Vec<PublicKey>),
+    /// Those that a provider publishes.
+    Published(Published),
+    /// Those that any of several providers publishes.
+    AnyPublished(Vec<Published>),
+}
+
+/// Where a provider publishes its keys.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Published {
+    /// A set of keys lies there.
+    Jwks(Site),
+    /// There is an issuer of OpenID Connect, whose configuration says where they lie. The text is its name: the address as
+    /// it was given.
+    Issuer(Site, Arc<str>),
+}
+
+/// What a provider published.
+pub struct Held {
+    keys: Vec<PublicKey>,
+    /// Of an issuer.
+    endpoints: Option<Endpoints>,
+    read: Instant,
+}
+
+/// Where an issuer of OpenID Connect is asked for what.
+#[derive(Clone, Debug)]
+pub struct Endpoints {
+    /// Where people log in.
+    pub authorization: Option<Site>,
+    /// Where a code is exchanged.
+    pub token: Option<Site>,
+    /// Where more is said of a user.
+    pub user_info: Option<Site>,
+    /// Where devices log in.
+    pub device_authorization: Option<Site>,
+    /// Whether a client names itself in the body of its requests, and not in their head.
+    pub wants_secret_in_body: bool,
+}
+
+/// Why a JWT does not count now.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum VerifyError {
+    /// For what it is.
+    #[error(transparent)]
+    Jwt(#[from] JwtError),
+    /// Nobody can tell.
+    #[error(transparent)]
+    Provider(#[from] ProviderError),
+}
+
+/// The providers that this node asks.
+pub struct Providers {
+    calls: Arc<Calls>,
+    sources: BoundedCache<Published, Arc<Source>>,
+}
+
+/// One provider's keys.
+struct Source {
+    at: Published,
+    calls: Arc<Calls>,
+    held: RwLock<Option<Arc<Held>>>,
+    /// One question at a time: others wait for what it brings.
+    asking: Turn<Asked>,
+    waiting: Semaphore,
+    /// Whether the issuer last accepted the client secret in the form. `None` until it has accepted it.
+    secret_in_form: Mutex<Option<bool>>,
+}
+
+#[derive(Default)]
+struct Asked {
+    begun: Option<Instant>,
+    failed: Option<(Instant, ProviderError)>,
+}
+
+/// Between two questions for the same.
+const PAUSE: Duration = Duration::from_secs(1);
+/// What is older is asked for again by the next login, which goes on with what is held.
+const FRESH: Duration = Duration::from_secs(5 * 60);
+/// What is older counts no more: a key that was withdrawn would else be good for as long as its provider is away.
+const VALID: Duration = Duration::from_secs(60 * 60);
+/// Logins that wait for one provider's keys at once.
+const WAITING_MAX: usize = 64;
+/// An estimate for one provider's parsed keys, and the limit for all of them.
+const KEY_SET_BYTES: usize = 64 << 10;
+const SOURCES_BYTES_MAX: usize = 64 << 20;
+/// A signature that fails under a known key ID refreshes the keys at most this often. The provider may have
+/// replaced the key and kept its ID.
+const REPLACED_KEY_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Default for Providers {
+    fn default() -> Self {
+        Self {
+            calls: Arc::default(),
+            sources: BoundedCache::new(SOURCES_BYTES_MAX),
+        }
+    }
+}
+
+impl Providers {
+    /// For other questions to them.
+    pub fn calls(&self) -> &Calls {
+        &self.calls
+    }
+
+    /// What a JWT says, if it is signed by one of these keys and algorithms.
+    pub async fn verify(
+        &self,
+        jwt: &Jwt<'_>,
+        keys: &Keys,
+        algorithms: &[Algorithm],
+        deadline: Instant,
+    ) -> Result<Claims, VerifyError> {
+        match keys {
+            Keys::Given(keys) => Ok(jwt.verify(keys, algorithms)?),
+            Keys::Published(at) => self.verify_published(jwt, at, algorithms, deadline).await,
+            Keys::AnyPublished(all) => self.verify_any_published(jwt, all, algorithms, deadline).await,
+        }
+    }
+
+    async fn verify_published(
+        &self,
+        jwt: &Jwt<'_>,
+        at: &Published,
+        algorithms: &[Algorithm],
+        deadline: Instant,
+    ) -> Result<Claims, VerifyError> {
+        let source = self.source(at);
+        let held = source.held_or_read(deadline).await?;
+        match jwt.verify(&held.keys, algorithms) {
+            // Signed by a key that was published since, perhaps.
+            Err(JwtError::UnknownKey) => {
+                let later = source.read_after(Some(held.read), deadline).await?;
+                Ok(jwt.verify(&later.keys, algorithms)?)
+            }
+            Err(JwtError::Signature) if !source.was_just_asked() => {
+                let later = source.read_after(Some(held.read), deadline).await;
+                Ok(jwt.verify(&later.map_err(|_| JwtError::Signature)?.keys, algorithms)?)
+            }
+            verified => Ok(verified?),
+        }
+    }
+
+    /// Tries all cached keys first, and then asks the providers concurrently, so that one that is down does not delay
+    /// the tokens of the others.
+    async fn verify_any_published(
+        &self,
+        jwt: &Jwt<'_>,
+        all: &[Published],
+        algorithms: &[Algorithm],
+        deadline: Instant,
+    ) -> Result<Claims, VerifyError> {
+        let mut attempts = FuturesUnordered::new();
+        for at in all {
+            if let Some(held) = self.source(at).valid_keys()
+                && let Ok(claims) = jwt.verify(&held.keys, algorithms)
+            {
+                return Ok(claims);
+            }
+            attempts.push(self.verify_published(jwt, at, algorithms, deadline));
+        }
+        let mut failure = VerifyError::Jwt(JwtError::UnknownKey);
+        while let Some(result) = attempts.next().await {
+            match result {
+                Ok(claims) => return Ok(claims),
+                // An unreachable provider may have the key, so its error takes precedence.
+                Err(_) if matches!(failure, VerifyError::Provider(_)) => {}
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    /// Whether a JWT names a key that is held: for any other its provider is asked.
+    pub fn hold_key_of(&self, jwt: &Jwt<'_>, keys: &Keys) -> bool {
+        let holds = |at: &Published| {
+            self.source(at)
+                .held()
+                .is_some_and(|held| jwt.names_one_of(&held.keys))
+        };
+        match keys {
+            Keys::Given(_) => true,
+            Keys::Published(at) => holds(at),
+            Keys::AnyPublished(all) => all.iter().any(holds),
+        }
+    }
+
+    /// Where an issuer is asked for what.
+    pub async fn endpoints(&self, at: &Published, deadline: Instant) -> Result<Endpoints, ProviderError> {
+        let held = self.source(at).held_or_read(deadline).await?;
+        let endpoints = held.endpoints.clone();
+        endpoints.ok_or_else(|| at.site().unusable("it is no issuer of OpenID Connect"))
+    }
+
+    /// Whether a provider can be asked, and says what it should.
+    pub async fn check(&self, at: &Published, deadline: Instant) -> Result<(), ProviderError> {
+        self.source(at).held_or_read(deadline).await.map(drop)
+    }
+
+    /// How the issuer last accepted the client secret: in the form, or by basic authentication.
+    pub(super) fn secret_in_form(&self, at: &Published) -> Option<bool> {
+        let source = self.source(at);
+        *source
+            .secret_in_form
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_secret_in_form(&self, at: &Published, in_form: bool) {
+        let source = self.source(at);
+        *source
+            .secret_in_form
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(in_form);
+    }
+
+    fn source(&self, at: &Published) -> Arc<Source> {
+        if let Some(source) = self.sources.get(at) {
+            return source;
+        }
+        let source = Arc::new(Source {
+            at: at.clone(),
+            calls: self.calls.clone(),
+            held: RwLock::default(),
+            asking: Turn::default(),
+            waiting: Semaphore::new(WAITING_MAX),
+            secret_in_form: Mutex::default(),
+        });
+        self.sources
+            .get_or_insert_with(at.clone(), KEY_SET_BYTES + at.site().heap_bytes(), || source)
+    }
+}
+
+impl Source {
+    async fn held_or_read(self: &Arc<Self>, deadline: Instant) -> Result<Arc<Held>, ProviderError> {
+        match self.valid_keys() {
+            Some(held) => Ok(held),
+            None => self.read_after(None, deadline).await,
+        }
+    }
+
+    /// Whether a request is in flight or began within [`REPLACED_KEY_INTERVAL`].
+    fn was_just_asked(&self) -> bool {
+        let Ok(asked) = self.asking.try_lock() else {
+            return true;
+        };
+        asked
+            .begun
+            .is_some_and(|begun| begun.elapsed() < REPLACED_KEY_INTERVAL)
+    }
+
+    /// The cached keys unless they have expired. Starts a background refresh if they are due for one.
+    fn valid_keys(self: &Arc<Self>) -> Option<Arc<Held>> {
+        let held = self.held().filter(|held| held.read.elapsed() < VALID)?;
+        if held.read.elapsed() >= FRESH && self.asking.try_lock().is_ok() {
+            let (source, read) = (self.clone(), held.read);
+            tokio::spawn(async move {
+                source
+                    .read_after(Some(read), Instant::now() + REFRESH_TIMEOUT)
+                    .await
+            });
+        }
+        Some(held)
+    }
+
+    /// What the provider says later than then: as somebody has just read it, or read now.
+    async fn read_after(
+        &self,
+        known: Option<Instant>,
+        deadline: Instant,
+    ) -> Result<Arc<Held>, ProviderError> {
+        let site = self.at.site();
+        let waiting = self.waiting.try_acquire();
+        let _waiting = waiting.map_err(|_| site.error(Fault::Busy))?;
+        let asking = timeout_at(deadline, self.asking.lock()).await;
+        let mut asked = asking.map_err(|_| site.error(Fault::Late))?;
+        let is_later = |held: &Arc<Held>| match known {
+            Some(known) => held.read > known,
+            None => held.read.elapsed() < VALID,
+        };
+        if let Some(held) = self.held().filter(is_later) {
+            return Ok(held);
+        }
+        // Those who waited meanwhile do not ask in vain as well.
+        if let Some((failed, error)) = &asked.failed
+            && failed.elapsed() < PAUSE
+        {
+            return Err(error.clone());
+        }
+        if let Some(begun) = asked.begun {
+            sleep_until(begun + PAUSE).await;
+        }
+        let now = Instant::now();
+        *asked = Asked {
+            begun: Some(now),
+            failed: None,
+        };
+        let read = timeout_at(deadline, self.at.read(&self.calls, deadline)).await;
+        match read.unwrap_or_else(|_| Err(site.error(Fault::Late))) {
+            Ok(held) => {
+                let held = Arc::new(held);
+                *self.held.write().unwrap_or_else(PoisonError::into_inner) = Some(held.clone());
+                Ok(held)
+            }
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "the keys of an identity provider could not be read");
+                asked.failed = Some((Instant::now(), error.clone()));
+                Err(error)
+            }
+        }
+    }
+
+    fn held(&self) -> Option<Arc<Held>> {
+        self.held.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+/// The timeout of a refresh that no request waits for.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Published {
+    pub(super) fn site(&self) -> &Site {
+        match self {
+            Self::Jwks(site) | Self::Issuer(site, _) => site,
+        }
+    }
+
+    /// Whether it is asked by TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.site().is_encrypted()
+    }
+
+    /// The name of the issuer; empty where only keys are known.
+    pub(super) fn issuer(&self) -> &str {
+        match self {
+            Self::Jwks(_) => "",
+            Self::Issuer(_, issuer) => issuer,
+        }
+    }
+
+    async fn read(&self, calls: &Calls, deadline: Instant) -> Result<Held, ProviderError> {
+        let read = Instant::now();
+        let (jwks, endpoints) = match self {
+            Self::Jwks(site) => (site.clone(), None),
+            Self::Issuer(site, issuer) => {
+                let (jwks, endpoints) = Endpoints::read(calls, site, issuer, deadline).await?;
+                (jwks, Some(endpoints))
+            }
+        };
+        let set = calls.get(&jwks, deadline).await?.succeeded(&jwks)?;
+        let keys = PublicKey::all_from_jwks(&set);
+        Ok(Held {
+            keys: keys.ok_or_else(|| jwks.unusable("it is no set of keys (JWKS)"))?,
+            endpoints,
+            read,
+        })
+    }
+}
+
+impl Endpoints {
+    /// Reads an issuer's configuration ([OpenID Connect
+    /// Discovery](https://openid.net/specs/openid-connect-discovery-1_0.html)), and where its keys lie.
+    async fn read(
+        calls: &Calls,
+        site: &Site,
+        issuer: &str,
+        deadline: Instant,
+    ) -> Result<(Site, Self), ProviderError> {
+        #[derive(Deserialize)]
+        struct Configuration {
+            issuer: String,
+            jwks_uri: String,
+            authorization_endpoint: Option<String>,
+            token_endpoint: Option<String>,
+            userinfo_endpoint: Option<String>,
+            device_authorization_endpoint: Option<String>,
+            #[serde(default)]
+            token_endpoint_auth_methods_supported: Vec<String>,
+        }
+        let configuration = site.below(".well-known/openid-configuration");
+        let answer = calls.get(&configuration, deadline).await?;
+        let answer = answer.succeeded(&configuration)?;
+        let said: Configuration = serde_json::from_slice(&answer)
+            .map_err(|_| site.unusable("it is no configuration of an issuer of OpenID Connect"))?;
+        if said.issuer != issuer {
+            return Err(site.unusable("it says that it is another issuer than the one that was configured"));
+        }
+        let at = |address: Option<String>| address.and_then(|address| site.elsewhere(&address));
+        let jwks = at(Some(said.jwks_uri));
+        let jwks = jwks.ok_or_else(|| site.unusable("its keys lie at no address that is safe to ask"))?;
+        let ways = said.token_endpoint_auth_methods_supported;
+        let has_way = |way: &str| ways.iter().any(|known| known == way);
+        let endpoints = Self {
+            authorization: at(said.authorization_endpoint),
+            token: at(said.token_endpoint),
+            user_info: at(said.userinfo_endpoint),
+            device_authorization: at(said.device_authorization_endpoint),
+            wants_secret_in_body: has_way("client_secret_post") && !has_way("client_secret_basic"),
+        };
+        Ok((jwks, endpoints))
+    }
+}

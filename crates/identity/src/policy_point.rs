@@ -1,0 +1,317 @@
+//! A policy decision point that is asked before something is done, by the
+//! [Authorization API 1.0](https://openid.net/specs/authorization-api-1_0.html) (AuthZEN).
+//!
+//! Each question is asked anew: nothing is remembered. So what a decision says of its own lifetime or uses holds by itself.
+//! Only `"decision": true` permits.
+
+use super::jwt::{Answered, Calls, ProviderError, Site};
+use conclave_types::random::random_bytes;
+use hyper::{Method, StatusCode};
+use serde::Serialize;
+use serde_json::{Map, Value};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, timeout_at};
+use zeroize::Zeroizing;
+
+/// Where decisions are made, and which of their conditions may be left alone.
+#[derive(Clone)]
+pub struct PolicyPoint {
+    /// Below which the API lies.
+    pub site: Site,
+    /// What is presented there, where something is.
+    pub token: Option<Arc<Zeroizing<String>>>,
+    /// How long it may take to answer.
+    pub timeout: Duration,
+    /// How often it is asked again that did not answer.
+    pub retries: u32,
+    /// Obligations that need not be kept.
+    pub advisory: Vec<String>,
+}
+
+/// One question.
+#[derive(Clone, Serialize)]
+pub struct Question {
+    /// Who wants to do it.
+    pub subject: Entity,
+    /// What.
+    pub action: Named,
+    /// To what.
+    pub resource: Entity,
+    /// What else is known of the request.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    pub context: Map<String, Value>,
+}
+
+/// Somebody, or something.
+#[derive(Clone, Serialize)]
+pub struct Entity {
+    /// Of which kind.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// Which one.
+    pub id: String,
+    /// What is known of it.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    pub properties: Map<String, Value>,
+}
+
+/// What is called by a name.
+#[derive(Clone, Serialize)]
+pub struct Named {
+    /// That name.
+    pub name: String,
+}
+
+/// What was decided.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Verdict {
+    /// Whether it may be done.
+    pub is_permitted: bool,
+    /// Under which id whoever decided knows that.
+    pub id: String,
+    /// To what it is bound.
+    pub obligations: Vec<String>,
+}
+
+/// Why nothing was decided. It says nothing of the question.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Undecided {
+    /// It was not asked, or gave no answer.
+    #[error("the policy decision point {0}")]
+    Unanswered(#[from] ProviderError),
+    /// It answered with another status than 200.
+    #[error("the policy decision point refused to decide: {0}")]
+    Refused(StatusCode),
+    /// It did not answer in time.
+    #[error("the policy decision point did not answer in time")]
+    Late,
+    /// Its answer is none.
+    #[error("the policy decision point gave an answer that is no decision")]
+    Unusable,
+}
+
+/// Conditions that hold by themselves where each request is asked for.
+const KEPT_BY_ASKING: [&str; 6] = [
+    "lifetime",
+    "max_uses",
+    "must_revalidate_on",
+    "ttl",
+    "ttl_s",
+    "uses",
+];
+const ONE: &str = "access/v1/evaluation";
+const SEVERAL: &str = "access/v1/evaluations";
+
+impl PolicyPoint {
+    /// How records call it.
+    pub fn name(&self) -> String {
+        self.site.host()
+    }
+
+    /// Asks one question.
+    pub async fn ask(
+        &self,
+        calls: &Calls,
+        question: &Question,
+        request_id: &str,
+        deadline: Instant,
+    ) -> Result<Verdict, Undecided> {
+        let answer = self.answer(calls, ONE, question, request_id, deadline).await?;
+        self.verdict(&answer)
+    }
+
+    /// Asks several at once. One that is not answered leaves the others as they are.
+    pub async fn ask_all(
+        &self,
+        calls: &Calls,
+        questions: &[Question],
+        request_id: &str,
+        deadline: Instant,
+    ) -> Result<Vec<Result<Verdict, Undecided>>, Undecided> {
+        #[derive(Serialize)]
+        struct All<'a> {
+            evaluations: &'a [Question],
+        }
+        let asked = All {
+            evaluations: questions,
+        };
+        let answer = self.answer(calls, SEVERAL, &asked, request_id, deadline).await?;
+        let answers = answer.get("evaluations").and_then(Value::as_array);
+        let answers = answers.filter(|answers| answers.len() == questions.len());
+        let answers = answers.ok_or(Undecided::Unusable)?;
+        Ok(answers.iter().map(|answer| self.verdict(answer)).collect())
+    }
+
+    async fn answer(
+        &self,
+        calls: &Calls,
+        path: &str,
+        asked: &impl Serialize,
+        request_id: &str,
+        deadline: Instant,
+    ) -> Result<Value, Undecided> {
+        let site = self.site.below(path);
+        let until = deadline.min(Instant::now() + self.timeout);
+        let mut tried = 0;
+        loop {
+            let asking = calls.ask(
+                &site,
+                Method::POST,
+                |request| {
+                    let request = request.json(asked).header("x-request-id", request_id);
+                    match &self.token {
+                        Some(token) => request.bearer_auth(token.as_str()),
+                        None => request,
+                    }
+                },
+                until,
+            );
+            let answered = match timeout_at(until, asking).await {
+                Err(_) => return Err(Undecided::Late),
+                Ok(answered) => answered,
+            };
+            match answered {
+                Ok(Answered {
+                    status: StatusCode::OK,
+                    body,
+                }) => {
+                    return serde_json::from_slice(&body).map_err(|_| Undecided::Unusable);
+                }
+                Ok(Answered { status, .. }) => return Err(Undecided::Refused(status)),
+                Err(_) if tried < self.retries && Instant::now() < until => tried += 1,
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// What an answer decides. An obligation that nobody here knows is none that is kept: then it may not be done.
+    fn verdict(&self, answer: &Value) -> Result<Verdict, Undecided> {
+        let decision = answer.get("decision").and_then(Value::as_bool);
+        let decision = decision.ok_or(Undecided::Unusable)?;
+        let context = answer.get("context");
+        let said = |name: &str| context.and_then(|context| context.get(name));
+        let id = said("decision_id").or_else(|| said("id")).and_then(text);
+        let obligations = said("obligations").map_or(Some(Vec::new()), named);
+        let obligations = obligations.ok_or(Undecided::Unusable)?;
+        let is_kept = |obligation: &String| {
+            KEPT_BY_ASKING.contains(&obligation.as_str()) || self.advisory.contains(obligation)
+        };
+        Ok(Verdict {
+            is_permitted: decision && obligations.iter().all(is_kept),
+            id: id.unwrap_or_else(|| format!("{:032x}", u128::from_be_bytes(random_bytes()))),
+            obligations,
+        })
+    }
+}
+
+/// The longest id or name that is taken from an answer: they are recorded.
+const TEXT_BYTES_MAX: usize = 256;
+/// The most obligations.
+const OBLIGATIONS_MAX: usize = 32;
+
+fn text(value: &Value) -> Option<String> {
+    let text = match value {
+        Value::String(text) => text.clone(),
+        Value::Number(number) => number.to_string(),
+        _ => return None,
+    };
+    let is_short = !text.is_empty() && text.len() <= TEXT_BYTES_MAX;
+    (is_short && !text.chars().any(char::is_control)).then_some(text)
+}
+
+/// The names of obligations: texts, or objects with an `id`, `type` or `name`, or the fields of one object. `None`: it
+/// cannot be told which these are.
+fn named(obligations: &Value) -> Option<Vec<String>> {
+    let names: Option<Vec<String>> = match obligations {
+        Value::Null => Some(Vec::new()),
+        Value::Object(fields) => fields
+            .keys()
+            .map(|name| text(&Value::from(name.as_str())))
+            .collect(),
+        Value::Array(each) => {
+            let name = |obligation: &Value| match obligation {
+                Value::Object(fields) => {
+                    let mut names = ["id", "type", "name"].into_iter();
+                    names.find_map(|name| fields.get(name).and_then(text))
+                }
+                other => text(other),
+            };
+            each.iter().map(name).collect()
+        }
+        _ => None,
+    };
+    names.filter(|names| names.len() <= OBLIGATIONS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn point(advisory: &[&str]) -> PolicyPoint {
+        PolicyPoint {
+            site: Site::new("http://127.0.0.1:1", "").expect("it is an address"),
+            token: None,
+            timeout: Duration::from_secs(2),
+            retries: 0,
+            advisory: advisory.iter().map(|name| (*name).to_owned()).collect(),
+        }
+    }
+
+    #[test]
+    fn only_a_plain_true_permits() {
+        let point = point(&[]);
+        let permits = |answer: Value| point.verdict(&answer).ok().map(|verdict| verdict.is_permitted);
+        assert_eq!(permits(json!({"decision": true})), Some(true));
+        assert_eq!(permits(json!({"decision": false})), Some(false));
+        for garbage in [
+            json!({"decision": "true"}),
+            json!({"decision": 1}),
+            json!({}),
+            json!([true]),
+            json!(true),
+        ] {
+            assert_eq!(permits(garbage.clone()), None, "{garbage}");
+        }
+    }
+
+    #[test]
+    fn it_is_known_by_whose_id_there_is() {
+        let id = |context: Value| {
+            let verdict = point(&[]).verdict(&json!({"decision": true, "context": context}));
+            verdict.expect("it is a decision").id
+        };
+        assert_eq!(id(json!({"decision_id": "d-1", "id": "0"})), "d-1");
+        assert_eq!(id(json!({"id": 7})), "7");
+        for none in [
+            json!({}),
+            json!({"id": ""}),
+            json!({"id": "a\nb"}),
+            json!({"id": "a".repeat(1000)}),
+            json!(null),
+        ] {
+            assert_eq!(id(none).len(), 32);
+        }
+    }
+
+    #[test]
+    fn an_obligation_that_nobody_keeps_denies() {
+        let permits = |advisory: &[&str], obligations: Value| {
+            let answer = json!({"decision": true, "context": {"obligations": obligations}});
+            point(advisory)
+                .verdict(&answer)
+                .ok()
+                .map(|verdict| verdict.is_permitted)
+        };
+        assert_eq!(
+            permits(&[], json!([{"id": "ttl", "value": 300}, "max_uses"])),
+            Some(true)
+        );
+        assert_eq!(permits(&[], json!({"ttl_s": 300})), Some(true));
+        assert_eq!(permits(&[], json!(["redact"])), Some(false));
+        assert_eq!(permits(&["redact"], json!([{"type": "redact"}])), Some(true));
+        for garbage in [json!([{}]), json!("redact"), json!([[]]), json!(vec!["ttl"; 33])] {
+            assert_eq!(permits(&[], garbage.clone()), None, "{garbage}");
+        }
+    }
+}

@@ -1,0 +1,558 @@
+//! Tailnet callers: the local daemon tells who has the address at the connection's other end.
+//!
+//! The daemon is asked only about connections that came in through the tailnet, which is so when
+//! the socket's own address is one of the daemon's. (Otherwise somebody on another network with an
+//! address of the tailnet's range would be taken for its owner.) A daemon without a network device
+//! passes callers on from loopback, each by a port that it knows the caller by; then what it says counts
+//! only for a connection that is its own (`proxied`).
+//!
+//! The routes are those of the daemon's local API: `/localapi/v0/status`, `/localapi/v0/whois`.
+
+use super::{Identity, Unidentified, as_of, fresh, proxied};
+use bytes::Bytes;
+use conclave_types::grants::{Grants, Principal, PrincipalKind, UnusableRule};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::{Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::value::RawValue;
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    sync::{Arc, Mutex as BlockingMutex, PoisonError},
+    time::{Duration, Instant},
+};
+use tokio::{net::UnixStream, sync::Mutex, time::timeout};
+
+const LOG_TARGET: &str = "conclave::identity::tailscale";
+
+/// The local daemon.
+pub struct Tailscale {
+    socket: PathBuf,
+    status: Mutex<Option<(Instant, Result<DaemonStatus, Unidentified>)>>,
+    /// When a rule that cannot be used was last told.
+    told: BlockingMutex<Option<Instant>>,
+}
+
+/// The capability whose values are grants, in setec's form.
+const CAPABILITY: &str = "tailscale.com/cap/secrets";
+/// Its older spelling, used only where the first gives no rule, as in setec.
+const CAPABILITY_OLDER: &str = "https://tailscale.com/cap/secrets";
+/// How long the daemon may take for an answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long its addresses are believed.
+const STATUS_LIFETIME: Duration = Duration::from_secs(10);
+/// Rules that cannot be used are told so often: they come with each connection.
+const TELL_EVERY: Duration = Duration::from_secs(60);
+/// The most bytes of an answer: a status lists every peer.
+const ANSWER_LIMIT_BYTES: usize = 16 << 20;
+
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct DaemonStatus {
+    #[serde(default)]
+    backend_state: String,
+    #[serde(rename = "TUN")]
+    has_network_device: Option<bool>,
+    #[serde(rename = "TailscaleIPs", default)]
+    addresses: Option<Vec<IpAddr>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct WhoIs {
+    node: Option<WhoIsNode>,
+    user_profile: Option<WhoIsUser>,
+    cap_map: Option<BTreeMap<String, Option<Vec<Box<RawValue>>>>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WhoIsNode {
+    #[serde(default)]
+    name: String,
+    tags: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WhoIsUser {
+    #[serde(default)]
+    login_name: String,
+}
+
+impl Tailscale {
+    /// The daemon that listens on this socket.
+    pub fn new(socket: PathBuf) -> Self {
+        Self {
+            socket,
+            status: Mutex::new(None),
+            told: BlockingMutex::new(None),
+        }
+    }
+
+    /// Who is at the other end of a connection. Both addresses are canonical (IPv4 plainly).
+    pub(super) async fn identify(
+        &self,
+        local: SocketAddr,
+        remote: SocketAddr,
+    ) -> Result<Identity, Unidentified> {
+        let status = self.daemon_status().await?;
+        if status.backend_state != "Running" {
+            return Err(self.gone(format!("it is in the state {:?}", status.backend_state)));
+        }
+        let who = if status.has_network_device == Some(false) {
+            self.who_is_proxied(local, remote).await?
+        } else {
+            let addresses = status.addresses.unwrap_or_default();
+            if !addresses
+                .iter()
+                .any(|address| address.to_canonical() == local.ip())
+            {
+                return Err(Unidentified::NotOnTailnet);
+            }
+            self.ask(&format!("/localapi/v0/whois?addr={remote}")).await?.0
+        };
+        let (identity, unusable) = identity(who)?;
+        self.tell(&unusable);
+        Ok(identity)
+    }
+
+    /// Who is behind a connection that a daemon without a network device passes on.
+    async fn who_is_proxied(&self, local: SocketAddr, remote: SocketAddr) -> Result<WhoIs, Unidentified> {
+        let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (local, remote) else {
+            return Err(Unidentified::NotOnTailnet);
+        };
+        if !(local.ip().is_loopback() && remote.ip().is_loopback()) {
+            return Err(Unidentified::NotOnTailnet);
+        }
+        let route = format!("/localapi/v0/whois?proto=tcp&addr={remote}");
+        let (who, daemons_user) = self.ask(&route).await?;
+        // The daemon says who has the port, and another connection may have the same one. So it is looked at after
+        // the answer, while the daemon still has its own.
+        let is_proxied =
+            tokio::task::spawn_blocking(move || proxied::is_sole_socket(local, remote, daemons_user));
+        if is_proxied.await.unwrap_or(false) {
+            Ok(who)
+        } else {
+            Err(Unidentified::UserspaceNetworking)
+        }
+    }
+
+    fn tell(&self, unusable: &[UnusableRule]) {
+        let Some(first) = unusable.first() else { return };
+        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        if told.is_none_or(|told| told.elapsed() >= TELL_EVERY) {
+            *told = Some(Instant::now());
+            tracing::warn!(
+                target: LOG_TARGET,
+                rules = unusable.len(),
+                "a tailnet caller's capability {CAPABILITY} has rules that cannot be used, and the others hold: {first}"
+            );
+        }
+    }
+
+    async fn daemon_status(&self) -> Result<DaemonStatus, Unidentified> {
+        let mut known = self.status.lock().await;
+        if let Some(status) = fresh(&known, STATUS_LIFETIME) {
+            return status;
+        }
+        *known = None;
+        let asked = Instant::now();
+        let status = self
+            .ask("/localapi/v0/status?peers=false")
+            .await
+            .map(|(status, _)| status);
+        *known = Some((as_of(asked, &status), status.clone()));
+        status
+    }
+
+    /// What the daemon answers, and the user that it runs as.
+    async fn ask<T: DeserializeOwned>(&self, route: &str) -> Result<(T, u32), Unidentified> {
+        let answer = timeout(ANSWER_TIMEOUT, self.exchange(route)).await;
+        let (status, body, user) = answer.map_err(|_| self.gone("it does not answer"))??;
+        match status {
+            StatusCode::OK => serde_json::from_slice(&body)
+                .map(|answer| (answer, user))
+                .map_err(|error| Unidentified::UnusableAnswer(format!("{:?}", error.classify()))),
+            StatusCode::NOT_FOUND => Err(Unidentified::UnknownToDaemon),
+            status => Err(self.gone(format!("it answered {status}"))),
+        }
+    }
+
+    async fn exchange(&self, route: &str) -> Result<(StatusCode, Bytes, u32), Unidentified> {
+        let stream = UnixStream::connect(&self.socket)
+            .await
+            .map_err(|error| self.gone(error))?;
+        let user = stream.peer_cred().map_err(|error| self.gone(error))?.uid();
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
+            .await
+            .map_err(|error| self.gone(error))?;
+        let request = Request::get(route)
+            .header("host", "local-tailscaled.sock")
+            .body(Empty::<Bytes>::new())
+            .map_err(|error| self.gone(error))?;
+        let exchange = async {
+            let answer = sender
+                .send_request(request)
+                .await
+                .map_err(|error| self.gone(error))?;
+            let status = answer.status();
+            let body = Limited::new(answer.into_body(), ANSWER_LIMIT_BYTES)
+                .collect()
+                .await;
+            Ok((status, body.map_err(|error| self.gone(error))?.to_bytes(), user))
+        };
+        tokio::pin!(exchange);
+        tokio::select! {
+            biased;
+            answer = &mut exchange => answer,
+            // The connection may end with the answer already read from it.
+            _ = connection => exchange.await,
+        }
+    }
+
+    pub(super) fn gone(&self, reason: impl ToString) -> Unidentified {
+        Unidentified::DaemonGone {
+            socket: self.socket.display().to_string(),
+            reason: reason.to_string(),
+        }
+    }
+}
+
+/// Who that is, and which rules of the capability were left out.
+pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<UnusableRule>), Unidentified> {
+    let unusable = |reason: &str| Unidentified::UnusableAnswer(reason.to_owned());
+    let node = who.node.ok_or_else(|| unusable("no node"))?;
+    let name = match node.tags.filter(|tags| !tags.is_empty()) {
+        // A tagged node is nobody's; whoever registered it has no part in its rights.
+        Some(mut tags) => {
+            tags.sort();
+            tags.dedup();
+            tags.join(",")
+        }
+        None => who.user_profile.map(|user| user.login_name).unwrap_or_default(),
+    };
+    let principal = Principal::new(PrincipalKind::Tailscale, name)
+        .map_err(|error| Unidentified::UnusableAnswer(error.to_string()))?;
+    let capabilities = who.cap_map.unwrap_or_default();
+    let rules = [CAPABILITY, CAPABILITY_OLDER]
+        .into_iter()
+        .filter_map(|spelling| capabilities.get(spelling)?.as_deref())
+        .find(|rules| !rules.is_empty());
+    let (grants, unusable) = Grants::from_capability(rules.unwrap_or_default().iter().map(|rule| rule.get()));
+    let node_name = node.name.trim_end_matches('.').to_owned();
+    let device = (!node_name.is_empty() && !node_name.chars().any(char::is_control)).then_some(node_name);
+    let identity = Identity {
+        principal,
+        device,
+        grants: Arc::new(grants),
+    };
+    Ok((identity, unusable))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ConnectionIdentity, Development, Identifier};
+    use conclave_types::{
+        grants::{Action, ConfiguredGrants, GrantsTable},
+        name::FullName,
+    };
+    use http_body_util::Full;
+    use hyper::{Response, body::Incoming, service::service_fn};
+    use proptest::prelude::*;
+    use serde_json::{Value, json};
+    use tempfile::TempDir;
+    use tokio::{
+        net::{TcpListener, TcpStream, UnixListener},
+        task::JoinHandle,
+    };
+
+    /// A daemon with given answers, which notes what it was asked.
+    struct FakeDaemon {
+        folder: TempDir,
+        asked: Arc<BlockingMutex<Vec<String>>>,
+        task: JoinHandle<()>,
+    }
+
+    impl FakeDaemon {
+        fn start(status: Value, who: Option<Value>) -> Self {
+            let folder = tempfile::tempdir().unwrap();
+            let listener = UnixListener::bind(folder.path().join("sock")).unwrap();
+            let asked = Arc::new(BlockingMutex::new(Vec::new()));
+            let noted = asked.clone();
+            let task = tokio::spawn(async move {
+                while let Ok((stream, _)) = listener.accept().await {
+                    let (status, who, noted) = (status.clone(), who.clone(), noted.clone());
+                    let service = service_fn(move |request: Request<Incoming>| {
+                        assert_eq!(request.headers()["host"], "local-tailscaled.sock");
+                        let route = request.uri().to_string();
+                        noted.lock().unwrap().push(route.clone());
+                        let answer = if route.contains("/status") {
+                            Some(status.clone())
+                        } else {
+                            who.clone()
+                        };
+                        async move {
+                            let body = answer.as_ref().map(Value::to_string).unwrap_or_default();
+                            let mut response = Response::new(Full::new(Bytes::from(body)));
+                            if answer.is_none() {
+                                *response.status_mut() = StatusCode::NOT_FOUND;
+                            }
+                            Ok::<_, std::convert::Infallible>(response)
+                        }
+                    });
+                    tokio::spawn(
+                        hyper::server::conn::http1::Builder::new()
+                            .serve_connection(TokioIo::new(stream), service),
+                    );
+                }
+            });
+            Self { folder, asked, task }
+        }
+
+        fn client(&self) -> Tailscale {
+            Tailscale::new(self.folder.path().join("sock"))
+        }
+
+        fn asked(&self) -> Vec<String> {
+            self.asked.lock().unwrap().clone()
+        }
+    }
+
+    impl Drop for FakeDaemon {
+        fn drop(&mut self) {
+            self.task.abort();
+        }
+    }
+
+    fn running() -> Value {
+        json!({"BackendState": "Running", "TUN": true, "TailscaleIPs": ["100.64.0.1", "fd7a::1"], "Extra": 1})
+    }
+
+    fn alice() -> Value {
+        json!({
+            "Node": {"Name": "laptop.tail.ts.net.", "Tags": null},
+            "UserProfile": {"LoginName": "alice@example.org"},
+            "CapMap": {
+                "tailscale.com/cap/secrets": [{"action": ["get"], "secret": ["dev/*"]}],
+                "https://tailscale.com/cap/secrets": [{"action": ["put"], "secret": ["*"]}],
+            },
+        })
+    }
+
+    fn local() -> SocketAddr {
+        "100.64.0.1:8200".parse().unwrap()
+    }
+
+    fn remote() -> SocketAddr {
+        "100.64.0.2:5".parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_user_has_the_grants_of_the_capability() {
+        let daemon = FakeDaemon::start(running(), Some(alice()));
+        let identity = daemon.client().identify(local(), remote()).await.unwrap();
+        assert_eq!(identity.principal.to_string(), "tailscale:alice@example.org");
+        assert_eq!(identity.device.as_deref(), Some("laptop.tail.ts.net"));
+        let name = FullName::setec("dev/x").unwrap();
+        assert!(identity.grants.allows(Action::Get, &name));
+        assert!(
+            !identity.grants.allows(Action::Put, &name),
+            "the older spelling counts only alone"
+        );
+        assert_eq!(
+            daemon.asked(),
+            [
+                "/localapi/v0/status?peers=false",
+                "/localapi/v0/whois?addr=100.64.0.2:5"
+            ]
+        );
+    }
+
+    #[tokio::test]
+    async fn a_tagged_node_is_its_tags_and_the_older_spelling_counts_alone() {
+        for without_rules in [None, Some(Value::Null), Some(json!([]))] {
+            let mut who = alice();
+            who["Node"]["Tags"] = json!(["tag:web", "tag:prod"]);
+            let capabilities = who["CapMap"].as_object_mut().unwrap();
+            capabilities.remove(CAPABILITY);
+            capabilities.extend(without_rules.map(|rules| (CAPABILITY.to_owned(), rules)));
+            let daemon = FakeDaemon::start(running(), Some(who));
+            let identity = daemon.client().identify(local(), remote()).await.unwrap();
+            assert_eq!(identity.principal.to_string(), "tailscale:tag:prod,tag:web");
+            let name = FullName::setec("x").unwrap();
+            assert!(identity.grants.allows(Action::Put, &name));
+        }
+    }
+
+    #[tokio::test]
+    async fn connections_from_elsewhere_are_never_asked_about() {
+        let daemon = FakeDaemon::start(running(), Some(alice()));
+        let elsewhere = "192.0.2.1:8200".parse().unwrap();
+        let refused = daemon.client().identify(elsewhere, remote()).await;
+        assert!(matches!(refused, Err(Unidentified::NotOnTailnet)));
+        assert_eq!(daemon.asked(), ["/localapi/v0/status?peers=false"]);
+    }
+
+    /// A daemon that passes callers on by loopback, and both ends of such a connection: its process is this one.
+    #[tokio::test]
+    async fn without_a_network_device_callers_are_known_by_the_daemons_own_ports() {
+        let status = json!({"BackendState": "Running", "TUN": false, "TailscaleIPs": ["100.64.0.1"]});
+        let daemon = FakeDaemon::start(status, Some(alice()));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let passed_on = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (accepted, remote) = listener.accept().await.unwrap();
+        let local = accepted.local_addr().unwrap();
+        let identity = daemon.client().identify(local, remote).await.unwrap();
+        assert_eq!(identity.principal.to_string(), "tailscale:alice@example.org");
+        assert_eq!(
+            daemon.asked().last(),
+            Some(&format!("/localapi/v0/whois?proto=tcp&addr={remote}"))
+        );
+
+        // Whoever had the port before is not who has it now.
+        drop(passed_on);
+        let refused = daemon.client().identify(local, remote).await;
+        assert!(matches!(refused, Err(Unidentified::UserspaceNetworking)));
+
+        // From another network nobody is asked about.
+        let asked = daemon.asked().len();
+        let refused = daemon.client().identify(super::tests::local(), remote).await;
+        assert!(matches!(refused, Err(Unidentified::NotOnTailnet)));
+        assert_eq!(daemon.asked().len(), asked + 1);
+    }
+
+    #[tokio::test]
+    async fn a_daemon_that_is_gone_stopped_or_ignorant_refuses() {
+        let nowhere = Tailscale::new("/nonexistent/sock".into());
+        assert!(matches!(
+            nowhere.identify(local(), remote()).await,
+            Err(Unidentified::DaemonGone { .. })
+        ));
+        let stopped = FakeDaemon::start(json!({"BackendState": "Stopped", "TUN": true}), None);
+        assert!(matches!(
+            stopped.client().identify(local(), remote()).await,
+            Err(Unidentified::DaemonGone { .. })
+        ));
+        let ignorant = FakeDaemon::start(running(), None);
+        assert!(matches!(
+            ignorant.client().identify(local(), remote()).await,
+            Err(Unidentified::UnknownToDaemon)
+        ));
+    }
+
+    #[tokio::test]
+    async fn unusable_answers_refuse() {
+        let mut nobody = alice();
+        nobody["UserProfile"] = Value::Null;
+        let mut control = alice();
+        control["UserProfile"]["LoginName"] = json!("a\nb");
+        for who in [nobody, control, json!({}), json!([])] {
+            let daemon = FakeDaemon::start(running(), Some(who.clone()));
+            let refused = daemon.client().identify(local(), remote()).await;
+            assert!(matches!(refused, Err(Unidentified::UnusableAnswer(_))), "{who}");
+        }
+    }
+
+    #[tokio::test]
+    async fn one_rule_that_cannot_be_used_takes_no_rights_away() {
+        let mut who = alice();
+        let rules = who["CapMap"][CAPABILITY].as_array_mut().unwrap();
+        rules.insert(0, json!("get"));
+        rules.push(json!({"Action": ["info"], "secret": ["dev/*"], "comment": "web team"}));
+        let daemon = FakeDaemon::start(running(), Some(who));
+        let identity = daemon.client().identify(local(), remote()).await.unwrap();
+        let name = FullName::setec("dev/x").unwrap();
+        assert!(identity.grants.allows(Action::Get, &name) && identity.grants.allows(Action::Info, &name));
+    }
+
+    #[tokio::test]
+    async fn one_question_serves_a_connection_and_mapped_addresses_are_written_plainly() {
+        let daemon = FakeDaemon::start(running(), Some(alice()));
+        let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
+        let identifier = Identifier::new(
+            configured,
+            Arc::default(),
+            Some(daemon.client()),
+            Development::disabled(),
+        );
+        let (local, remote) = ("[::ffff:100.64.0.1]:8200", "[::ffff:100.64.0.2]:5");
+        let connection = ConnectionIdentity::new(local.parse().unwrap(), remote.parse().unwrap(), None);
+        for _ in 0..3 {
+            identifier.identify(&connection).await.unwrap();
+        }
+        assert_eq!(
+            daemon.asked(),
+            [
+                "/localapi/v0/status?peers=false",
+                "/localapi/v0/whois?addr=100.64.0.2:5"
+            ]
+        );
+        let certified = ConnectionIdentity::new(
+            local.parse().unwrap(),
+            remote.parse().unwrap(),
+            Some(crate::tests::shown("cn:a", Duration::from_secs(60))),
+        );
+        assert_eq!(
+            identifier
+                .identify(&certified)
+                .await
+                .unwrap()
+                .principal
+                .to_string(),
+            "cn:a"
+        );
+        assert_eq!(daemon.asked().len(), 2, "a certificate outranks the tailnet");
+    }
+
+    #[tokio::test]
+    async fn a_daemon_that_hangs_is_not_waited_for_by_one_caller_after_the_other() {
+        let folder = tempfile::tempdir().unwrap();
+        let listener = UnixListener::bind(folder.path().join("sock")).unwrap();
+        let asked = Arc::new(std::sync::atomic::AtomicUsize::new(0));
+        let hanging = {
+            let asked = asked.clone();
+            tokio::spawn(async move {
+                let mut open = Vec::new();
+                while let Ok((stream, _)) = listener.accept().await {
+                    asked.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+                    open.push(stream);
+                }
+            })
+        };
+        let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
+        let daemon = Tailscale::new(folder.path().join("sock"));
+        let identifier = Identifier::new(configured, Arc::default(), Some(daemon), Development::disabled());
+        let connections: Vec<_> = (1..=2 * super::super::WAITING_FOR_TAILSCALE)
+            .map(|port| {
+                let remote = SocketAddr::new(remote().ip(), port as u16);
+                ConnectionIdentity::new(local(), remote, None)
+            })
+            .collect();
+        let callers = connections
+            .iter()
+            .map(|connection| identifier.identify(connection));
+        let refused = futures::future::join_all(callers).await;
+        hanging.abort();
+        let too_many = refused
+            .iter()
+            .filter(|refused| matches!(refused, Err(Unidentified::TooManyWaiting)));
+        assert_eq!(too_many.count(), super::super::WAITING_FOR_TAILSCALE);
+        assert!(refused.iter().all(Result::is_err));
+        // One after the other they would have asked once each.
+        let asked = asked.load(std::sync::atomic::Ordering::SeqCst);
+        assert!((1..10).contains(&asked), "{asked}");
+    }
+
+    proptest! {
+        #[test]
+        fn garbage_from_the_daemon_never_panics(text: String) {
+            if let Ok(who) = serde_json::from_str::<WhoIs>(&text) {
+                let _ = identity(who);
+            }
+        }
+    }
+}

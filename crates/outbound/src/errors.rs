@@ -1,0 +1,99 @@
+//! Error messages for failed requests. They include the cause and omit the URL, which may contain credentials.
+
+use super::trust::SystemTrustError;
+use jiff::Timestamp;
+use rustls::{CertificateError, Error as TlsError, OtherError};
+use rustls_pki_types::UnixTime;
+use std::{error::Error, io};
+
+/// Why a request failed.
+pub fn describe(error: reqwest::Error) -> String {
+    match tls_error(&error) {
+        Some(TlsError::InvalidCertificate(error)) => {
+            format!("the server's certificate {}", certificate_problem(&error))
+        }
+        _ => chain(&error.without_url()),
+    }
+}
+
+/// An error followed by its causes.
+pub fn chain(error: &dyn Error) -> String {
+    let mut text = String::new();
+    let mut next: Option<&dyn Error> = Some(error);
+    while let Some(error) = next {
+        let part = error.to_string();
+        if !text.contains(&part) {
+            if !text.is_empty() {
+                text.push_str(": ");
+            }
+            text.push_str(&part);
+        }
+        next = error.source();
+    }
+    text
+}
+
+/// The TLS error among the causes of an error, if there is one.
+pub fn tls_error(error: &(dyn Error + 'static)) -> Option<TlsError> {
+    let mut next = Some(error);
+    while let Some(error) = next {
+        if let Some(found) = error.downcast_ref::<TlsError>() {
+            return Some(found.clone());
+        }
+        // `io::Error::source` skips the error that it wraps.
+        let wrapped = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+        next = wrapped
+            .map(|wrapped| wrapped as &(dyn Error + 'static))
+            .or(error.source());
+    }
+    None
+}
+
+/// What is wrong with a certificate. The text continues "the server's certificate".
+pub fn certificate_problem(error: &CertificateError) -> String {
+    let time = |time: &UnixTime| format_time(i64::try_from(time.as_secs()).unwrap_or(i64::MAX));
+    match error {
+        CertificateError::Expired => "has expired".to_owned(),
+        CertificateError::ExpiredContext { not_after, .. } => format!("expired on {}", time(not_after)),
+        CertificateError::NotValidYet => "is not valid yet".to_owned(),
+        CertificateError::NotValidYetContext { not_before, .. } => {
+            format!("is not valid before {}", time(not_before))
+        }
+        CertificateError::Revoked => "was revoked".to_owned(),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            "is of another CA than the given one".to_owned()
+        }
+        CertificateError::NotValidForName => "is for another host".to_owned(),
+        CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
+            "names no host; issue it with a subjectAltName".to_owned()
+        }
+        CertificateError::NotValidForNameContext { presented, .. } => {
+            format!("is for other hosts: {}", presented.join(", "))
+        }
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            "lacks the extended key usage serverAuth".to_owned()
+        }
+        CertificateError::Other(OtherError(cause)) if cause.is::<SystemTrustError>() => cause.to_string(),
+        CertificateError::Other(OtherError(cause)) => format!("cannot be trusted: {cause}"),
+        other => format!("cannot be trusted: {other}"),
+    }
+}
+
+/// A Unix time in RFC 3339 format.
+pub fn format_time(time_s: i64) -> String {
+    Timestamp::from_second(time_s).map_or_else(|_| format!("{time_s} s after 1970"), |time| time.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustls::AlertDescription;
+
+    #[test]
+    fn a_wrapped_tls_error_is_found() {
+        let alert = TlsError::AlertReceived(AlertDescription::CertificateRevoked);
+        let wrapped = io::Error::other(io::Error::new(io::ErrorKind::InvalidData, alert.clone()));
+        assert_eq!(tls_error(&wrapped), Some(alert));
+        assert_eq!(tls_error(&io::Error::other("closed")), None);
+    }
+}

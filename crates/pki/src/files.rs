@@ -1,0 +1,48 @@
+//! Writes PEM files: keys so that only their owner can ever read them.
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use std::{
+    fs::OpenOptions,
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+};
+
+/// Writes a private key with mode 0600. An existing file is never overwritten.
+pub fn write_private_key(path: &Path, pem: &str) -> io::Result<()> {
+    write_private_file(path, pem.as_bytes())
+}
+
+/// Writes a file with mode 0600. An existing file is never overwritten.
+pub fn write_private_file(path: &Path, content: &[u8]) -> io::Result<()> {
+    write(path, content, 0o600)
+}
+
+/// Writes a certificate with mode 0644. An existing file is never overwritten.
+pub fn write_certificate(path: &Path, pem: &str) -> io::Result<()> {
+    write(path, pem.as_bytes(), 0o644)
+}
+
+/// A certificate by DER as PEM (RFC 7468).
+pub fn certificate_pem(der: &[u8]) -> String {
+    const LINE: usize = 64;
+    let encoded = BASE64_STANDARD.encode(der);
+    let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
+    for line in encoded.as_bytes().chunks(LINE) {
+        pem.extend(line.iter().map(|byte| char::from(*byte)));
+        pem.push('\n');
+    }
+    pem.push_str("-----END CERTIFICATE-----\n");
+    pem
+}
+
+fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(path)
+        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
+    file.write_all(content)?;
+    file.sync_all()
+}

@@ -1,0 +1,166 @@
+//! The names that certificates bear.
+
+use conclave_types::name::is_format_character;
+use std::fmt;
+
+/// A node's name in its certificate: `conclave://CLUSTER/NODE`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodeName {
+    cluster: String,
+    node: String,
+}
+
+/// Why a text is no node name.
+#[derive(Debug, thiserror::Error)]
+#[error("{0:?} must have 1 to 63 characters of a-z, 0-9 and -")]
+pub struct NodeNameError(String);
+
+/// The name of a machine that joined, in its certificate: `conclave-device://CLUSTER/ID`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DeviceName {
+    cluster: String,
+    device: String,
+}
+
+/// A client's name in its certificate. Its type is a part of the principal.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClientName {
+    Uri(String),
+    Email(String),
+    Dns(String),
+    CommonName(String),
+}
+
+impl NodeName {
+    /// The scheme of a node's URI name. A certificate with such a name is never a client's.
+    pub const SCHEME: &'static str = "conclave://";
+
+    /// A node of a cluster.
+    pub fn new(cluster: &str, node: &str) -> Result<Self, NodeNameError> {
+        for part in [cluster, node] {
+            if !is_name(part) {
+                return Err(NodeNameError(part.to_owned()));
+            }
+        }
+        Ok(Self {
+            cluster: cluster.to_owned(),
+            node: node.to_owned(),
+        })
+    }
+
+    /// The node's part.
+    pub fn node(&self) -> &str {
+        &self.node
+    }
+}
+
+impl fmt::Display for NodeName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}/{}", Self::SCHEME, self.cluster, self.node)
+    }
+}
+
+impl DeviceName {
+    /// The scheme of such a name. A certificate with one is a machine's, and has no other name.
+    pub const SCHEME: &'static str = "conclave-device://";
+    /// The most characters of an ID.
+    const ID_MAX: usize = 64;
+
+    /// A machine of a cluster. `None`: no cluster is called so, or no machine.
+    pub fn new(cluster: &str, device: &str) -> Option<Self> {
+        let is_id = (1..=Self::ID_MAX).contains(&device.len())
+            && device.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        (is_name(cluster) && is_id).then(|| Self {
+            cluster: cluster.to_owned(),
+            device: device.to_owned(),
+        })
+    }
+
+    /// Reads one as it is written.
+    pub fn parse(uri: &str) -> Option<Self> {
+        let (cluster, device) = uri.strip_prefix(Self::SCHEME)?.split_once('/')?;
+        Self::new(cluster, device)
+    }
+
+    /// The cluster that the machine joined.
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// The machine's ID.
+    pub fn device(&self) -> &str {
+        &self.device
+    }
+}
+
+impl fmt::Display for DeviceName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}/{}", Self::SCHEME, self.cluster, self.device)
+    }
+}
+
+/// Whether a node or cluster may have this name: it becomes part of a URI, a DNS label and a
+/// folder.
+pub fn is_name(name: &str) -> bool {
+    (1..=63).contains(&name.len())
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
+}
+
+impl ClientName {
+    /// Parses `uri:…`, `email:…`, `dns:…` or `cn:…`, the form in which grants name principals.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (kind, name) = text.split_once(':')?;
+        // With a character that nobody sees it would look like somebody else's.
+        if name.is_empty() || name.contains(|c: char| c.is_control() || is_format_character(c)) {
+            return None;
+        }
+        let name = name.to_owned();
+        match kind {
+            "uri" => Some(Self::Uri(name)),
+            "email" => Some(Self::Email(name)),
+            "dns" => Some(Self::Dns(name)),
+            "cn" => Some(Self::CommonName(name)),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for ClientName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Uri(name) => write!(f, "uri:{name}"),
+            Self::Email(name) => write!(f, "email:{name}"),
+            Self::Dns(name) => write!(f, "dns:{name}"),
+            Self::CommonName(name) => write!(f, "cn:{name}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_is_named_in_one_way_alone() {
+        let name = DeviceName::new("blue", "n3Xk9").unwrap();
+        assert_eq!(name.to_string(), "conclave-device://blue/n3Xk9");
+        assert_eq!(DeviceName::parse(&name.to_string()), Some(name));
+        let longest = "a".repeat(DeviceName::ID_MAX);
+        assert!(DeviceName::new("blue", &longest).is_some());
+        for other in [
+            "conclave://blue/n3Xk9",
+            "CONCLAVE-DEVICE://blue/n3Xk9",
+            "conclave-device://blue",
+            "conclave-device://blue/",
+            "conclave-device:///n3Xk9",
+            "conclave-device://blue/n3/Xk9",
+            "conclave-device://blue/n3-Xk9",
+            "conclave-device://blue/n3Xk9\n",
+            &format!("conclave-device://blue/a{longest}"),
+        ] {
+            assert_eq!(DeviceName::parse(other), None, "{other:?}");
+        }
+    }
+}

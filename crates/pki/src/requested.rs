@@ -1,0 +1,181 @@
+//! A key pair that somebody wants a certificate for, and what its authority learns of it. Of a request for a certificate nothing else is read: what names
+//! and rights the certificate has, its authority says.
+
+use conclave_files::pem::parse_blocks;
+use rcgen::{
+    CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384,
+    PKCS_ED25519, PublicKeyData, SubjectPublicKeyInfo,
+};
+use x509_parser::{
+    certification_request::X509CertificationRequest, oid_registry::OID_SIG_ED25519, prelude::FromDer,
+};
+use zeroize::Zeroizing;
+
+/// A key pair that is to get a certificate. It leaves its owner only as a request.
+pub struct NewKeyPair(KeyPair);
+
+/// A public key whose private half the one who asks has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestedKey {
+    key: SubjectPublicKeyInfo,
+    der: Vec<u8>,
+}
+
+/// Why a request for a certificate is none. The messages are for its sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum RequestError {
+    /// Not one, whole, by PEM.
+    #[error("it is no certificate request by PEM (PKCS #10)")]
+    Malformed,
+    /// RSA, above all.
+    #[error("its key is none of Ed25519, P-256 and P-384")]
+    Algorithm,
+    /// Whoever sent it does not have the key.
+    #[error("its signature is not by its own key")]
+    Signature,
+}
+
+impl NewKeyPair {
+    /// A new one (P-256).
+    pub fn generate() -> Result<Self, rcgen::Error> {
+        KeyPair::generate().map(Self)
+    }
+
+    /// The one that was written earlier.
+    pub fn from_pem(private_key_pem: &str) -> Result<Self, rcgen::Error> {
+        KeyPair::from_pem(private_key_pem).map(Self)
+    }
+
+    /// The private key (PKCS #8).
+    pub fn private_key_pem(&self) -> Zeroizing<String> {
+        Zeroizing::new(self.0.serialize_pem())
+    }
+
+    /// By which a certificate is asked for (PKCS #10). It names nobody.
+    pub fn request_pem(&self) -> Result<String, rcgen::Error> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        params.serialize_request(&self.0)?.pem()
+    }
+}
+
+impl RequestedKey {
+    /// Reads a request by PEM, and checks that its sender has the private key.
+    pub fn of_request(pem: &str) -> Result<Self, RequestError> {
+        let request = parse_blocks(pem, &["CERTIFICATE REQUEST"]).into_iter().next();
+        let (_, request) = request.and_then(Result::ok).ok_or(RequestError::Malformed)?;
+        let (rest, request) =
+            X509CertificationRequest::from_der(&request).map_err(|_| RequestError::Malformed)?;
+        if !rest.is_empty() {
+            return Err(RequestError::Malformed);
+        }
+        let key = request.certification_request_info.subject_pki.raw;
+        let key = SubjectPublicKeyInfo::from_der(key).map_err(|_| RequestError::Algorithm)?;
+        let is_edwards = key.algorithm() == &PKCS_ED25519;
+        if !is_edwards && ![&PKCS_ECDSA_P256_SHA256, &PKCS_ECDSA_P384_SHA384].contains(&key.algorithm()) {
+            return Err(RequestError::Algorithm);
+        }
+        // The signature says itself by what it is checked, whatever kind of key it is said to be by.
+        if is_edwards != (request.signature_algorithm.algorithm == OID_SIG_ED25519) {
+            return Err(RequestError::Signature);
+        }
+        request.verify_signature().map_err(|_| RequestError::Signature)?;
+        let der = key.subject_public_key_info();
+        Ok(Self { key, der })
+    }
+
+    /// For the certificate.
+    pub fn public_key(&self) -> &SubjectPublicKeyInfo {
+        &self.key
+    }
+
+    /// The key in its one form: a `SubjectPublicKeyInfo` by DER.
+    pub fn der(&self) -> &[u8] {
+        &self.der
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base64::{Engine, prelude::BASE64_STANDARD};
+    use rcgen::{BasicConstraints, CustomExtension, IsCa};
+    use rustls_pki_types::{CertificateSigningRequestDer, pem::PemObject};
+
+    fn request(key: &KeyPair, params: CertificateParams) -> String {
+        params.serialize_request(key).unwrap().pem().unwrap()
+    }
+
+    #[test]
+    fn only_the_key_is_read_whatever_else_is_asked_for() {
+        for algorithm in [&PKCS_ED25519, &PKCS_ECDSA_P256_SHA256, &PKCS_ECDSA_P384_SHA384] {
+            let key = KeyPair::generate_for(algorithm).unwrap();
+            let mut params = CertificateParams::new(["a.example".to_owned()]).unwrap();
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            let unknown = CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]);
+            params.custom_extensions = vec![unknown];
+            for params in [CertificateParams::default(), params] {
+                let read = RequestedKey::of_request(&request(&key, params)).unwrap();
+                assert_eq!(read.der(), key.subject_public_key_info());
+            }
+        }
+    }
+
+    #[test]
+    fn a_key_pair_that_was_written_is_the_same_again() {
+        let made = NewKeyPair::generate().unwrap();
+        let again = NewKeyPair::from_pem(&made.private_key_pem()).unwrap();
+        let key = |pair: &NewKeyPair| RequestedKey::of_request(&pair.request_pem().unwrap()).unwrap();
+        assert_eq!(key(&made), key(&again));
+        assert_ne!(key(&made), key(&NewKeyPair::generate().unwrap()));
+    }
+
+    #[test]
+    fn whoever_does_not_have_the_key_is_refused() {
+        let pem = request(&KeyPair::generate().unwrap(), CertificateParams::default());
+        let mut der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes())
+            .unwrap()
+            .to_vec();
+        let written = |der: &[u8]| {
+            let body = BASE64_STANDARD.encode(der);
+            format!("-----BEGIN CERTIFICATE REQUEST-----\n{body}\n-----END CERTIFICATE REQUEST-----\n")
+        };
+        assert!(RequestedKey::of_request(&written(&der)).is_ok());
+        let longer = [&der[..], b"\0"].concat();
+        assert_eq!(
+            RequestedKey::of_request(&written(&longer)),
+            Err(RequestError::Malformed)
+        );
+        *der.last_mut().unwrap() ^= 1;
+        assert_eq!(
+            RequestedKey::of_request(&written(&der)),
+            Err(RequestError::Signature)
+        );
+        for other in ["", "a", &pem.replace(" REQUEST", "")] {
+            assert_eq!(RequestedKey::of_request(other), Err(RequestError::Malformed));
+        }
+    }
+
+    #[test]
+    fn rsa_is_refused_by_its_name() {
+        assert_eq!(RequestedKey::of_request(RSA), Err(RequestError::Algorithm));
+    }
+
+    /// `openssl req -new -newkey rsa:2048 -nodes -subj /CN=a`
+    const RSA: &str = "\
+-----BEGIN CERTIFICATE REQUEST-----\n\
+MIICUTCCATkCAQAwDDEKMAgGA1UEAwwBYTCCASIwDQYJKoZIhvcNAQEBBQADggEP\n\
+ADCCAQoCggEBAKdboPf+gJ4+mT4tLRcZ7AMtjgVe2ZtDP5ygf7h7EcALK6yglxBh\n\
+sgNlKEBU3vBqzshlSN6BhuiCu0rfRvhXkPE+zGEAGkznW0xKO2PBwu6NJjuYVsWu\n\
+5CKeDdyAUnXppikcEHng2LTiFz1iinQo1t6W8rE1f4EsdhtomgYwTbC7giLEx/aC\n\
+bQOh7auqYCb5HQl6/JboeoBYaAo1bDoSyENxteHaOkF9XCeoa7AC4Njr7qNESSl2\n\
+6yMmsaXfQFEqi8GQcBfwULNT5Z5MDzgw/+GpvzjdR6he+ZmXxUHwGwTToti6PWux\n\
+BswRc+Z2JFUf6GXqrda+0ASljTo7k/SA2xMCAwEAAaAAMA0GCSqGSIb3DQEBCwUA\n\
+A4IBAQAC74Rb0d5VbCJVdgMP95BBOYR2/Nh/t5tA622mtPzOnoFiRqxIys2MvDXv\n\
+TlpAAEFkebNg5+CiyJLDoRGtshdbkbtOrzVrGPEPA1E7YtLqrymez9NLtJEYsxO4\n\
+G9Xq5WxvQzHub3YpOHZ/Gpe+5iWccbU3mAtpkqsYXJmEsFfDPRm2EVb5ir/xDu43\n\
+U/e+HZHuiM1fqRE2wCr0bzk5moSL2OELLbcvlVM+lnpsuj5iUswzAsXhyFhc7btD\n\
+dyDpvIDZbCyI3qzO8WM3Ue9QTQZg65cn2vaITFcRXWa+3gH4p3UX1Sn2PqQEcRAw\n\
+QPflKhMnethON8B82aap5pCDu3PT\n\
+-----END CERTIFICATE REQUEST-----\n";
+}

@@ -1,0 +1,87 @@
+//! Why a process ends that ends at once, such as when a disk fails. What is logged is written by another thread, which
+//! would end with it.
+
+use super::{finish, say};
+use tracing::Level;
+
+const LOG_TARGET: &str = "conclave::telemetry::last_words";
+
+/// Returns once it is written, or after two seconds: whoever reads may stall.
+pub(super) fn say_last(reason: &str) {
+    // Lines that nobody has read yet may leave no room for it.
+    finish();
+    if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
+        tracing::error!(target: LOG_TARGET, "{reason}");
+    } else {
+        say(reason);
+    }
+    finish();
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::telemetry;
+    use conclave_config::LogSection;
+    use conclave_raft::storage::fatal::OnFatal;
+    use std::{
+        env,
+        io::Read,
+        os::unix::process::ExitStatusExt,
+        process::{Command, Stdio},
+        time::{Duration, Instant},
+    };
+
+    /// The variable that makes a process of the tests below lose its disk.
+    const LEVEL: &str = "CONCLAVE_TEST_DISK_FAILS_AT_LEVEL";
+    const REASON: &str = "the log could not be synced";
+
+    /// Nothing, unless another test runs it in a process of its own.
+    #[test]
+    fn fail() {
+        let Ok(level) = env::var(LEVEL) else { return };
+        let log = LogSection {
+            level,
+            ..LogSection::default()
+        };
+        telemetry::install(&log).unwrap();
+        // More than a pipe takes.
+        for _ in 0..300 {
+            tracing::info!("{}", "before ".repeat(100));
+        }
+        OnFatal::exit().call(REASON);
+    }
+
+    fn failing(level: &str) -> Command {
+        let mut command = Command::new(env::current_exe().unwrap());
+        command
+            .args(["--exact", "telemetry::last_words::tests::fail", "--nocapture"])
+            .env(LEVEL, level)
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
+        command
+    }
+
+    #[test]
+    fn it_is_read_why_a_process_ends_whose_disk_fails() {
+        const SIGABRT: i32 = 6;
+        for level in ["info", "off"] {
+            let ended = failing(level).output().unwrap();
+            let said = String::from_utf8_lossy(&ended.stderr);
+            let last = said.lines().last().unwrap_or_default();
+            assert!(last.contains(REASON), "{level}: {last}");
+            assert_eq!(ended.status.signal(), Some(SIGABRT));
+        }
+    }
+
+    #[test]
+    fn who_does_not_read_does_not_keep_the_process() {
+        let began = Instant::now();
+        let mut process = failing("info").spawn().unwrap();
+        let status = process.wait().unwrap();
+        assert!(status.signal().is_some(), "{status}");
+        assert!(began.elapsed() < Duration::from_secs(30));
+        let mut said = Vec::new();
+        process.stderr.take().unwrap().read_to_end(&mut said).unwrap();
+        assert!(!said.is_empty());
+    }
+}

@@ -1,0 +1,163 @@
+//! Logging: for people on a terminal, JSON lines otherwise. Nobody who logs waits for whoever reads.
+//!
+//! | file             | idea                                                   |
+//! |------------------|--------------------------------------------------------|
+//! | `line_queue`     | lines wait for a thread of their own that writes them  |
+//! | `standard_error` | where that writes them                                 |
+//! | `panics`         | are logged as all else is                              |
+//! | `last_words`     | why a process ends that ends at once                   |
+
+mod last_words;
+mod line_queue;
+mod panics;
+mod standard_error;
+
+use conclave_config::{LogFormat, LogSection};
+use conclave_raft::storage::fatal;
+use line_queue::LineQueue;
+use standard_error::StandardError;
+use std::{
+    io::{self, IsTerminal, Write, stderr},
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::Duration,
+};
+use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt, util::SubscriberInitExt};
+
+const LOG_TARGET: &str = "conclave::telemetry";
+
+/// What this process logs.
+static LINES: LineQueue = LineQueue::new(WAITING_BYTES);
+static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
+
+/// A second or so of the most talkative level.
+const WAITING_BYTES: usize = 4 << 20;
+/// How long the last lines of a process are waited for.
+const LAST_LINES: Duration = Duration::from_secs(1);
+
+/// Installs the log for this process, on standard error.
+pub fn install(log: &LogSection) -> Result<(), String> {
+    let filter = filter(log).map_err(|error| format!("log.level: {error}"))?;
+    let output = StandardError::open().map_err(|error| format!("standard error: {error}"))?;
+    let is_terminal = stderr().is_terminal();
+    let registry = tracing_subscriber::registry().with(filter);
+    let installed = if is_for_people(log.format, is_terminal) {
+        registry
+            .with(fmt::layer().with_writer(|| Queued).with_ansi(is_terminal))
+            .try_init()
+    } else {
+        registry
+            .with(fmt::layer().json().flatten_event(true).with_writer(|| Queued))
+            .try_init()
+    };
+    installed.map_err(|error| error.to_string())?;
+    let writer = thread::Builder::new().name("log".to_owned());
+    writer
+        .spawn(|| LINES.write_to(output, tell_of_dropped))
+        .map_err(|error| format!("the log cannot be written: {error}"))?;
+    IS_INSTALLED.store(true, Ordering::Release);
+    panics::log_them();
+    fatal::say_last_with(last_words::say_last);
+    Ok(())
+}
+
+/// Says a line on standard error: behind what was logged, where this process logs.
+pub fn say(line: &str) {
+    if IS_INSTALLED.load(Ordering::Acquire) {
+        LINES.push(format!("{line}\n").as_bytes());
+    } else {
+        eprintln!("{line}");
+    }
+}
+
+/// Waits for the last lines to be written before the process ends, though not long: nobody may read them.
+pub fn finish() {
+    LINES.wait_until_written(LAST_LINES);
+}
+
+/// How many lines were dropped since the start, for nobody took them.
+pub fn dropped_lines() -> u64 {
+    LINES.dropped()
+}
+
+fn tell_of_dropped(dropped_lines: u64) {
+    tracing::warn!(
+        target: LOG_TARGET,
+        dropped_lines,
+        "lines of this log were dropped since the start: nobody took them from standard error"
+    );
+}
+
+/// Each event comes in one piece.
+struct Queued;
+
+impl Write for Queued {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        LINES.push(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// What is logged. openraft tells each step of Raft at `info`, and each failed try at `warn`, which is
+/// dozens of lines a second while a node is down; our own lines say once what is wrong and when it is
+/// over. Whoever wants openraft's names it in `log.level`.
+///
+/// # Errors
+/// When `log.level` is no filter.
+pub fn filter(log: &LogSection) -> Result<EnvFilter, String> {
+    let directives = format!("openraft=error,{}", log.level);
+    EnvFilter::try_new(directives).map_err(|error| error.to_string())
+}
+
+fn is_for_people(format: LogFormat, is_terminal: bool) -> bool {
+    match format {
+        LogFormat::Auto => is_terminal,
+        LogFormat::Human => true,
+        LogFormat::Json => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tracing::Level;
+
+    fn is_logged(level: &str) -> [bool; 3] {
+        let log = LogSection {
+            level: level.to_owned(),
+            format: LogFormat::Auto,
+        };
+        let subscriber = tracing_subscriber::registry().with(filter(&log).unwrap());
+        tracing::subscriber::with_default(subscriber, || {
+            [
+                tracing::enabled!(target: "openraft::replication", Level::WARN),
+                tracing::enabled!(target: "openraft::replication", Level::ERROR),
+                tracing::enabled!(target: "conclave_raft::transport", Level::WARN),
+            ]
+        })
+    }
+
+    #[test]
+    fn openrafts_warnings_are_logged_only_when_they_are_asked_for() {
+        assert_eq!(is_logged("info"), [false, true, true]);
+        assert_eq!(is_logged("debug"), [false, true, true]);
+        assert_eq!(is_logged("info,openraft=warn"), [true, true, true]);
+        assert_eq!(is_logged("error"), [false, true, false]);
+    }
+
+    #[test]
+    fn a_terminal_is_for_people_unless_told_otherwise() {
+        for (format, on_a_terminal, elsewhere) in [
+            (LogFormat::Auto, true, false),
+            (LogFormat::Human, true, true),
+            (LogFormat::Json, false, false),
+        ] {
+            assert_eq!(is_for_people(format, true), on_a_terminal);
+            assert_eq!(is_for_people(format, false), elsewhere);
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Panics are logged as all else is, instead of being written by whoever panics: nobody may read.
+
+use super::{finish, say};
+use std::{
+    backtrace::{Backtrace, BacktraceStatus},
+    panic, thread,
+};
+use tracing::{Level, field::display};
+
+const LOG_TARGET: &str = "conclave::telemetry::panics";
+
+/// From now on. The process may end with one, so its line is waited for.
+pub(super) fn log_them() {
+    panic::set_hook(Box::new(|panicked| {
+        let what = panicked.to_string().replace('\n', " ");
+        if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
+            let backtrace = Backtrace::capture();
+            let backtrace = (backtrace.status() == BacktraceStatus::Captured).then(|| display(backtrace));
+            let current = thread::current();
+            tracing::error!(target: LOG_TARGET, thread = current.name(), backtrace, "{what}");
+        } else {
+            say(&what);
+        }
+        finish();
+    }));
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::telemetry;
+    use conclave_config::LogSection;
+    use std::{env, process::Command, thread};
+
+    /// The variable that makes a process of the test below panic.
+    const LEVEL: &str = "CONCLAVE_TEST_PANIC_AT_LEVEL";
+
+    /// Nothing, unless another test runs it in a process of its own.
+    #[test]
+    fn log_and_abort() {
+        let Ok(level) = env::var(LEVEL) else { return };
+        let log = LogSection {
+            level,
+            ..LogSection::default()
+        };
+        telemetry::install(&log).unwrap();
+        tracing::info!("the line before");
+        let _ = thread::Builder::new()
+            .name("worker".to_owned())
+            .spawn(|| panic!("the reason"))
+            .unwrap()
+            .join();
+        std::process::abort();
+    }
+
+    #[test]
+    fn the_last_panic_of_a_process_is_read() {
+        for (level, has_all) in [("info", true), ("off", false)] {
+            let ended = Command::new(env::current_exe().unwrap())
+                .args([
+                    "--exact",
+                    "telemetry::panics::tests::log_and_abort",
+                    "--nocapture",
+                ])
+                .env(LEVEL, level)
+                .output()
+                .unwrap();
+            let said = String::from_utf8_lossy(&ended.stderr);
+            assert!(
+                said.contains("panicked at ") && said.contains("the reason"),
+                "{said}"
+            );
+            assert_eq!(said.contains("the line before"), has_all, "{said}");
+            assert_eq!(said.contains("\"thread\":\"worker\""), has_all, "{said}");
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The wire types of Conclave's native API, shared by the client and the server.
+//!
+//! May depend on `conclave-types` and `conclave-audit-retention`, and nothing that stores or serves data.
+
+mod approval;
+pub mod audit_entry;
+pub mod bundle;
+pub mod events;
+pub mod messages;
+mod permission;
+pub mod setec;
+pub mod tailnet_rights;
+
+pub use approval::Approval;
+pub use permission::Permission;

@@ -1,0 +1,251 @@
+//! What keys of Tailscale's API allow: to enrol machines, or to call APIs within scopes.
+
+use conclave_types::name::Tags;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeSet, fmt, str::FromStr};
+
+/// To enrol machines, and what these are then.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct EnrolsMachines {
+    /// More than one.
+    pub reusable: bool,
+    /// Each is removed once it has been away for a while.
+    pub ephemeral: bool,
+    /// None waits for somebody who approves it, where that is asked for.
+    pub preauthorized: bool,
+    /// What they are tagged with.
+    pub tags: Tags,
+}
+
+/// To call APIs.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct TailnetRights {
+    /// Which, and for what.
+    pub scopes: Scopes,
+    /// What its holder is tagged with, and may tag keys and machines with.
+    pub tags: Tags,
+}
+
+/// Scopes, each once.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(into = "Vec<String>", try_from = "Vec<String>")]
+pub struct Scopes(BTreeSet<Granted>);
+
+/// What a scope is about.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Scope {
+    /// Keys that enrol machines.
+    AuthKeys,
+    /// OAuth clients.
+    OauthKeys,
+    /// The machines.
+    Devices,
+    /// Keys that are made for people to call with.
+    ApiAccessTokens,
+    /// Everything that Tailscale's API has.
+    All,
+    /// The other APIs, where grants decide. It is a scope of ours, and none of those that `all` stands for.
+    Secrets,
+}
+
+/// What one may do within a scope. To write includes to read.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Access {
+    Read,
+    Write,
+}
+
+/// A text is no scope.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "a scope is auth_keys, oauth_keys, devices:core, api_access_tokens or all, each also with `:read` behind it, or \
+     secrets"
+)]
+pub struct NoScope;
+
+type Granted = (Scope, Access);
+
+impl TailnetRights {
+    /// Whether the others have all that these have: whoever has the others may give these away.
+    pub fn are_within(&self, others: &Self) -> bool {
+        self.scopes.are_within(&others.scopes) && self.tags.is_within(&others.tags)
+    }
+}
+
+impl Scopes {
+    /// These scopes.
+    pub fn new(scopes: impl IntoIterator<Item = (Scope, Access)>) -> Self {
+        Self(scopes.into_iter().collect())
+    }
+
+    /// Reads each of these texts.
+    pub fn read<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> Result<Self, NoScope> {
+        let read = texts.into_iter().map(|text| read(text.as_ref()));
+        read.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Whether they allow this.
+    pub fn allow(&self, scope: Scope, access: Access) -> bool {
+        self.0.iter().any(|(granted, up_to)| {
+            let includes = *granted == scope || *granted == Scope::All && scope != Scope::Secrets;
+            includes && access <= *up_to
+        })
+    }
+
+    /// Whether the others allow all that these do.
+    pub fn are_within(&self, others: &Self) -> bool {
+        self.0.iter().all(|(scope, access)| others.allow(*scope, *access))
+    }
+
+    /// Whether there is none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether a client with these has to have tags: what it makes belongs to nobody else.
+    pub fn need_tags(&self) -> bool {
+        let needing = [Scope::AuthKeys, Scope::Devices];
+        needing
+            .iter()
+            .any(|scope| self.0.contains(&(*scope, Access::Write)))
+    }
+
+    /// As they are written.
+    pub fn texts(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|granted| written(*granted))
+    }
+}
+
+impl Scope {
+    const EVERY: [Self; 6] = [
+        Self::AuthKeys,
+        Self::OauthKeys,
+        Self::Devices,
+        Self::ApiAccessTokens,
+        Self::All,
+        Self::Secrets,
+    ];
+
+    /// As it is written.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::AuthKeys => "auth_keys",
+            Self::OauthKeys => "oauth_keys",
+            Self::Devices => "devices:core",
+            Self::ApiAccessTokens => "api_access_tokens",
+            Self::All => "all",
+            Self::Secrets => "secrets",
+        }
+    }
+}
+
+const READ_ONLY: &str = ":read";
+
+fn read(text: &str) -> Result<Granted, NoScope> {
+    let named = |name: &str| Scope::EVERY.into_iter().find(|scope| scope.as_str() == name);
+    if let Some(scope) = named(text) {
+        return Ok((scope, Access::Write));
+    }
+    let read_only = text.strip_suffix(READ_ONLY).and_then(named);
+    // What may be read of secrets, grants say.
+    let read_only = read_only.filter(|scope| *scope != Scope::Secrets);
+    read_only.map(|scope| (scope, Access::Read)).ok_or(NoScope)
+}
+
+fn written((scope, access): Granted) -> String {
+    let end = match access {
+        Access::Read => READ_ONLY,
+        Access::Write => "",
+    };
+    format!("{}{end}", scope.as_str())
+}
+
+impl fmt::Display for Scopes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.texts().collect::<Vec<_>>().join(" "))
+    }
+}
+
+/// Several stand in one text, with spaces between them.
+impl FromStr for Scopes {
+    type Err = NoScope;
+
+    fn from_str(text: &str) -> Result<Self, NoScope> {
+        Self::read(text.split(' ').filter(|part| !part.is_empty()))
+    }
+}
+
+impl From<Scopes> for Vec<String> {
+    fn from(scopes: Scopes) -> Self {
+        scopes.texts().collect()
+    }
+}
+
+impl TryFrom<Vec<String>> for Scopes {
+    type Error = NoScope;
+
+    fn try_from(texts: Vec<String>) -> Result<Self, NoScope> {
+        Self::read(texts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scopes(text: &str) -> Scopes {
+        text.parse().expect("scopes")
+    }
+
+    #[test]
+    fn all_is_everything_but_secrets() {
+        let all = scopes("all");
+        for scope in Scope::EVERY {
+            let is_included = scope != Scope::Secrets;
+            assert_eq!(all.allow(scope, Access::Write), is_included, "{scope:?}");
+            assert_eq!(scopes("all:read").allow(scope, Access::Read), is_included);
+            assert!(!scopes("all:read").allow(scope, Access::Write));
+        }
+        assert!(scopes("all secrets").allow(Scope::Secrets, Access::Write));
+        assert!(!scopes("auth_keys").allow(Scope::Devices, Access::Read));
+    }
+
+    #[test]
+    fn nobody_gives_away_more_than_he_has() {
+        for (given, held, is_within) in [
+            ("auth_keys:read", "auth_keys", true),
+            ("auth_keys", "auth_keys:read", false),
+            ("auth_keys devices:core", "all", true),
+            (
+                "all",
+                "auth_keys oauth_keys devices:core api_access_tokens",
+                false,
+            ),
+            ("secrets", "all", false),
+            ("", "", true),
+        ] {
+            assert_eq!(
+                scopes(given).are_within(&scopes(held)),
+                is_within,
+                "{given} of {held}"
+            );
+        }
+    }
+
+    #[test]
+    fn they_are_written_as_they_are_read() {
+        let text = "auth_keys devices:core:read secrets";
+        assert_eq!(scopes(text).to_string(), text);
+        for wrong in [
+            "devices",
+            "Auth_keys",
+            "secrets:read",
+            "all:write",
+            "auth_keys:read:read",
+        ] {
+            assert_eq!(wrong.parse::<Scopes>(), Err(NoScope), "{wrong}");
+        }
+        assert!(scopes("auth_keys").need_tags() && scopes("devices:core").need_tags());
+        assert!(!scopes("auth_keys:read oauth_keys all").need_tags());
+    }
+}

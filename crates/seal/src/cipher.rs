@@ -1,0 +1,282 @@
+//! XChaCha20-Poly1305, and what each ciphertext is bound to.
+//!
+//! A nonce is a keyed hash over fresh randomness, the binding and the plaintext. So it is as good as random, and two
+//! copies of a virtual machine that go on from one snapshot, and may draw the same randomness, do not seal two different
+//! plaintexts under one nonce.
+//!
+//! The associated data ties a ciphertext to one keyring, secret, value id, kind and key term, so that
+//! none can stand in another's place; where a stored value decides rights, and for the keyring, also
+//! to the revision that its write results in, so that an old one cannot be put back.
+
+use super::{key::Key, xchacha};
+use conclave_cluster::model::{Sealed, SecretId, Token, ValueId};
+use conclave_types::random::random_bytes;
+use zeroize::Zeroizing;
+
+/// What a ciphertext is. Numbers are part of the format: never reorder, only append.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub enum Kind {
+    /// The keyring.
+    Keyring = 0,
+    /// A secret's name.
+    Name = 1,
+    /// A version's value.
+    Value = 2,
+    /// A secret's metadata.
+    Metadata = 3,
+    /// A version's metadata.
+    VersionMetadata = 4,
+    /// The sealed part of an audit record.
+    AuditRecord = 5,
+    /// The key with which one node signs checkpoints of the audit.
+    SigningKey = 6,
+}
+
+/// What a ciphertext is bound to, beside its value id and key term, which lie beside it.
+pub trait Bound {
+    /// All of it. Every field has a fixed length, so that no two that differ have the same encoding.
+    fn associated_data(&self, keyring: &KeyringId, value_id: &ValueId, key_term: u32) -> Vec<u8>;
+}
+
+/// What a part of a secret is bound to, or what belongs to none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Binding {
+    /// The secret that it belongs to; zeroes for what belongs to none.
+    pub secret: SecretId,
+    /// What it is.
+    pub kind: Kind,
+    /// In stores that decide rights, and for the keyring: the secret's sealed revision once written.
+    pub sealed_revision: Option<u64>,
+}
+
+/// What a lease's content is bound to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LeaseBinding {
+    /// Its id.
+    pub lease: [u8; 16],
+    /// The store that it belongs to.
+    pub store: Token,
+}
+
+/// It could not be opened: another key, other bytes, or another binding.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the ciphertext does not open under its key and binding")]
+pub struct CannotOpen;
+
+/// A keyring's random id.
+pub type KeyringId = [u8; 16];
+
+/// Seals under a fresh nonce and value id.
+pub fn seal(keyring: &KeyringId, key_term: u32, key: &Key, binding: &impl Bound, plaintext: &[u8]) -> Sealed {
+    seal_with(random_bytes(), keyring, key_term, key, binding, plaintext)
+}
+
+/// The same of what is made of a fresh salt.
+pub fn seal_salted(
+    keyring: &KeyringId,
+    key_term: u32,
+    key: &Key,
+    binding: &impl Bound,
+    make: impl FnOnce(&[u8; 32]) -> Zeroizing<Vec<u8>>,
+) -> Sealed {
+    let drawn = random_bytes::<{ DRAWN_BYTES + 32 }>();
+    let (salt, drawn) = drawn.split_first_chunk().expect("it is longer");
+    let drawn = *drawn.first_chunk().expect("so much is left");
+    seal_with(drawn, keyring, key_term, key, binding, &make(salt))
+}
+
+/// What a ciphertext takes of randomness: 16 bytes for its id, the others for its nonce. All of it is one question to the
+/// system, for each takes as long as the encryption of a short value.
+const DRAWN_BYTES: usize = 48;
+
+fn seal_with(
+    drawn: [u8; DRAWN_BYTES],
+    keyring: &KeyringId,
+    key_term: u32,
+    key: &Key,
+    binding: &impl Bound,
+    plaintext: &[u8],
+) -> Sealed {
+    let (for_id, for_nonce) = drawn
+        .split_first_chunk()
+        .expect("32 bytes are left for the nonce");
+    let value_id = ValueId(*for_id);
+    let associated = binding.associated_data(keyring, &value_id, key_term);
+    let nonce = nonce_of(for_nonce, key, &associated, plaintext);
+    Sealed {
+        key_term,
+        value_id,
+        nonce,
+        ciphertext: xchacha::encrypt(key, &nonce, &associated, plaintext).into(),
+    }
+}
+
+/// Opens what [`seal`] made with the same key and binding.
+pub fn open(
+    keyring: &KeyringId,
+    key: &Key,
+    binding: &impl Bound,
+    sealed: &Sealed,
+) -> Result<Zeroizing<Vec<u8>>, CannotOpen> {
+    let associated = binding.associated_data(keyring, &sealed.value_id, sealed.key_term);
+    xchacha::decrypt(key, &sealed.nonce, &associated, &sealed.ciphertext)
+}
+
+/// A nonce for sealing `plaintext` under `key`, which no other plaintext or associated data gets.
+pub(super) fn fresh_nonce(key: &Key, associated: &[u8], plaintext: &[u8]) -> [u8; 24] {
+    nonce_of(&random_bytes::<32>(), key, associated, plaintext)
+}
+
+fn nonce_of(drawn: &[u8], key: &Key, associated: &[u8], plaintext: &[u8]) -> [u8; 24] {
+    let length = (associated.len() as u64).to_be_bytes();
+    let mac = key.mac(&[b"conclave nonce 1\0", drawn, &length, associated, plaintext]);
+    let mut nonce = [0; 24];
+    nonce.copy_from_slice(&mac[..24]);
+    nonce
+}
+
+impl Bound for Binding {
+    fn associated_data(&self, keyring: &KeyringId, value_id: &ValueId, key_term: u32) -> Vec<u8> {
+        let mut data = Vec::with_capacity(80);
+        data.extend_from_slice(b"conclave seal 1\0");
+        data.extend_from_slice(keyring);
+        data.extend_from_slice(&self.secret.0);
+        data.extend_from_slice(&value_id.0);
+        data.push(self.kind as u8);
+        data.extend_from_slice(&key_term.to_be_bytes());
+        data.push(u8::from(self.sealed_revision.is_some()));
+        data.extend_from_slice(&self.sealed_revision.unwrap_or(0).to_be_bytes());
+        data
+    }
+}
+
+impl Bound for LeaseBinding {
+    fn associated_data(&self, keyring: &KeyringId, value_id: &ValueId, key_term: u32) -> Vec<u8> {
+        let mut data = Vec::with_capacity(88);
+        data.extend_from_slice(b"conclave lease 1\0");
+        data.extend_from_slice(keyring);
+        data.extend_from_slice(&self.lease);
+        data.extend_from_slice(&self.store.0);
+        data.extend_from_slice(&value_id.0);
+        data.extend_from_slice(&key_term.to_be_bytes());
+        data
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const BINDING: Binding = Binding {
+        secret: SecretId([2; 16]),
+        kind: Kind::Value,
+        sealed_revision: Some(7),
+    };
+
+    #[test]
+    fn opens_under_the_same_binding_only() {
+        let key = Key::random();
+        let sealed = seal(&[1; 16], 3, &key, &BINDING, b"value");
+        assert_eq!(
+            open(&[1; 16], &key, &BINDING, &sealed).unwrap().as_slice(),
+            b"value"
+        );
+
+        assert_eq!(open(&[1; 16], &Key::random(), &BINDING, &sealed), Err(CannotOpen));
+        assert_eq!(open(&[9; 16], &key, &BINDING, &sealed), Err(CannotOpen));
+        for other in [
+            Binding {
+                secret: SecretId([3; 16]),
+                ..BINDING
+            },
+            Binding {
+                kind: Kind::Name,
+                ..BINDING
+            },
+            // The replay of an old policy: the same bytes where a later revision is expected.
+            Binding {
+                sealed_revision: Some(8),
+                ..BINDING
+            },
+            Binding {
+                sealed_revision: None,
+                ..BINDING
+            },
+        ] {
+            assert_eq!(open(&[1; 16], &key, &other, &sealed), Err(CannotOpen));
+        }
+        assert_eq!(
+            open(
+                &[1; 16],
+                &key,
+                &BINDING,
+                &Sealed {
+                    key_term: 4,
+                    ..sealed.clone()
+                }
+            ),
+            Err(CannotOpen)
+        );
+        let moved = Sealed {
+            value_id: ValueId([0; 16]),
+            ..sealed.clone()
+        };
+        assert_eq!(open(&[1; 16], &key, &BINDING, &moved), Err(CannotOpen));
+    }
+
+    #[test]
+    fn ciphertexts_are_bound_as_they_always_were() {
+        use crate::golden::{SECRET, golden};
+        let binding = Binding {
+            secret: SECRET,
+            ..BINDING
+        };
+        let bound = binding.associated_data(&[1; 16], &ValueId([0xbb; 16]), 2);
+        assert_eq!(bound, golden("associated_data"));
+        let binding = LeaseBinding {
+            lease: SECRET.0,
+            store: Token([0xcc; 16]),
+        };
+        let bound = binding.associated_data(&[1; 16], &ValueId([0xbb; 16]), 2);
+        assert_eq!(bound, golden("lease_associated_data"));
+    }
+
+    #[test]
+    fn equal_plaintexts_have_different_ciphertexts() {
+        let key = Key::random();
+        let (a, b) = (
+            seal(&[1; 16], 3, &key, &BINDING, b"same"),
+            seal(&[1; 16], 3, &key, &BINDING, b"same"),
+        );
+        assert!(a.nonce != b.nonce && a.value_id != b.value_id && a.ciphertext != b.ciphertext);
+    }
+
+    #[test]
+    fn machines_that_draw_the_same_randomness_reuse_no_nonce_for_another_plaintext() {
+        let (key, drawn) = (Key::random(), [7; 32]);
+        let nonce = |associated: &[u8], plaintext: &[u8]| nonce_of(&drawn, &key, associated, plaintext);
+        let first = nonce(b"bound", b"one");
+        assert_eq!(first, nonce(b"bound", b"one"));
+        assert_ne!(first, nonce(b"bound", b"two"));
+        assert_ne!(first, nonce(b"boun", b"done"));
+        assert_ne!(first, nonce_of(&[8; 32], &key, b"bound", b"one"));
+        assert_ne!(first, nonce_of(&drawn, &Key::random(), b"bound", b"one"));
+        // All of it counts: none of its bytes is what was drawn.
+        assert_ne!(first[..], drawn[..24]);
+    }
+
+    proptest! {
+        #[test]
+        fn any_flipped_bit_is_noticed(plaintext: Vec<u8>, at: prop::sample::Index, bit in 0..8_u8) {
+            let key = Key::random();
+            let sealed = seal(&[1; 16], 3, &key, &BINDING, &plaintext);
+            let mut bytes = sealed.ciphertext.to_vec();
+            let at = at.index(bytes.len());
+            bytes[at] ^= 1 << bit;
+            let flipped = Sealed { ciphertext: bytes.into(), ..sealed };
+            prop_assert_eq!(open(&[1; 16], &key, &BINDING, &flipped), Err(CannotOpen));
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Sealing: nothing below the edge ever sees plaintext.
+//!
+//! A key file, or a key that people hold in shares, wraps the key of the keyring; the keyring, stored through the cluster,
+//! holds the data keys by term, the token key and the digest keys. A node without its key is sealed: it votes and stores,
+//! and answers clients "sealed".
+//!
+//! May depend on `conclave-cluster`, `conclave-types` and the crates below them.
+
+mod attempt;
+mod by_shares;
+mod cipher;
+mod first_keyring;
+mod forgetting;
+#[cfg(test)]
+mod fuzz;
+mod keep;
+mod key;
+mod key_file;
+mod key_files;
+mod keyring;
+mod offline;
+mod opening;
+mod pgp_key;
+mod provider;
+mod reason;
+mod reseal;
+mod reseal_leases;
+mod rewriting;
+mod sealer;
+mod shares;
+mod stored_keyring;
+mod wrapping;
+mod xchacha;
+
+#[cfg(test)]
+mod golden;
+
+pub use by_shares::SharedSeal;
+pub use cipher::{Binding, Kind};
+pub use forgetting::KeepsOpened;
+pub use key::{Key, mac_once};
+pub use key_file::{KeyFile, KeyFileError};
+pub use key_files::KeyFiles;
+pub use keyring::{Keyring, OpenError};
+pub use offline::{LockedKeyring, describe_seal_key};
+pub use pgp_key::{Encrypted, Given, PgpKey, PgpKeyError};
+pub use provider::{ProviderError, SealProvider, SealSource};
+pub use reason::SealedReason;
+pub use sealer::{ResealProgress, SealError, SealOptions, SealStatus, Sealer};
+pub use shares::{
+    Dealing, Gathering, HeldByPeople, NewRekey, NewRootToken, Rekeyed, Rekeying, Replacing, Share,
+    ShareError, Sharing, Verified,
+};
+pub use stored_keyring::{SYSTEM_NAMESPACE, seal_key_id_of};

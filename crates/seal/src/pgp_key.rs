@@ -1,0 +1,350 @@
+//! A PGP key of somebody who is to get a share, or a root token. What is encrypted for it nobody else reads, neither whoever
+//! asked for it nor whoever sees it on its way.
+//!
+//! Which part of a key that is, the library leaves to its users: the newest that its owner made for that, and that has neither
+//! expired nor been revoked. Public keys pass through many hands, so that only parts count which the key itself signed.
+
+use bytes::Bytes;
+use pgp::{
+    composed::{Deserializable, MessageBuilder, SignedPublicKey, SignedPublicSubKey},
+    crypto::sym::SymmetricKeyAlgorithm,
+    packet::{Packet, PacketParser, PublicKey, PublicSubkey, Signature, SignatureType},
+    ser::Serialize,
+    types::{
+        EcdhPublicParams, EcdsaPublicParams, EncryptionKey, KeyDetails, KeyVersion, PublicParams, Tag,
+        Timestamp,
+    },
+};
+use rand_core::OsRng;
+use zeroize::Zeroizing;
+
+/// Something secret, as the person gets it whom it is for.
+pub enum Given<T> {
+    /// Whoever asked for it sees it.
+    InClear(T),
+    /// Only that person reads it.
+    Encrypted(Encrypted),
+}
+
+/// An OpenPGP message.
+pub struct Encrypted {
+    /// Of the key that it is for.
+    pub fingerprint: String,
+    /// Its bytes, without armour.
+    pub message: Vec<u8>,
+}
+
+/// A public key that something can be encrypted for.
+pub struct PgpKey {
+    fingerprint: String,
+    part: Part,
+}
+
+/// What of a key is encrypted for.
+enum Part {
+    Primary(PublicKey),
+    Subkey(PublicSubkey),
+}
+
+/// Why nothing can be encrypted for a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum PgpKeyError {
+    /// It is something else, or armoured, or private.
+    #[error("it is no public key as `gpg --export` writes it")]
+    Unreadable,
+    /// Whom it would be for is not clear.
+    #[error("there are several keys in it")]
+    Several,
+    /// Its owner took it back.
+    #[error("it was revoked")]
+    Revoked,
+    /// Its owner gave it an end.
+    #[error("it has expired")]
+    Expired,
+    /// It only signs, or what would do has ended, or is of a kind that is too weak or unknown.
+    #[error("nothing in it is fit to encrypt for")]
+    Unfit,
+    /// The key, or every subkey that could be used, has an algorithm that is not implemented.
+    #[error("it uses {0}, which is not supported; use an RSA, Curve25519 or NIST P-256, P-384 or P-521 key")]
+    UnsupportedAlgorithm(&'static str),
+}
+
+/// Shorter keys of RSA are within reach of whoever wants to read much.
+const RSA_BYTES_MIN: usize = 256;
+
+impl PgpKey {
+    /// Takes a public key as its owner exports it, and tries it.
+    pub fn read(bytes: &[u8]) -> Result<Self, PgpKeyError> {
+        let bytes = without_trust_packets(bytes);
+        let mut keys = SignedPublicKey::from_bytes_many(&bytes[..]).map_err(|_| PgpKeyError::Unreadable)?;
+        let key = keys.next().and_then(Result::ok).ok_or(PgpKeyError::Unreadable)?;
+        if keys.next().is_some() {
+            return Err(PgpKeyError::Several);
+        }
+        Self::of(key, Timestamp::now())
+    }
+
+    fn of(key: SignedPublicKey, now: Timestamp) -> Result<Self, PgpKeyError> {
+        let primary = &key.primary_key;
+        let mut revocations = key.details.revocation_signatures.iter();
+        if revocations.any(|revocation| revocation.verify_key(primary).is_ok()) {
+            return Err(PgpKeyError::Revoked);
+        }
+        let said =
+            said_of_itself(&key).ok_or_else(|| unsupported(primary).unwrap_or(PgpKeyError::Unreadable))?;
+        if has_ended(primary, said, now) {
+            return Err(PgpKeyError::Expired);
+        }
+        let is_for_all = is_to_encrypt(said);
+        let mut subkeys = key.public_subkeys;
+        subkeys.retain(|subkey| is_fit(subkey, primary, now));
+        subkeys.sort_by_key(|subkey| std::cmp::Reverse(subkey.key.created_at()));
+        let unusable = subkeys.iter().find_map(|subkey| unsupported(&subkey.key));
+        let fingerprint = primary.fingerprint().to_string();
+        let parts = subkeys.into_iter().map(|subkey| Part::Subkey(subkey.key));
+        let itself = is_for_all.then_some(Part::Primary(key.primary_key));
+        // Tried now, for once keys are in force nothing may go wrong any more.
+        let part = parts.chain(itself).find(|part| part.encrypt(b"").is_some());
+        let part = part.ok_or(unusable.unwrap_or(PgpKeyError::Unfit))?;
+        Ok(Self { fingerprint, part })
+    }
+
+    /// By which people know it: in hexadecimal digits.
+    pub fn fingerprint(&self) -> &str {
+        &self.fingerprint
+    }
+
+    /// Encrypts a text for it.
+    pub fn encrypt(&self, text: &str) -> Result<Encrypted, PgpKeyError> {
+        Ok(Encrypted {
+            fingerprint: self.fingerprint.clone(),
+            message: self.part.encrypt(text.as_bytes()).ok_or(PgpKeyError::Unfit)?,
+        })
+    }
+}
+
+impl Part {
+    fn encrypt(&self, plaintext: &[u8]) -> Option<Vec<u8>> {
+        match self {
+            Self::Primary(key) => encrypt(key, plaintext),
+            Self::Subkey(key) => encrypt(key, plaintext),
+        }
+    }
+}
+
+/// Removes the trust packets that `gpg --export-options backup` adds. They describe the exporter's keyring, and
+/// readers should ignore them (RFC 9580, section 5.10). All other bytes are kept.
+fn without_trust_packets(bytes: &[u8]) -> Vec<u8> {
+    let (mut kept, mut rest) = (Vec::with_capacity(bytes.len()), bytes);
+    loop {
+        let before = rest;
+        let packet = PacketParser::new(&mut rest).next();
+        let read = &before[..before.len() - rest.len()];
+        // Stop at the first error: the input is unauthenticated, and each further byte could be another error.
+        if !matches!(packet, Some(Ok(_))) || read.is_empty() {
+            kept.extend_from_slice(before);
+            return kept;
+        }
+        if !matches!(packet, Some(Ok(Packet::Trust(_)))) {
+            kept.extend_from_slice(read);
+        }
+    }
+}
+
+/// The error for a key whose algorithm the library can parse but not use.
+fn unsupported(key: &impl KeyDetails) -> Option<PgpKeyError> {
+    let algorithm = match key.public_params() {
+        PublicParams::Elgamal(_) => "ElGamal",
+        PublicParams::ECDH(
+            EcdhPublicParams::Brainpool256 { .. }
+            | EcdhPublicParams::Brainpool384 { .. }
+            | EcdhPublicParams::Brainpool512 { .. },
+        ) => "a Brainpool curve",
+        PublicParams::ECDSA(EcdsaPublicParams::Unsupported { .. })
+        | PublicParams::ECDH(EcdhPublicParams::Unsupported { .. }) => "a Brainpool or other uncommon curve",
+        _ => return None,
+    };
+    Some(PgpKeyError::UnsupportedAlgorithm(algorithm))
+}
+
+/// `None`: it is too weak, or of a kind that the library does not know.
+fn encrypt(key: &impl EncryptionKey, plaintext: &[u8]) -> Option<Vec<u8>> {
+    if let PublicParams::RSA(params) = key.public_params()
+        && params.write_len() < RSA_BYTES_MIN
+    {
+        return None;
+    }
+    // The library encrypts in place what it copied.
+    let plaintext = Bytes::from_owner(Zeroizing::new(plaintext.to_vec()));
+    // Every program of the last twenty years reads that.
+    let message = MessageBuilder::from_bytes("", plaintext);
+    let mut message = message.seipd_v1(OsRng, SymmetricKeyAlgorithm::AES256);
+    message.encrypt_to_key(OsRng, key).ok()?;
+    message.to_vec(OsRng).ok()
+}
+
+/// The last that a key signed about itself. Others sign it too, which says nothing here.
+fn said_of_itself(key: &SignedPublicKey) -> Option<&Signature> {
+    let primary = &key.primary_key;
+    let of_names = key.details.users.iter().filter_map(|name| {
+        let is_own = |said: &&Signature| said.verify_certification(primary, Tag::UserId, &name.id).is_ok();
+        let last = newest(name.signatures.iter().filter(is_own));
+        last.filter(|last| last.typ() != Some(SignatureType::CertRevocation))
+    });
+    let is_own = |said: &&Signature| said.verify_key(primary).is_ok();
+    let of_itself = newest(key.details.direct_signatures.iter().filter(is_own));
+    match primary.version() {
+        KeyVersion::V6 => of_itself,
+        _ => newest(of_names).or(of_itself),
+    }
+}
+
+fn is_fit(subkey: &SignedPublicSubKey, primary: &PublicKey, now: Timestamp) -> bool {
+    let is_own = |said: &&Signature| said.verify_subkey_binding(primary, &subkey.key).is_ok();
+    let (revoked, bound): (Vec<&Signature>, Vec<_>) = subkey
+        .signatures
+        .iter()
+        .filter(is_own)
+        .partition(|said| said.typ() == Some(SignatureType::SubkeyRevocation));
+    revoked.is_empty()
+        && newest(bound.into_iter())
+            .is_some_and(|last| is_to_encrypt(last) && !has_ended(&subkey.key, last, now))
+}
+
+fn newest<'s>(said: impl Iterator<Item = &'s Signature>) -> Option<&'s Signature> {
+    said.max_by_key(|said| said.created())
+}
+
+fn is_to_encrypt(said: &Signature) -> bool {
+    let uses = said.key_flags();
+    uses.encrypt_comms() || uses.encrypt_storage()
+}
+
+/// Whether a key is over, or what was said of it. A time of 0 has no end.
+fn has_ended(key: &impl KeyDetails, said: &Signature, now: Timestamp) -> bool {
+    let ends = [
+        (Some(key.created_at()), said.key_expiration_time()),
+        (said.created(), said.signature_expiration_time()),
+    ];
+    ends.into_iter().any(|(from, lasting)| {
+        let (from, lasting) = (
+            from.map_or(0, Timestamp::as_secs),
+            lasting.map_or(0, |lasting| lasting.as_secs()),
+        );
+        lasting > 0 && u64::from(from) + u64::from(lasting) <= u64::from(now.as_secs())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden::line_of;
+    use pgp::{
+        composed::{
+            EncryptionCaps, KeyType, Message, SecretKeyParamsBuilder, SignedSecretKey, SubkeyParamsBuilder,
+        },
+        types::Password,
+    };
+
+    /// A key that signs, with a part for each of these kinds to encrypt for.
+    fn key(parts: &[KeyType]) -> SignedSecretKey {
+        let mut wanted = SecretKeyParamsBuilder::default();
+        wanted
+            .key_type(KeyType::Ed25519Legacy)
+            .can_certify(true)
+            .can_sign(true)
+            .primary_user_id("Alice <alice@example.com>".to_owned());
+        for part in parts {
+            let part = SubkeyParamsBuilder::default()
+                .key_type(part.clone())
+                .can_encrypt(EncryptionCaps::All)
+                .build();
+            wanted.subkey(part.unwrap());
+        }
+        wanted.build().unwrap().generate(OsRng).unwrap()
+    }
+
+    fn exported(key: &SignedPublicKey) -> Vec<u8> {
+        key.to_bytes().unwrap()
+    }
+
+    fn decrypted(message: &[u8], key: &SignedSecretKey) -> Option<Vec<u8>> {
+        let message = Message::from_bytes(message).unwrap();
+        let message = message.decrypt(&Password::empty(), key);
+        message.ok()?.as_data_vec().ok()
+    }
+
+    #[test]
+    fn its_owner_reads_what_is_encrypted_and_nobody_else() {
+        let (alice, mallory) = (key(&[KeyType::X25519]), key(&[KeyType::X25519]));
+        let public = alice.to_public_key();
+        let read = PgpKey::read(&exported(&public)).unwrap();
+        assert_eq!(read.fingerprint(), format!("{:x}", public.fingerprint()));
+        let Encrypted { fingerprint, message } = read.encrypt("a share").unwrap();
+        assert_eq!(fingerprint, read.fingerprint());
+        assert_eq!(decrypted(&message, &alice).as_deref(), Some(&b"a share"[..]));
+        assert_eq!(decrypted(&message, &mallory), None);
+        assert!(!message.windows(5).any(|bytes| bytes == b"share"));
+    }
+
+    #[test]
+    fn nothing_is_encrypted_for_a_part_that_somebody_else_added() {
+        let (alice, mallory) = (key(&[]), key(&[KeyType::X25519]));
+        let mut public = alice.to_public_key();
+        assert_eq!(PgpKey::read(&exported(&public)).err(), Some(PgpKeyError::Unfit));
+        public.public_subkeys = mallory.to_public_key().public_subkeys;
+        assert_eq!(PgpKey::read(&exported(&public)).err(), Some(PgpKeyError::Unfit));
+    }
+
+    #[test]
+    fn what_is_no_key_or_more_than_one_is_refused() {
+        let public = exported(&key(&[KeyType::X25519]).to_public_key());
+        let secret = key(&[KeyType::X25519]).to_bytes().unwrap();
+        let armoured = key(&[]).to_public_key().to_armored_bytes(None.into()).unwrap();
+        for (bytes, refused) in [
+            (&b""[..], PgpKeyError::Unreadable),
+            (b"no key", PgpKeyError::Unreadable),
+            (&secret, PgpKeyError::Unreadable),
+            (&armoured, PgpKeyError::Unreadable),
+            (&[public.clone(), public.clone()].concat(), PgpKeyError::Several),
+        ] {
+            assert_eq!(PgpKey::read(bytes).err(), Some(refused), "{} bytes", bytes.len());
+        }
+        for length in 0..public.len() {
+            assert!(
+                PgpKey::read(&public[..length]).is_err(),
+                "cut off after {length} bytes"
+            );
+        }
+    }
+
+    /// GnuPG made these.
+    #[test]
+    fn a_key_is_used_as_its_owner_allows() {
+        let read = |name| PgpKey::read(&line_of(include_str!("pgp_keys.txt"), name));
+        let good = read("good").unwrap();
+        assert_eq!(good.fingerprint(), "a0cce1cc35f9e282b37cfcf9024d24cbdb811f99");
+        for (name, refused) in [
+            ("expired", PgpKeyError::Expired),
+            ("expired_part", PgpKeyError::Unfit),
+            ("revoked", PgpKeyError::Revoked),
+            ("weak", PgpKeyError::Unfit),
+        ] {
+            assert_eq!(read(name).err(), Some(refused), "{name}");
+        }
+    }
+
+    #[test]
+    fn backup_exports_are_read_and_unsupported_algorithms_are_named() {
+        let read = |name| PgpKey::read(&line_of(include_str!("pgp_keys.txt"), name));
+        read("backup").unwrap().encrypt("a share").unwrap();
+        for (name, algorithm) in [
+            ("brainpool", "Brainpool"),
+            ("brainpool_subkey", "Brainpool"),
+            ("elgamal", "ElGamal"),
+        ] {
+            let message = read(name).err().unwrap().to_string();
+            assert!(message.contains(algorithm), "{name}: {message}");
+        }
+    }
+}

@@ -1,0 +1,582 @@
+//! Re-sealing after a rotation: values, names and metadata under older terms are opened and sealed
+//! under the newest, secret by secret, on the precondition of the revision that was read.
+//!
+//! What is left is derived from the terms that lie in clear beside the ciphertext, so that it can be
+//! interrupted anywhere, and two nodes that do it at once only waste work. The leader's edge and the
+//! node that was asked begin at once; others begin after a while, in case neither has keys. Passes
+//! follow one another until one finds nothing. A node that had not yet read the new keyring may have
+//! sealed under the old term what was committed behind that pass: one more pass follows when no such
+//! write can be on its way any more (see [`STRAGGLERS`]), and more if it finds one. Audit records
+//! keep their term.
+//!
+//! What decides rights is bound to its secret's sealed revision, so to the one that sealing it anew results in. Its
+//! counters ([`conclave_catalog::registry`]) stay: nothing is judged otherwise by it.
+//!
+//! After a leak there is a new key for digests too, and a value gets its digest under that with its ciphertext, once
+//! the cluster's rules know how.
+
+use super::{
+    cipher::{Binding, Kind},
+    keyring::{Keyring, OpenError},
+    reseal_leases,
+    sealer::{ResealProgress, Sealer},
+    stored_keyring::{KEYRING_PLACE, SYSTEM_NAMESPACE},
+};
+use conclave_cluster::{
+    apply::{FETCH, WINDOW_MS},
+    command::{Command, Operation, Outcome, Precondition, SealedPart, Step},
+    model::{Sealed, SecretId, Token, ValueDigest, Version},
+    state::StateView,
+};
+use conclave_raft::node::Role;
+use std::{io, sync::Weak, time::Duration};
+use tokio::time::Instant;
+
+const LOG_TARGET: &str = "conclave::seal::reseal";
+
+/// Between two looks whether there is anything to do, and after a pass that failed.
+const PAUSE: Duration = Duration::from_secs(10);
+/// After so long a node that neither leads nor was asked begins as well.
+const OTHERS_WAIT: Duration = Duration::from_secs(120);
+/// Until a write that was sealed under the old term is in the log or never will be: apply refuses a
+/// proposal that is older than its window, and a node that has applied the new keyring has read it
+/// within seconds.
+const STRAGGLERS: Duration = Duration::from_millis(WINDOW_MS + 10_000);
+/// Bytes of one command; a single larger part goes alone.
+const COMMAND_BYTES: usize = 256 * 1024;
+/// Secrets read at once.
+pub(super) const PAGE: usize = 64;
+/// Commands for one secret in one pass; what is left then waits for the next.
+const TRIES: usize = 64;
+/// How long one command may take.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Re-seals whenever the keyring has a new term, until the sealer is dropped.
+pub async fn run(sealer: Weak<Sealer>) {
+    let mut asked = false;
+    let mut schedule: Option<Schedule> = None;
+    let mut pause = Duration::ZERO;
+    loop {
+        let Some(notice) = sealer.upgrade().map(|sealer| sealer.reseal_asked.clone()) else {
+            return;
+        };
+        tokio::select! {
+            () = notice.notified() => asked = true,
+            () = tokio::time::sleep(pause) => {}
+        }
+        pause = PAUSE;
+        let Some(sealer) = sealer.upgrade() else { return };
+        let Ok(keyring) = sealer.keyring() else { continue };
+        let replaces_digests = sealer.cluster.rules_in_force() >= FETCH;
+        let (newest, now) = (Newest::of(&keyring, replaces_digests), Instant::now());
+        let term = newest.term;
+        // Before the first rotation nothing can be under an older term.
+        if term == 1 {
+            continue;
+        }
+        let schedule = match &mut schedule {
+            Some(schedule) if schedule.newest == newest => schedule,
+            other => {
+                if other.as_ref().is_some_and(|before| before.newest.term == term) {
+                    // The rules were raised: digests are to be replaced that could not be before.
+                    progress(&sealer, term, |progress| progress.finished = false);
+                }
+                other.insert(Schedule::new(newest, now))
+            }
+        };
+        let leads = sealer.cluster.status().borrow().raft.role == Role::Leader;
+        match schedule.due() {
+            None => {
+                asked = false;
+                continue;
+            }
+            Some(_) if !(leads || asked || schedule.noticed + OTHERS_WAIT <= now) => continue,
+            Some(at) if at > now => {
+                pause = PAUSE.min(at - now);
+                continue;
+            }
+            Some(_) => {}
+        }
+        let found = pass(&sealer, &keyring, newest).await;
+        if let Err(error) = &found {
+            tracing::warn!(target: LOG_TARGET, %error, "re-sealing was interrupted and goes on later");
+        }
+        let was_finished = schedule.is_finished();
+        schedule.passed(found.ok(), Instant::now());
+        let is_finished = schedule.is_finished();
+        if is_finished != was_finished {
+            progress(&sealer, term, |progress| progress.finished = is_finished);
+        }
+        if is_finished && !was_finished {
+            tracing::info!(target: LOG_TARGET, key_term = term, "everything is sealed under the newest key term");
+        }
+        pause = Duration::ZERO;
+    }
+}
+
+/// What a pass found under an older term.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Found {
+    /// Parts that it replaced.
+    pub(super) resealed: u64,
+    /// Parts that it could not replace yet, because the secret kept changing.
+    pub(super) left: u64,
+    /// Parts that do not open: no pass will ever replace them.
+    pub(super) unopenable: u64,
+}
+
+/// What everything is to be under.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Newest {
+    /// The data keys' term.
+    term: u32,
+    /// The number of the key for digests; `None`: they stay as they are.
+    digest_key: Option<u32>,
+}
+
+impl Newest {
+    fn of(keyring: &Keyring, replaces_digests: bool) -> Self {
+        Self {
+            term: keyring.key_term(),
+            digest_key: replaces_digests.then(|| keyring.digest_key()),
+        }
+    }
+
+    fn replaces(&self, digest: &ValueDigest) -> bool {
+        self.digest_key.is_some_and(|key| digest.key < key)
+    }
+}
+
+/// When the next pass is due for the newest keys.
+struct Schedule {
+    newest: Newest,
+    noticed: Instant,
+    phase: Phase,
+}
+
+enum Phase {
+    /// No pass was clean yet.
+    Working { from: Instant },
+    /// A pass was clean; one more is due once nothing under an older term can be on its way.
+    LastLook { at: Instant },
+    /// That one was clean as well.
+    Done,
+}
+
+impl Schedule {
+    fn new(newest: Newest, now: Instant) -> Self {
+        Self {
+            newest,
+            noticed: now,
+            phase: Phase::Working { from: now },
+        }
+    }
+
+    /// When the next pass is due; `None`: never.
+    fn due(&self) -> Option<Instant> {
+        match self.phase {
+            Phase::Working { from: at } | Phase::LastLook { at } => Some(at),
+            Phase::Done => None,
+        }
+    }
+
+    fn is_finished(&self) -> bool {
+        !matches!(self.phase, Phase::Working { .. })
+    }
+
+    /// A pass ended now, with what it found; `None`: it was interrupted.
+    fn passed(&mut self, found: Option<Found>, now: Instant) {
+        self.phase = match (found, &self.phase) {
+            (None, Phase::Working { .. }) => Phase::Working { from: now + PAUSE },
+            (None, _) => Phase::LastLook { at: now + PAUSE },
+            (
+                Some(Found {
+                    resealed: 0, left: 0, ..
+                }),
+                Phase::Working { .. },
+            ) => Phase::LastLook { at: now + STRAGGLERS },
+            (
+                Some(Found {
+                    resealed: 0, left: 0, ..
+                }),
+                _,
+            ) => Phase::Done,
+            (Some(Found { left: 0, .. }), _) => Phase::Working { from: now },
+            (Some(_), _) => Phase::Working { from: now + PAUSE },
+        };
+    }
+}
+
+/// One look at every secret.
+async fn pass(sealer: &Sealer, keyring: &Keyring, newest: Newest) -> io::Result<Found> {
+    let term = newest.term;
+    progress(sealer, term, |progress| progress.secrets_seen = 0);
+    let (mut after, mut found) = (None, Found::default());
+    loop {
+        let page = sealer.cluster.view().secrets(after, PAGE)?;
+        let Some((last, _)) = page.last() else {
+            reseal_leases::pass(sealer, keyring, term, &mut found).await?;
+            return Ok(found);
+        };
+        after = Some(*last);
+        for (secret, _) in &page {
+            reseal_secret(sealer, keyring, newest, *secret, &mut found).await?;
+        }
+        progress(sealer, term, |progress| {
+            progress.secrets_seen += page.len() as u64
+        });
+        tokio::task::yield_now().await;
+    }
+}
+
+/// A secret's revision, and its sealed parts under older keys.
+struct Outdated {
+    revision: u64,
+    /// That of its sealed bytes, where they are bound to it.
+    sealed_revision: Option<u64>,
+    parts: Vec<OutdatedPart>,
+}
+
+struct OutdatedPart {
+    part: SealedPart,
+    sealed: Sealed,
+    /// A value's.
+    digest: Option<ValueDigest>,
+}
+
+async fn reseal_secret(
+    sealer: &Sealer,
+    keyring: &Keyring,
+    newest: Newest,
+    secret: SecretId,
+    found: &mut Found,
+) -> io::Result<()> {
+    let mut unopenable = Vec::new();
+    for _ in 0..TRIES {
+        check_unsealed(sealer)?;
+        let Some(outdated) = outdated_parts(&sealer.cluster.view(), newest, secret)? else {
+            return Ok(());
+        };
+        let Outdated {
+            revision,
+            sealed_revision,
+            mut parts,
+        } = outdated;
+        parts.retain(|outdated| !unopenable.contains(&outdated.part));
+        let (mut steps, mut bytes) = (Vec::new(), 0);
+        for outdated in parts {
+            let size_bytes = outdated.sealed.ciphertext.len();
+            if bytes > 0 && bytes + size_bytes > COMMAND_BYTES {
+                break;
+            }
+            let operation = match reseal_part(keyring, newest, (secret, sealed_revision), &outdated) {
+                Ok(operation) => operation,
+                Err(error) => {
+                    tracing::error!(target: LOG_TARGET, %secret, %error, "a stored ciphertext cannot be re-sealed");
+                    unopenable.push(outdated.part);
+                    found.unopenable += 1;
+                    continue;
+                }
+            };
+            bytes += size_bytes;
+            // Only the first step names the revision: the others follow it in one command.
+            let unchanged = Precondition::AtRevision { secret, revision };
+            steps.push(Step {
+                preconditions: if steps.is_empty() {
+                    vec![unchanged]
+                } else {
+                    Vec::new()
+                },
+                operation,
+                audit: None,
+            });
+        }
+        if steps.is_empty() {
+            return Ok(());
+        }
+        let count = steps.len() as u64;
+        if let Outcome::Done(_) = propose(sealer, steps).await? {
+            found.resealed += count;
+            progress(sealer, keyring.key_term(), |progress| {
+                progress.parts_resealed += count
+            });
+        }
+        tokio::time::sleep(pace(bytes, sealer.reseal_bytes_per_s)).await;
+    }
+    found.left += 1;
+    Ok(())
+}
+
+/// Whoever closes a node closes it for what is under way too.
+pub(super) fn check_unsealed(sealer: &Sealer) -> io::Result<()> {
+    sealer.keyring().map(drop).map_err(io::Error::other)
+}
+
+/// Answers once this node has applied it.
+pub(super) async fn propose(sealer: &Sealer, steps: Vec<Step>) -> io::Result<Outcome> {
+    let command = Command {
+        guards: Vec::new(),
+        steps,
+    };
+    let deadline = Instant::now() + PATIENCE;
+    let answer = sealer.cluster.propose(command, deadline).await;
+    let answer = answer.map_err(io::Error::other)?;
+    if !sealer.cluster.wait_applied(answer.index, deadline).await {
+        return Err(io::Error::other("the answer was not applied here in time"));
+    }
+    Ok(answer.outcome)
+}
+
+/// Opens a part and seals it again. The digest must be the value's: a value that was put in another's
+/// place is not carried on.
+fn reseal_part(
+    keyring: &Keyring,
+    newest: Newest,
+    (secret, sealed_revision): (SecretId, Option<u64>),
+    outdated: &OutdatedPart,
+) -> Result<Operation, OpenError> {
+    let binding = Binding {
+        secret,
+        kind: kind(outdated.part),
+        sealed_revision,
+    };
+    let plaintext = keyring.open(&binding, &outdated.sealed)?;
+    if let Some(digest) = &outdated.digest {
+        keyring.check_digest(secret, &plaintext, digest)?;
+    }
+    let resulting = Binding {
+        sealed_revision: sealed_revision.map(|revision| revision + 1),
+        ..binding
+    };
+    let replacement = keyring.seal(&resulting, &plaintext);
+    Ok(match (outdated.part, &outdated.digest) {
+        (SealedPart::Value(version), Some(digest)) if newest.replaces(digest) => Operation::ResealValue {
+            secret,
+            version,
+            replacement,
+            digest: keyring.digest(secret, &plaintext),
+        },
+        (part, _) => Operation::Reseal {
+            secret,
+            part,
+            replacement,
+        },
+    })
+}
+
+/// What of a secret lies under older keys; `None` when nothing does.
+fn outdated_parts(view: &StateView, newest: Newest, secret: SecretId) -> io::Result<Option<Outdated>> {
+    let Some(found) = view.secret_view(&secret)? else {
+        return Ok(None);
+    };
+    let mut parts = Vec::new();
+    let mut look = |part: SealedPart, sealed: Option<Sealed>, digest: Option<ValueDigest>| {
+        let has_old_digest = digest.is_some_and(|digest| newest.replaces(&digest));
+        let outdated = sealed.filter(|sealed| has_old_digest || sealed.key_term < newest.term);
+        parts.extend(outdated.map(|sealed| OutdatedPart { part, sealed, digest }));
+    };
+    let value_of = |number: Version| -> io::Result<_> {
+        let digest = view.version(&secret, number)?.and_then(|version| version.digest);
+        Ok((view.sealed_value(&secret, number)?, digest))
+    };
+    if let Some(place) = found.place.filter(|place| place.namespace == SYSTEM_NAMESPACE) {
+        // All that is sealed there lies in the value. The keyring has rules of its own, and much lies in clear.
+        if let Some(active) = found.active.filter(|_| place != KEYRING_PLACE) {
+            let (value, digest) = value_of(active)?;
+            look(
+                SealedPart::Value(active),
+                value.filter(|value| value.key_term != Sealed::nothing().key_term),
+                digest,
+            );
+        }
+        // Signatures of checkpoints alone are sealed there as what decides no rights.
+        let decides_rights = place.store != Token::AUDIT_SIGNATURES;
+        return Ok((!parts.is_empty()).then_some(Outdated {
+            revision: found.revision,
+            sealed_revision: decides_rights.then_some(found.sealed_revision),
+            parts,
+        }));
+    }
+    look(SealedPart::Name, Some(found.name), None);
+    look(SealedPart::Metadata, found.metadata, None);
+    for version in found.versions {
+        let number = version.version;
+        look(SealedPart::VersionMetadata(number), version.metadata, None);
+        let (value, digest) = value_of(number)?;
+        look(SealedPart::Value(number), value, digest);
+    }
+    Ok((!parts.is_empty()).then_some(Outdated {
+        revision: found.revision,
+        sealed_revision: None,
+        parts,
+    }))
+}
+
+fn kind(part: SealedPart) -> Kind {
+    match part {
+        SealedPart::Name => Kind::Name,
+        SealedPart::Metadata => Kind::Metadata,
+        SealedPart::Value(_) => Kind::Value,
+        SealedPart::VersionMetadata(_) => Kind::VersionMetadata,
+    }
+}
+
+pub(super) fn pace(bytes: usize, bytes_per_s: u64) -> Duration {
+    Duration::from_secs_f64(bytes as f64 / bytes_per_s.max(1) as f64).min(PATIENCE)
+}
+
+/// Shows how far this node is.
+pub(super) fn progress(sealer: &Sealer, key_term: u32, change: impl FnOnce(&mut ResealProgress)) {
+    sealer.status.send_modify(|status| {
+        let fresh = ResealProgress {
+            key_term,
+            secrets_seen: 0,
+            parts_resealed: 0,
+            finished: false,
+        };
+        let mut progress = status
+            .reseal
+            .filter(|progress| progress.key_term == key_term)
+            .unwrap_or(fresh);
+        change(&mut progress);
+        status.reseal = Some(progress);
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_types::plaintext::Plaintext;
+
+    const NEWEST: Newest = Newest {
+        term: 2,
+        digest_key: None,
+    };
+    const CLEAN: Found = Found {
+        resealed: 0,
+        left: 0,
+        unopenable: 0,
+    };
+
+    #[test]
+    fn one_clean_pass_finishes_and_nothing_is_waited_for() {
+        let began = Instant::now();
+        let mut schedule = Schedule::new(NEWEST, began);
+        assert_eq!(schedule.due(), Some(began));
+        let replaced = Found { resealed: 2, ..CLEAN };
+        schedule.passed(Some(replaced), began);
+        assert_eq!((schedule.due(), schedule.is_finished()), (Some(began), false));
+        schedule.passed(Some(CLEAN), began);
+        assert!(schedule.is_finished());
+    }
+
+    #[test]
+    fn what_was_sealed_behind_the_clean_pass_is_looked_for_until_none_can_come() {
+        let mut now = Instant::now();
+        let mut schedule = Schedule::new(NEWEST, now);
+        schedule.passed(Some(CLEAN), now);
+        assert_eq!(schedule.due(), Some(now + STRAGGLERS));
+        assert!(STRAGGLERS > Duration::from_millis(WINDOW_MS));
+        // An interruption delays that look and does not replace it.
+        now += STRAGGLERS;
+        schedule.passed(None, now);
+        assert_eq!(schedule.due(), Some(now + PAUSE));
+        // A straggler begins it all anew.
+        now += PAUSE;
+        schedule.passed(Some(Found { resealed: 1, ..CLEAN }), now);
+        assert_eq!((schedule.due(), schedule.is_finished()), (Some(now), false));
+        schedule.passed(Some(CLEAN), now);
+        assert_eq!(schedule.due(), Some(now + STRAGGLERS));
+        schedule.passed(Some(CLEAN), now + STRAGGLERS);
+        assert_eq!((schedule.due(), schedule.is_finished()), (None, true));
+    }
+
+    #[test]
+    fn what_cannot_be_replaced_is_not_tried_again_and_again() {
+        let now = Instant::now();
+        let mut schedule = Schedule::new(NEWEST, now);
+        schedule.passed(Some(Found { left: 1, ..CLEAN }), now);
+        assert_eq!(schedule.due(), Some(now + PAUSE));
+        schedule.passed(None, now + PAUSE);
+        assert_eq!(schedule.due(), Some(now + 2 * PAUSE));
+        let unopenable = Found {
+            unopenable: 1,
+            ..CLEAN
+        };
+        schedule.passed(Some(unopenable), now + 2 * PAUSE);
+        assert!(schedule.is_finished(), "no pass will ever open it");
+    }
+
+    #[test]
+    fn a_value_in_another_s_place_is_not_carried_on() {
+        let (old, secret) = (Keyring::generate(), SecretId([1; 16]));
+        let new = old.with_next_term();
+        let (one, one_digest) = old.seal_value(secret, &Plaintext::new(b"one".to_vec()));
+        let (_, two_digest) = old.seal_value(secret, &Plaintext::new(b"two".to_vec()));
+        let outdated = |digest| OutdatedPart {
+            part: SealedPart::Value(Version::FIRST),
+            sealed: one.clone(),
+            digest: Some(digest),
+        };
+        let reseal = |digest| reseal_part(&new, NEWEST, (secret, None), &outdated(digest));
+        let Ok(Operation::Reseal {
+            replacement: resealed,
+            ..
+        }) = reseal(one_digest)
+        else {
+            panic!("it has its digest")
+        };
+        assert_eq!(resealed.key_term, 2);
+        assert!(new.open_value(secret, &resealed, &one_digest).is_ok());
+        assert_eq!(reseal(two_digest).err(), Some(OpenError::WrongDigest));
+    }
+
+    #[test]
+    fn what_decides_rights_opens_at_the_revision_that_results() {
+        let (old, secret) = (Keyring::generate(), SecretId([1; 16]));
+        let new = old.with_next_term();
+        let (sealed, digest) = old.seal_record(secret, 7, b"policy");
+        let outdated = OutdatedPart {
+            part: SealedPart::Value(Version::FIRST),
+            sealed,
+            digest: Some(digest),
+        };
+        let reseal = |sealed_revision| reseal_part(&new, NEWEST, (secret, sealed_revision), &outdated);
+        let Ok(Operation::Reseal { replacement, .. }) = reseal(Some(7)) else {
+            panic!("it is the present one")
+        };
+        let opens_at = |revision| new.open_record(secret, revision, &replacement, &digest).is_ok();
+        assert!(opens_at(8) && !opens_at(7) && !opens_at(9));
+        // An old one that somebody put back.
+        assert!(reseal(Some(8)).is_err() && reseal(None).is_err());
+    }
+
+    #[test]
+    fn after_a_leak_a_value_gets_another_digest_once_the_rules_know_how() {
+        let (leaked, secret) = (Keyring::generate(), SecretId([1; 16]));
+        let new = leaked.with_keys_replaced();
+        let (sealed, digest) = leaked.seal_value(secret, &Plaintext::new(b"one".to_vec()));
+        let outdated = OutdatedPart {
+            part: SealedPart::Value(Version::FIRST),
+            sealed,
+            digest: Some(digest),
+        };
+        let resealed = |replaces_digests| {
+            let newest = Newest::of(&new, replaces_digests);
+            assert_eq!(newest.replaces(&digest), replaces_digests);
+            reseal_part(&new, newest, (secret, None), &outdated)
+        };
+        assert!(matches!(resealed(false), Ok(Operation::Reseal { .. })));
+        let Ok(Operation::ResealValue {
+            replacement,
+            digest: after,
+            ..
+        }) = resealed(true)
+        else {
+            panic!("the digest is replaced")
+        };
+        assert!(after == new.digest(secret, b"one") && after.key != digest.key);
+        assert!(new.open_value(secret, &replacement, &after).is_ok());
+        assert!(!Newest::of(&new, true).replaces(&after));
+    }
+}

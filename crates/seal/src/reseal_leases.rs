@@ -1,0 +1,73 @@
+//! Re-sealing what leases hold. It has no revision but its own, and no digest; what ended goes by itself.
+
+use super::{
+    keyring::Keyring,
+    reseal::{Found, PAGE, check_unsealed, pace, progress, propose},
+    sealer::Sealer,
+};
+use conclave_cluster::command::{LeaseView, Operation, Outcome, Refusal, Step};
+use futures::future::try_join_all;
+use std::io;
+
+const LOG_TARGET: &str = "conclave::seal::reseal_leases";
+
+/// One look at every lease. Those of a page are written at once, each by itself: any of them may end meanwhile.
+pub(super) async fn pass(sealer: &Sealer, keyring: &Keyring, term: u32, found: &mut Found) -> io::Result<()> {
+    let mut after = None;
+    loop {
+        check_unsealed(sealer)?;
+        let page = sealer.cluster.view().leases(after, PAGE)?;
+        let Some(last) = page.last() else {
+            return Ok(());
+        };
+        after = Some(last.lease);
+        let (mut refills, mut bytes) = (Vec::new(), 0);
+        for lease in page.iter().filter(|lease| is_outdated(lease, term)) {
+            match refill(keyring, lease) {
+                Some(operation) => refills.push(propose(sealer, vec![step(operation)])),
+                None => found.unopenable += 1,
+            }
+            bytes += lease.content.ciphertext.len();
+        }
+        let mut resealed = 0;
+        for outcome in try_join_all(refills).await? {
+            match outcome {
+                Outcome::Done(_) => resealed += 1,
+                Outcome::Refused {
+                    refusal: Refusal::LeaseEnded { .. },
+                    ..
+                } => {}
+                Outcome::Refused { .. } => found.left += 1,
+            }
+        }
+        found.resealed += resealed;
+        progress(sealer, term, |progress| progress.parts_resealed += resealed);
+        tokio::time::sleep(pace(bytes, sealer.reseal_bytes_per_s)).await;
+    }
+}
+
+fn is_outdated(lease: &LeaseView, term: u32) -> bool {
+    lease.is_living && lease.content.key_term < term
+}
+
+/// The same content under the newest term. `None`: it does not open.
+fn refill(keyring: &Keyring, lease: &LeaseView) -> Option<Operation> {
+    let id = lease.lease;
+    let content = keyring.open_lease(id.0, lease.store, &lease.content);
+    let content = content.inspect_err(
+        |error| tracing::error!(target: LOG_TARGET, lease = %id, %error, "what a lease holds does not open"),
+    );
+    Some(Operation::Refill {
+        lease: id,
+        content: keyring.seal_lease(id.0, lease.store, &content.ok()?),
+        at_revision: lease.revision,
+    })
+}
+
+fn step(operation: Operation) -> Step {
+    Step {
+        preconditions: Vec::new(),
+        operation,
+        audit: None,
+    }
+}

@@ -1,0 +1,149 @@
+//! Shares that people enter one after another, each perhaps from elsewhere.
+
+use super::{DealtKey, Share, ShareError, Sharing};
+use crate::Key;
+use conclave_types::{name::Uuid, random::random_bytes};
+use std::{mem, net::IpAddr};
+
+/// How far entering shares is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Gathering {
+    /// Names this attempt; empty before the first share where nobody has to begin one.
+    pub nonce: String,
+    /// How the key was dealt.
+    pub sharing: Sharing,
+    /// Different shares that came in.
+    pub progress: u8,
+}
+
+/// The right shares of one key that came in.
+pub struct Entering {
+    nonce: String,
+    key: DealtKey,
+    entered: Vec<(Share, IpAddr)>,
+}
+
+impl Entering {
+    /// None yet.
+    pub fn of(key: DealtKey) -> Self {
+        Self {
+            nonce: nonce(),
+            key,
+            entered: Vec::new(),
+        }
+    }
+
+    /// Whose shares are entered.
+    pub fn key(&self) -> &DealtKey {
+        &self.key
+    }
+
+    /// Names this attempt.
+    pub fn nonce(&self) -> &str {
+        &self.nonce
+    }
+
+    /// How far it is.
+    pub fn gathering(&self) -> Gathering {
+        Gathering {
+            nonce: self.nonce.clone(),
+            sharing: self.key.sharing(),
+            progress: self.entered.len() as u8,
+        }
+    }
+
+    /// Goes on only for whoever means this attempt.
+    pub fn check_nonce(&self, nonce: &str) -> Result<(), ShareError> {
+        if nonce == self.nonce {
+            return Ok(());
+        }
+        Err(ShareError::Nonce {
+            present: self.nonce.clone(),
+        })
+    }
+
+    /// Takes a share. With the last that is needed they are the key, and are forgotten.
+    pub fn enter(&mut self, share: Share, from: IpAddr) -> Result<Option<Key>, ShareError> {
+        if !self.key.has(&share) {
+            return Err(ShareError::WrongShare);
+        }
+        let is_same = |(entered, _): &(Share, IpAddr)| entered.number() == share.number();
+        if self.entered.iter().any(is_same) {
+            return Err(ShareError::SameShare);
+        }
+        self.entered.push((share, from));
+        if self.entered.len() < usize::from(self.key.sharing().threshold()) {
+            return Ok(None);
+        }
+        let shares: Vec<Share> = mem::take(&mut self.entered)
+            .into_iter()
+            .map(|(share, _)| share)
+            .collect();
+        let key = self.key.combine(&shares);
+        key.map(Some).ok_or(ShareError::WrongShare)
+    }
+
+    /// Forgets what came from an address.
+    pub fn forget_from(&mut self, from: IpAddr) {
+        self.entered.retain(|(_, entered_from)| *entered_from != from);
+    }
+
+    /// Begins anew, as another attempt.
+    pub fn restart(&mut self) {
+        self.entered.clear();
+        self.nonce = nonce();
+    }
+}
+
+fn nonce() -> String {
+    Uuid::of_random(random_bytes()).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::Ipv4Addr;
+
+    const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+
+    fn again(share: &Share) -> Share {
+        Share::read(share.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn progress_has_right_and_different_shares_only() {
+        let sharing = Sharing::new(4, 3).unwrap();
+        let (dealt, key, shares) = DealtKey::deal(sharing);
+        let (_, _, foreign) = DealtKey::deal(sharing);
+        let mut entering = Entering::of(dealt);
+        let nonce = entering.nonce().to_owned();
+        for (share, progress, refusal) in [
+            (&shares[0], 1, None),
+            (&shares[0], 1, Some("entered already")),
+            (&foreign[1], 1, Some("no share of the present")),
+            (&shares[3], 2, None),
+        ] {
+            let entered = entering.enter(again(share), HERE);
+            let refused = entered.err().map(|error| error.to_string());
+            assert_eq!(refused.is_some(), refusal.is_some(), "{refused:?}");
+            assert!(refused.unwrap_or_default().contains(refusal.unwrap_or_default()));
+            let gathering = entering.gathering();
+            assert_eq!((gathering.progress, gathering.nonce), (progress, nonce.clone()));
+        }
+        let complete = entering.enter(again(&shares[2]), HERE).ok().flatten();
+        assert!(complete.is_some_and(|complete| complete == key));
+        assert_eq!(entering.gathering().progress, 0, "nothing of them stays");
+    }
+
+    #[test]
+    fn who_resets_takes_back_the_own_shares_alone() {
+        let (dealt, _, shares) = DealtKey::deal(Sharing::new(3, 3).unwrap());
+        let mut entering = Entering::of(dealt);
+        for (share, from) in shares.into_iter().zip([HERE, ELSEWHERE]) {
+            assert!(entering.enter(share, from).is_ok());
+        }
+        entering.forget_from(HERE);
+        assert_eq!(entering.gathering().progress, 1);
+    }
+}

@@ -1,0 +1,156 @@
+//! Shamir's scheme over GF(2^8), for each byte of a key by itself, with the field and the form of Vault's shares.
+//!
+//! A byte of the key is the value at 0 of a polynomial whose other coefficients are random, all 256 values alike; a share is
+//! its value at the share's number. So any `threshold` shares give the key, and fewer fit every key equally well.
+//!
+//! No secret byte decides about a branch or a place in memory, so that the time says nothing of it.
+
+use super::{Share, Sharing};
+use crate::Key;
+use zeroize::Zeroizing;
+
+/// Deals a key.
+pub fn split(key: &Key, sharing: Sharing) -> Vec<Share> {
+    let coefficients: Vec<Key> = (1..sharing.threshold()).map(|_| Key::random()).collect();
+    split_by(key, &coefficients, sharing.shares())
+}
+
+/// `coefficients`: those of x, x² and so on, for all bytes of the key.
+fn split_by(key: &Key, coefficients: &[Key], shares: u8) -> Vec<Share> {
+    let share = |number| {
+        let mut value = Zeroizing::new([0; 32]);
+        for coefficient in coefficients.iter().rev().chain([key]) {
+            for (byte, coefficient) in value.iter_mut().zip(coefficient.as_bytes()) {
+                *byte = times(*byte, number) ^ coefficient;
+            }
+        }
+        Share::new(number, &value)
+    };
+    (1..=shares).map(share).collect()
+}
+
+/// What so many shares come to: the key, if they are as many of its shares as are needed. No two may have one number.
+pub fn combine(shares: &[Share]) -> Key {
+    let mut key = Zeroizing::new([0; 32]);
+    for share in shares {
+        let others = shares
+            .iter()
+            .map(Share::number)
+            .filter(|other| *other != share.number());
+        let (above, below) = others.fold((1, 1), |(above, below), other| {
+            (times(above, other), times(below, other ^ share.number()))
+        });
+        let weight = times(above, inverse(below));
+        for (byte, value) in key.iter_mut().zip(share.value()) {
+            *byte ^= times(*value, weight);
+        }
+    }
+    Key::from(*key)
+}
+
+/// The product modulo x^8 + x^4 + x^3 + x + 1.
+fn times(one: u8, other: u8) -> u8 {
+    let all_bits_if = |bit: u8| (bit & 1).wrapping_neg();
+    (0..8).rev().fold(0, |product: u8, bit| {
+        let doubled = (product << 1) ^ (all_bits_if(product >> 7) & 0x1b);
+        doubled ^ (all_bits_if(other >> bit) & one)
+    })
+}
+
+/// The 254th power: the inverse, and 0 for 0.
+fn inverse(of: u8) -> u8 {
+    let (mut power, mut product) = (of, 1);
+    for _ in 0..7 {
+        power = times(power, power);
+        product = times(product, power);
+    }
+    product
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden::golden;
+    use proptest::{prelude::*, sample::subsequence};
+
+    #[test]
+    fn the_field_is_the_published_one() {
+        // FIPS 197, sections 4.2 and 4.2.1.
+        assert_eq!((times(0x57, 0x83), times(0x57, 0x13)), (0xc1, 0xfe));
+        for number in 1..=255 {
+            assert_eq!(times(number, inverse(number)), 1);
+        }
+    }
+
+    #[test]
+    fn keys_are_dealt_as_they_always_were() {
+        let coefficients = [[0x66; 32], [0x77; 32]].map(Key::from);
+        let shares = split_by(&Key::from([0x55; 32]), &coefficients, 5);
+        let written: Vec<u8> = shares.iter().flat_map(|share| *share.as_bytes()).collect();
+        assert_eq!(written, golden("shares"));
+    }
+
+    fn dealt() -> impl Strategy<Value = (Vec<[u8; 32]>, u8)> {
+        prop::collection::vec(any::<[u8; 32]>(), 1..=12).prop_flat_map(|polynomial| {
+            let threshold = polynomial.len() as u8;
+            (Just(polynomial), threshold..=threshold.saturating_add(20))
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn any_threshold_of_the_shares_gives_the_key(
+            ((polynomial, shares), chosen) in dealt().prop_flat_map(|(polynomial, shares)| {
+                let numbers: Vec<usize> = (0..usize::from(shares)).collect();
+                let chosen = subsequence(numbers, polynomial.len()).prop_shuffle();
+                (Just((polynomial, shares)), chosen)
+            })
+        ) {
+            let polynomial: Vec<Key> = polynomial.into_iter().map(Key::from).collect();
+            let (key, coefficients) = polynomial.split_first().unwrap();
+            let all = split_by(key, coefficients, shares);
+            let some: Vec<Share> = chosen.iter().map(|at| Share::read(all[*at].as_bytes()).unwrap()).collect();
+            prop_assert!(combine(&some) == *key);
+        }
+
+        /// Fewer say nothing: whatever key somebody guesses, there is a polynomial by which it has the same shares.
+        #[test]
+        fn fewer_shares_fit_every_key(
+            polynomial in prop::collection::vec(any::<[u8; 32]>(), 2..=8),
+            guessed: [u8; 32],
+        ) {
+            let polynomial: Vec<Key> = polynomial.into_iter().map(Key::from).collect();
+            let (key, coefficients) = polynomial.split_first().unwrap();
+            let known = split_by(key, coefficients, coefficients.len() as u8);
+            prop_assume!(*key.as_bytes() != guessed);
+            let needs_no_more = *polynomial.last().unwrap().as_bytes() == [0; 32];
+            prop_assert_eq!(combine(&known) == *key, needs_no_more);
+            // One more point, at 0, is what the guess says; the polynomial through all of them is found at the next number.
+            let next = polynomial.len() as u8;
+            let missing = through(&known, &guessed, next);
+            let mut all = known;
+            all.push(missing);
+            prop_assert!(*combine(&all).as_bytes() == guessed);
+        }
+    }
+
+    /// The value at `number` of the polynomial that has the shares' values, and this one at 0.
+    fn through(shares: &[Share], at_zero: &[u8; 32], number: u8) -> Share {
+        let points: Vec<(u8, &[u8])> = shares
+            .iter()
+            .map(|share| (share.number(), share.value()))
+            .chain([(0, &at_zero[..])])
+            .collect();
+        let mut value = [0; 32];
+        for (at, values) in &points {
+            let others = points.iter().map(|(other, _)| *other).filter(|other| other != at);
+            let weight = others.fold(1, |weight, other| {
+                times(weight, times(number ^ other, inverse(at ^ other)))
+            });
+            for (byte, known) in value.iter_mut().zip(*values) {
+                *byte ^= times(*known, weight);
+            }
+        }
+        Share::new(number, &value)
+    }
+}

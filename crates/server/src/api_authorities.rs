@@ -1,0 +1,93 @@
+//! By what clients know this cluster's nodes: the authorities behind the API's certificates. Machines that join keep them,
+//! and take up new ones before these are needed.
+
+use conclave_config::TlsSection;
+use conclave_files::pem;
+use conclave_pki::certificate_pem;
+use rustls_pki_types::CertificateDer;
+use std::path::PathBuf;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// Reads them from the files that the node's own certificates are in.
+pub struct ApiAuthorities {
+    certificate: PathBuf,
+    node_authority: PathBuf,
+}
+
+impl ApiAuthorities {
+    /// Of these files.
+    pub fn new(files: &TlsSection) -> Self {
+        Self {
+            certificate: files.api_certificate.clone(),
+            node_authority: files.node_authority.clone(),
+        }
+    }
+
+    /// By PEM: the node CA with all of its bundle, if it signed the API's certificate; else what ends the API's own chain.
+    /// `None`: another authority signed it, and clients were told which by whoever runs it.
+    ///
+    /// The files are short, and read at each call: so what was replaced counts without a reload.
+    pub fn by_pem(&self) -> Option<String> {
+        let chain = pem::certificates(&self.certificate).ok()?;
+        let last = chain.last()?;
+        let nodes = pem::certificates(&self.node_authority).unwrap_or_default();
+        let found = if nodes
+            .iter()
+            .any(|authority| signed(authority, last) || authority == last)
+        {
+            nodes
+        } else if chain.len() > 1 && signed(last, last) {
+            vec![last.clone()]
+        } else {
+            return None;
+        };
+        Some(found.iter().map(|found| certificate_pem(found)).collect())
+    }
+}
+
+fn signed(authority: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {
+    let parsed = |der| X509Certificate::from_der(der).map(|(_, parsed)| parsed);
+    let (Ok(authority), Ok(certificate)) = (parsed(authority), parsed(certificate)) else {
+        return false;
+    };
+    certificate.issuer().as_raw() == authority.subject().as_raw()
+        && certificate.verify_signature(Some(authority.public_key())).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_pki::{Authority, AuthorityKind, Validity};
+    use std::fs;
+
+    #[test]
+    fn clients_are_told_the_whole_bundle_that_the_apis_certificate_is_of_and_no_other() {
+        let folder = tempfile::tempdir().unwrap();
+        let (certificate, node_authority) = (folder.path().join("api.pem"), folder.path().join("ca.pem"));
+        let make = |name| Authority::generate(AuthorityKind::Nodes, name, Validity::days(2)).unwrap();
+        let (old, new, other) = (make("old"), make("new"), make("other"));
+        let issue = |authority: &Authority| {
+            let hosts = ["localhost".to_owned()];
+            authority
+                .issue_api_server(&hosts, Validity::days(1))
+                .unwrap()
+                .certificate_pem
+        };
+        let bundle = format!("{}{}", old.certificate_pem(), new.certificate_pem());
+        fs::write(&node_authority, format!("a remark\n{bundle}")).unwrap();
+        let authorities = ApiAuthorities {
+            certificate: certificate.clone(),
+            node_authority,
+        };
+        let told = |api: String| {
+            fs::write(&certificate, api).unwrap();
+            authorities.by_pem().map(|pem| pem.replace('\r', ""))
+        };
+        let bundle = bundle.replace('\r', "");
+        assert_eq!(told(issue(&old)).as_deref(), Some(&*bundle));
+        assert_eq!(told(issue(&new)).as_deref(), Some(&*bundle));
+        assert_eq!(told(issue(&other)), None);
+        let chain = format!("{}{}", issue(&other), other.certificate_pem());
+        assert_eq!(told(chain), Some(other.certificate_pem().replace('\r', "")));
+    }
+}

@@ -1,0 +1,334 @@
+//! A request, from its first byte until its answer was sent: what is known of it before anybody asks what it wants. It
+//! rides in the request's extensions.
+//!
+//! Its body does not go through the router, but waits here, for two reasons. Whoever reads it is held to the limits and
+//! leaves no copy; and what nobody read can be read away once the answer is there.
+
+use super::{
+    entrance::{Refused, Verdict},
+    large_answers::NoRoom,
+    slots::Slot,
+};
+use axum::{body::Body, http::Extensions};
+use bytes::{Buf, Bytes};
+use conclave_cluster::model::Action;
+use conclave_identity::ConnectionIdentity;
+use http_body_util::BodyExt;
+use hyper::{HeaderMap, body::Body as _, header::EXPECT};
+use std::{
+    future::poll_fn,
+    mem,
+    pin::{Pin, pin},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
+    time::Duration,
+};
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+/// So much of a body that nobody wants is read away, within so long.
+const DISCARDED_BYTES: usize = 16 * 1024;
+const DISCARD_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// One request.
+pub struct Arrival {
+    /// The connection that it came by.
+    pub connection: Arc<ConnectionIdentity>,
+    /// Its id: in the answer, in logs, in the sealed audit record.
+    pub request_id: Arc<str>,
+    /// What the entrance says of it.
+    entrance: Verdict,
+    /// Whether it sends its body only when it is told to go on.
+    asks_first: bool,
+    /// Whether it waits for its body: then nothing was begun yet.
+    is_reading: AtomicBool,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// What is not read of it.
+    body: Option<Body>,
+    /// Its slot, once it was admitted.
+    slot: Option<Slot>,
+    asked: Asked,
+}
+
+/// What is asked, as far as that is known from the route.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Asked {
+    /// The API's name.
+    pub api: &'static str,
+    /// As what the metrics count it.
+    pub counted: Option<&'static str>,
+    /// As what the audit records it.
+    pub action: Option<Action>,
+}
+
+/// Why a body was not read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum BodyError {
+    #[error(
+        "the request body has more than {limit_bytes} bytes; a secret's value must also fit limits.value_bytes"
+    )]
+    TooLarge { limit_bytes: usize },
+    #[error("the request body was not sent within {limit_ms} ms")]
+    TooSlow { limit_ms: u64 },
+    #[error("the request body could not be read")]
+    Broken,
+}
+
+impl Arrival {
+    pub(super) fn new(
+        connection: Arc<ConnectionIdentity>,
+        entrance: Verdict,
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            connection,
+            request_id: new_request_id(),
+            entrance,
+            asks_first: headers.contains_key(EXPECT),
+            is_reading: AtomicBool::new(false),
+            state: Mutex::new(State {
+                body: Some(body),
+                slot: None,
+                asked: Asked::UNKNOWN,
+            }),
+        })
+    }
+
+    /// That of a request with these extensions.
+    pub fn of(extensions: &Extensions) -> &Arc<Self> {
+        extensions.get().expect("the server gives each request its own")
+    }
+
+    /// Whether it may come in; `by_any_name`: also if it asks for a host that is none of this node's.
+    pub fn enter(&self, by_any_name: bool) -> Result<(), Refused> {
+        if by_any_name {
+            self.entrance.page
+        } else {
+            self.entrance.host.and(self.entrance.page)
+        }
+    }
+
+    /// Says what is asked.
+    pub fn asks(&self, asked: Asked) {
+        self.state().asked = asked;
+    }
+
+    /// Says as what it is counted, unless its route has done so.
+    pub fn count_as(&self, counted: &'static str) {
+        self.state().asked.counted.get_or_insert(counted);
+    }
+
+    /// What is asked.
+    pub fn asked(&self) -> Asked {
+        self.state().asked
+    }
+
+    /// Keeps the slot until the answer was sent.
+    pub fn keep(&self, slot: Slot) {
+        self.state().slot = Some(slot);
+    }
+
+    /// Makes room for an answer of so many bytes, until it was sent.
+    pub fn make_room(&self, answer_bytes: usize) -> Result<(), NoRoom> {
+        match &mut self.state().slot {
+            Some(slot) => slot.make_room(answer_bytes),
+            None => Ok(()),
+        }
+    }
+
+    /// Gives the slot back before the answer was sent.
+    pub(super) fn give_back(&self) {
+        self.state().slot = None;
+    }
+
+    pub(super) fn is_reading(&self) -> bool {
+        self.is_reading.load(Ordering::Relaxed)
+    }
+
+    /// Reads the body whole, within these limits of bytes and time. Once: afterwards there is none.
+    pub async fn read_body(
+        &self,
+        limit_bytes: usize,
+        limit_ms: u64,
+    ) -> Result<Zeroizing<Vec<u8>>, BodyError> {
+        let Some(mut body) = self.take_body() else {
+            return Ok(Zeroizing::default());
+        };
+        let read = {
+            let mut reading = pin!(read_whole(&mut body, limit_bytes));
+            self.is_reading.store(true, Ordering::Relaxed);
+            let read = match twice(reading.as_mut()).await {
+                Some(read) => Ok(read),
+                None => timeout(Duration::from_millis(limit_ms), reading).await,
+            };
+            self.is_reading.store(false, Ordering::Relaxed);
+            read.unwrap_or(Err(BodyError::TooSlow { limit_ms }))
+        };
+        if read.is_err() {
+            self.state().body = Some(body);
+        }
+        read
+    }
+
+    /// Reads away what is left of a small body, so that whoever was refused unread hears why: with the
+    /// rest unread, HTTP/1 closes the connection, and HTTP/2 resets the stream and after about a
+    /// thousand of those closes the connection too.
+    ///
+    /// Returns false if the client may still be sending.
+    pub(super) async fn discard_body(&self) -> bool {
+        let Some(mut body) = self.take_body().filter(|body| !body.is_end_stream()) else {
+            return true;
+        };
+        // Whoever asks first has sent nothing, and is not to be told to go on.
+        if self.asks_first || body.size_hint().lower() > DISCARDED_BYTES as u64 {
+            return false;
+        }
+        let reading = async {
+            let mut left_bytes = DISCARDED_BYTES;
+            while let Some(Ok(frame)) = body.frame().await {
+                let bytes = frame.data_ref().map_or(0, Bytes::len);
+                let Some(left) = left_bytes.checked_sub(bytes) else {
+                    return false;
+                };
+                left_bytes = left;
+            }
+            true
+        };
+        // On the heap: almost every body was read.
+        Box::pin(timeout(DISCARD_TIMEOUT, reading)).await.unwrap_or(false)
+    }
+
+    fn take_body(&self) -> Option<Body> {
+        self.state().body.take()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Asked {
+    /// What nobody answered.
+    pub(super) const UNKNOWN: Self = Self {
+        api: "unknown",
+        counted: Some("unknown"),
+        action: None,
+    };
+
+    /// As what the metrics count it.
+    pub(super) fn label(self) -> &'static str {
+        self.counted.unwrap_or("none")
+    }
+}
+
+/// Looks at it twice. The connection gives a body only once it was asked for, also one that has come already: no timer is
+/// worth setting for that.
+async fn twice<F: Future>(mut reading: Pin<&mut F>) -> Option<F::Output> {
+    let mut is_first = true;
+    poll_fn(|context| match reading.as_mut().poll(context) {
+        Poll::Ready(read) => Poll::Ready(Some(read)),
+        Poll::Pending if mem::take(&mut is_first) => {
+            context.waker().wake_by_ref();
+            Poll::Pending
+        }
+        Poll::Pending => Poll::Ready(None),
+    })
+    .await
+}
+
+async fn read_whole(body: &mut Body, limit_bytes: usize) -> Result<Zeroizing<Vec<u8>>, BodyError> {
+    let expected = body.size_hint();
+    if expected.lower() > limit_bytes as u64 {
+        return Err(BodyError::TooLarge { limit_bytes });
+    }
+    // Of the announced size where that is known, so that the buffer never moves and leaves no
+    // copy behind.
+    let capacity = expected.exact().map_or(4096, |bytes| bytes as usize);
+    let mut whole = Zeroizing::new(Vec::with_capacity(capacity));
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|_| BodyError::Broken)?;
+        let Ok(mut data) = frame.into_data() else { continue };
+        if whole.len() + data.remaining() > limit_bytes {
+            return Err(BodyError::TooLarge { limit_bytes });
+        }
+        append(&mut whole, &mut data);
+    }
+    Ok(whole)
+}
+
+/// Appends without leaving an unwiped copy behind when the buffer has to grow.
+fn append(whole: &mut Zeroizing<Vec<u8>>, data: &mut Bytes) {
+    if whole.len() + data.len() > whole.capacity() {
+        let mut larger = Zeroizing::new(Vec::with_capacity(2 * (whole.len() + data.len())));
+        larger.extend_from_slice(whole);
+        *whole = larger;
+    }
+    whole.extend_from_slice(data);
+    data.advance(data.len());
+}
+
+/// 128 random bits in hexadecimal.
+fn new_request_id() -> Arc<str> {
+    format!(
+        "{:032x}",
+        u128::from_be_bytes(conclave_types::random::random_bytes())
+    )
+    .into()
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
+
+    /// A request that has come in with this body.
+    pub(crate) fn arrival(body: Body) -> Arc<Arrival> {
+        let address = "127.0.0.1:1".parse().unwrap();
+        let connection = Arc::new(ConnectionIdentity::new(address, address, None));
+        let entrance = Verdict {
+            host: Ok(()),
+            page: Ok(()),
+        };
+        Arrival::new(connection, entrance, &HeaderMap::new(), body)
+    }
+
+    fn in_pieces(pieces: Vec<&'static [u8]>) -> Body {
+        let frames = pieces
+            .into_iter()
+            .map(|piece| Ok::<_, std::io::Error>(Frame::data(Bytes::from_static(piece))));
+        Body::new(StreamBody::new(futures::stream::iter(frames)))
+    }
+
+    #[tokio::test]
+    async fn bodies_are_read_up_to_the_limit() {
+        let too_large = BodyError::TooLarge { limit_bytes: 8 };
+        for (body, expected) in [
+            (Body::from("12345678"), Ok(8)),
+            (Body::from("123456789"), Err(too_large)),
+            (in_pieces(vec![b"1234", b"5678"]), Ok(8)),
+            (in_pieces(vec![b"1234", b"5678", b"9"]), Err(too_large)),
+            (Body::empty(), Ok(0)),
+        ] {
+            let read = arrival(body).read_body(8, 20).await;
+            assert_eq!(read.map(|bytes| bytes.len()), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn slow_and_broken_bodies_are_given_up() {
+        let slow = futures::stream::pending::<Result<Frame<Bytes>, std::io::Error>>();
+        let read = arrival(Body::new(StreamBody::new(slow))).read_body(8, 20).await;
+        assert_eq!(read.map(drop), Err(BodyError::TooSlow { limit_ms: 20 }));
+        let broken = futures::stream::iter([Err::<Frame<Bytes>, _>(std::io::Error::other("reset"))]);
+        let read = arrival(Body::new(StreamBody::new(broken))).read_body(8, 20).await;
+        assert_eq!(read.map(drop), Err(BodyError::Broken));
+    }
+}

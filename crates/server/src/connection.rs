@@ -1,0 +1,334 @@
+//! One connection from its first byte to its last: the handshake, requests, and every way in which
+//! a slow, silent or confused peer could hold it open.
+
+use super::{
+    activity::Activity,
+    listener::ListenerLimits,
+    requests::Requests,
+    tls::{InUse, Tls},
+    wakes::Wakes,
+};
+use conclave_files::certificate_flaws::error_in_words;
+use conclave_identity::ConnectionIdentity;
+use conclave_raft::transport::{certificates::ShownBy, strangers::Reports};
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use hyper::{Request, body::Incoming, service::service_fn};
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo, TokioTimer},
+    server::graceful::GracefulConnection,
+};
+use rustls::ServerConfig;
+use std::{
+    convert::Infallible,
+    future::poll_fn,
+    io,
+    net::SocketAddr,
+    pin::{Pin, pin},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    net::TcpStream,
+    task::coop::unconstrained,
+    time::{Instant, sleep_until, timeout},
+};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_util::sync::CancellationToken;
+
+const LOG_TARGET: &str = "conclave::server::connection";
+
+/// When a connection has to end.
+pub(super) struct Ending {
+    /// It finishes what it carries, and takes nothing more.
+    pub(super) gracefully: CancellationToken,
+    /// The certificates that it is accepted with were replaced, or refuse its client.
+    pub(super) tls: Arc<Tls>,
+    pub(super) in_use: Arc<InUse>,
+}
+
+/// Serves a connection until it ends.
+pub(super) async fn serve(
+    stream: TcpStream,
+    remote: SocketAddr,
+    requests: Arc<Requests>,
+    limits: ListenerLimits,
+    ending: Ending,
+) {
+    let client = ending.tls.handshake(&ending.in_use);
+    let config = ending.in_use.config(client.clone());
+    let handshaking = timeout(limits.handshake_timeout, handshake(stream, config));
+    let stream = tokio::select! {
+        biased;
+        () = ending.gracefully.cancelled() => return,
+        stream = handshaking => match stream {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => return refused(remote, &error_in_words(&error)),
+            Err(_) => return refused(remote, "the TLS handshake took too long"),
+        },
+    };
+    let (tcp, tls) = stream.get_ref();
+    let Ok(local) = tcp.local_addr() else { return };
+    let chain = tls.peer_certificates().unwrap_or_default();
+    let identity = ConnectionIdentity::after(&client, (local, remote), chain);
+    let identity = Arc::new(identity);
+    let certificate = identity.certificate.as_ref();
+    let is_http2 = tls.alpn_protocol() == Some(b"h2");
+    let expires = certificate.map(|certificate| {
+        let rest = certificate.not_after.duration_since(SystemTime::now());
+        Instant::now() + rest.unwrap_or_default().min(LONGEST_LIFETIME)
+    });
+    // Anybody can show that of a machine: whether it is one is said with each request.
+    let vouched_for = certificate.filter(|certificate| !certificate.is_device());
+    let shown = vouched_for.map(|certificate| {
+        ending.tls.certificates.in_use(
+            certificate.fingerprint,
+            certificate.principal.to_string(),
+            ShownBy::Client(remote.ip().to_canonical().to_string()),
+            certificate.not_after,
+        )
+    });
+    let client_refused = async {
+        match &shown {
+            Some(shown) => {
+                let chain = &identity.for_logins;
+                ending
+                    .tls
+                    .client_refused(ending.in_use.clone(), chain, shown)
+                    .await
+            }
+            None => std::future::pending().await,
+        }
+        Signal::ClientRefused
+    };
+    // The handshake was judged by the files as they were when it began, and a request may have come with its end.
+    let mut client_refused = client_refused.boxed();
+    if unconstrained(&mut client_refused).now_or_never().is_some() {
+        return refused(remote, CLIENT_REFUSED);
+    }
+    let expired = async {
+        match expires {
+            Some(expires) => sleep_until(expires).await,
+            None => std::future::pending().await,
+        }
+        Signal::End
+    };
+    let activity = Activity::new();
+    let replaced = async {
+        ending.in_use.replaced.cancelled().await;
+        // Clients do not retry the first request of a connection, so it must not be closed as idle.
+        let _ = timeout(limits.shutdown_grace, activity.first_request()).await;
+        Signal::End
+    };
+    let signals = Signals::from_iter([
+        ending.gracefully.cancelled().map(|()| Signal::End).boxed(),
+        replaced.boxed(),
+        expired.boxed(),
+        client_refused,
+    ]);
+    let answer = {
+        let (activity, identity) = (activity.clone(), identity.clone());
+        move |request: Request<Incoming>| {
+            let (requests, identity, busy) = (requests.clone(), identity.clone(), activity.begin());
+            async move { Ok::<_, Infallible>(requests.answer(identity, busy, request).await) }
+        }
+    };
+    let wakes = Wakes::new();
+    let io = TokioIo::new(stream);
+    if is_http2 {
+        let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        builder
+            .timer(TokioTimer::new())
+            .max_header_list_size(limits.header_bytes.try_into().unwrap_or(u32::MAX))
+            .max_concurrent_streams(MAX_STREAMS)
+            .keep_alive_interval(Some(limits.header_timeout))
+            .keep_alive_timeout(limits.header_timeout);
+        let connection = pin!(builder.serve_connection(io, service_fn(answer)));
+        drive(connection, &wakes, remote, &activity, &limits, signals).await;
+    } else {
+        let mut builder = hyper::server::conn::http1::Builder::new();
+        builder
+            .timer(TokioTimer::new())
+            .header_read_timeout(limits.header_timeout)
+            .max_buf_size(limits.header_bytes)
+            .half_close(false);
+        let of_connection = wakes.clone();
+        let service = service_fn(move |request| {
+            let (wakes, answering) = (of_connection.clone(), answer(request));
+            async move { wakes.request(answering).await }
+        });
+        let mut connection = builder.serve_connection(io, service);
+        let error = drive(
+            Pin::new(&mut connection),
+            &wakes,
+            remote,
+            &activity,
+            &limits,
+            signals,
+        )
+        .await;
+        if error.is_some_and(|error| error.is_timeout()) && !activity.has_answered() {
+            let parts = connection.into_parts();
+            if !parts.read_buf.is_empty() {
+                let text = "the request's headers took too long\n";
+                let stream = parts.io.into_inner();
+                let told = dismiss(stream, &parts.read_buf, "408 Request Timeout", text);
+                let _ = timeout(FAREWELL, told).await;
+            }
+        } else if activity.has_unread_body() && activity.unsent_since().is_none() {
+            let (socket, _) = connection.into_parts().io.into_inner().into_inner();
+            let lingering = ending.gracefully.run_until_cancelled(linger(socket));
+            let _ = timeout(LINGER_TIMEOUT, lingering).await;
+        }
+    }
+}
+
+/// Discards what the client still sends, without decrypting it. Closing a socket with unread data resets the
+/// connection, and a client that sends its whole body before reading would never see the response.
+async fn linger(mut socket: TcpStream) -> io::Result<u64> {
+    socket.shutdown().await?;
+    tokio::io::copy(&mut socket.take(LINGER_BYTES_MAX), &mut tokio::io::sink()).await
+}
+
+/// What may end a connection from outside.
+type Signals<'a> = FuturesUnordered<BoxFuture<'a, Signal>>;
+
+enum Signal {
+    /// It finishes what it carries, and takes nothing more.
+    End,
+    /// It ends within a second.
+    ClientRefused,
+}
+
+const CLIENT_REFUSED: &str = "the client's certificate was revoked, or its CA withdrawn";
+/// Requests of one HTTP/2 connection at a time, those included whose answers are not sent yet.
+const MAX_STREAMS: u32 = 64;
+/// How long a peer may take for the last words to it, and one that is refused for what it began.
+const FAREWELL: Duration = Duration::from_secs(1);
+/// Limits for discarding a request body after the response was sent.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
+const LINGER_BYTES_MAX: u64 = 64 << 20;
+/// How long any connection may stay.
+const LONGEST_LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// Completes the TLS handshake. A peer that speaks plain HTTP is told so in plain HTTP.
+async fn handshake(mut stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<TlsStream<TcpStream>> {
+    let mut first = [0; HEAD.len()];
+    if stream.peek(&mut first).await? > 0 && first[0].is_ascii_uppercase() {
+        let text = "this port speaks HTTPS; use https://\n";
+        dismiss(&mut stream, &first, "400 Bad Request", text).await?;
+        return Err(io::Error::other("the peer speaks plain HTTP"));
+    }
+    stream.set_nodelay(true)?;
+    TlsAcceptor::from(config).accept(stream).await
+}
+
+/// How a request for the head alone begins.
+const HEAD: &[u8] = b"HEAD ";
+
+/// Answers a request that begins with this outside of HTTP's machinery, and waits until the peer closes.
+async fn dismiss(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: &[u8],
+    status: &str,
+    text: &str,
+) -> io::Result<()> {
+    let mut answer = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\n\
+         Content-Length: {}\r\nConnection: close\r\n\r\n",
+        text.len()
+    );
+    if !request.starts_with(HEAD) {
+        answer.push_str(text);
+    }
+    stream.write_all(answer.as_bytes()).await?;
+    stream.shutdown().await?;
+    // Closing with unread bytes would reset the connection, and the answer might get lost.
+    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
+    Ok(())
+}
+
+fn refused(remote: SocketAddr, reason: &str) {
+    static REPORTS: Reports = Reports::new();
+    conclave_service::metric_definitions::count_refused_connection();
+    match REPORTS.count(Instant::now()) {
+        Some(refused) => {
+            tracing::info!(target: LOG_TARGET, %remote, reason, refused, "a connection was refused")
+        }
+        None => tracing::debug!(target: LOG_TARGET, %remote, reason, "a connection was refused"),
+    }
+}
+
+fn abandoned(remote: SocketAddr) {
+    static REPORTS: Reports = Reports::new();
+    let what = "a connection is closed: its peer does not take its answers";
+    match REPORTS.count(Instant::now()) {
+        Some(closed) => tracing::info!(target: LOG_TARGET, %remote, closed, "{what}"),
+        None => tracing::debug!(target: LOG_TARGET, %remote, "{what}"),
+    }
+}
+
+/// Runs a connection. When it has to end, or idles, it is asked to end gracefully, and is dropped
+/// when it does not within the grace: a peer may never confirm that it heard. It is dropped at once
+/// when an answer cannot be sent for too long. Returns the error that ended it, if one did.
+async fn drive<C: GracefulConnection>(
+    mut connection: Pin<&mut C>,
+    wakes: &Wakes,
+    remote: SocketAddr,
+    activity: &Activity,
+    limits: &ListenerLimits,
+    mut signals: Signals<'_>,
+) -> Option<C::Error> {
+    let mut closed_by: Option<Instant> = None;
+    let mut has_to_end = false;
+    let longest_pause = limits.header_timeout.min(limits.send_timeout);
+    loop {
+        let now = Instant::now();
+        let sent_by = activity.unsent_since().map(|since| since + limits.send_timeout);
+        if sent_by.is_some_and(|by| by <= now) {
+            abandoned(remote);
+            return None;
+        }
+        if closed_by.is_some_and(|by| by <= now) {
+            return None;
+        }
+        let idle_by = activity.idle_since().map(|since| since + limits.header_timeout);
+        let must_end = has_to_end || idle_by.is_some_and(|by| by <= now);
+        if must_end && closed_by.is_none() {
+            connection.as_mut().graceful_shutdown();
+            closed_by = Some(now + limits.shutdown_grace);
+        }
+        let next_look = match closed_by {
+            Some(by) => Some(by),
+            None => idle_by,
+        };
+        let next_look = [next_look, sent_by, Some(now + longest_pause)];
+        let next_look = next_look.into_iter().flatten().min().expect("one is there");
+        let signal = async {
+            tokio::select! {
+                biased;
+                Some(signal) = signals.next() => Some(signal),
+                () = sleep_until(next_look) => None,
+            }
+        };
+        let signal = tokio::select! {
+            biased;
+            // An error is the peer's: a reset, a malformed request that was answered 400.
+            ended = poll_fn(|context| wakes.poll_connection(connection.as_mut(), context)) => return ended.err(),
+            // It has its say also where the peer sends faster than it is answered.
+            signal = wakes.other(unconstrained(signal)) => signal,
+        };
+        match signal {
+            None => {}
+            Some(Signal::End) => has_to_end = true,
+            Some(Signal::ClientRefused) => {
+                refused(remote, CLIENT_REFUSED);
+                if closed_by.is_none() {
+                    connection.as_mut().graceful_shutdown();
+                }
+                let by = Instant::now() + FAREWELL;
+                closed_by = Some(closed_by.map_or(by, |earlier| earlier.min(by)));
+            }
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Has each request answered by the router that the server was given: gives it an id, keeps its slot until the answer
+//! was sent, counts and times it. No log line names a secret or a person.
+
+use super::{
+    activity::{Busy, Sending},
+    arrival::{Arrival, Asked},
+    entrance::Entrance,
+    tls::Tls,
+};
+use axum::{Router, body::Body, response::Response, routing::future::RouteFuture};
+use conclave_identity::ConnectionIdentity;
+use conclave_service::metric_definitions as metrics;
+use futures::{FutureExt, future::CatchUnwind};
+use hyper::{
+    Method, Request, StatusCode, Uri,
+    body::{Body as _, Incoming},
+    header::{self, HeaderName, HeaderValue},
+};
+use std::{
+    convert::Infallible,
+    panic::AssertUnwindSafe,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Instant,
+};
+use tokio::runtime::Handle;
+use tower::Service;
+
+/// Filters of the log know these lines by this name.
+const LOG_TARGET: &str = "conclave::server::routes";
+/// Where the answer names its request.
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+
+/// What the cluster cannot serve now, among an answer's extensions: it is counted as unavailable, whatever its status.
+#[derive(Clone, Copy)]
+pub struct Outage;
+
+/// Answers the requests of all connections.
+pub(super) struct Requests {
+    router: Router,
+    entrance: Entrance,
+    tls: Arc<Tls>,
+}
+
+impl Requests {
+    pub(super) fn new(router: Router, entrance: Entrance, tls: Arc<Tls>) -> Arc<Self> {
+        Arc::new(Self {
+            router,
+            entrance,
+            tls,
+        })
+    }
+
+    pub(super) async fn answer(
+        &self,
+        connection: Arc<ConnectionIdentity>,
+        busy: Busy,
+        request: Request<Incoming>,
+    ) -> Response<Sending> {
+        let began = Instant::now();
+        let (mut parts, body) = request.into_parts();
+        let entrance = {
+            let certificate = &self.tls.in_use().names;
+            let local = connection.local.ip();
+            self.entrance
+                .look_at(&parts.uri, &parts.headers, local, certificate)
+        };
+        let arrival = Arrival::new(connection, entrance, &parts.headers, Body::new(body));
+        parts.extensions.insert(arrival.clone());
+        // By `*` OPTIONS asks about the server as a whole.
+        if parts.uri.path() == "*" {
+            parts.uri = Uri::from_static("/");
+        }
+        let is_head = parts.method == Method::HEAD;
+        let answering = self
+            .router
+            .clone()
+            .call(Request::from_parts(parts, Body::empty()));
+        let answered = Answering::new(answering, arrival.clone(), began).await;
+        let mut response = answered.unwrap_or_else(|| {
+            let mut response = Response::new(Body::from("internal error\n"));
+            *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+            let plain = HeaderValue::from_static("text/plain; charset=utf-8");
+            response.headers_mut().insert(header::CONTENT_TYPE, plain);
+            response
+        });
+        if !arrival.discard_body().await {
+            busy.note_unread_body();
+        }
+        complete(&mut response, &arrival.request_id, is_head);
+        response.map(|body| Sending::new(busy, arrival, body))
+    }
+}
+
+/// What becomes of a request. `None`: it panicked.
+///
+/// What was accepted is finished though the caller hangs up, so that nothing is left half done and half recorded: what is
+/// dropped before its end goes on as a task of its own, and counts then too. While the body comes in, nothing was accepted
+/// yet, and the request ends with its connection.
+struct Answering {
+    /// `None` once it has ended.
+    answering: Option<CatchUnwind<AssertUnwindSafe<RouteFuture<Infallible>>>>,
+    has_begun: bool,
+    arrival: Arc<Arrival>,
+    began: Instant,
+}
+
+impl Answering {
+    fn new(answering: RouteFuture<Infallible>, arrival: Arc<Arrival>, began: Instant) -> Self {
+        Self {
+            answering: Some(AssertUnwindSafe(answering).catch_unwind()),
+            has_begun: false,
+            arrival,
+            began,
+        }
+    }
+}
+
+impl Future for Answering {
+    type Output = Option<Response>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Response>> {
+        self.has_begun = true;
+        let answering = self.answering.as_mut().expect("it is asked until it has ended");
+        let answered = ready!(answering.poll_unpin(context));
+        self.answering = None;
+        let response = answered.ok().map(|Ok(response)| response);
+        note(response.as_ref(), &self.arrival, self.began);
+        Poll::Ready(response)
+    }
+}
+
+impl Drop for Answering {
+    fn drop(&mut self) {
+        let is_accepted = self.has_begun && !self.arrival.is_reading();
+        let answering = self.answering.take().filter(|_| is_accepted);
+        // Without a runtime the process ends.
+        if let (Some(answering), Ok(runtime)) = (answering, Handle::try_current()) {
+            let (arrival, began) = (self.arrival.clone(), self.began);
+            runtime.spawn(async move {
+                let response = answering.await.ok().map(|Ok(response)| response);
+                note(response.as_ref(), &arrival, began);
+            });
+        }
+    }
+}
+
+/// Counts an answer; `None`: there is none.
+fn note(response: Option<&Response>, arrival: &Arrival, began: Instant) {
+    let (elapsed, request_id) = (began.elapsed(), &arrival.request_id);
+    let Some(response) = response else {
+        tracing::error!(target: LOG_TARGET, %request_id, "a request was not answered");
+        let outcome = metrics::outcome(StatusCode::INTERNAL_SERVER_ERROR);
+        let unknown = Asked::UNKNOWN;
+        return metrics::count_request(unknown.api, unknown.label(), outcome, elapsed);
+    };
+    let asked = arrival.asked();
+    let (api, action) = (asked.api, asked.label());
+    let outcome = if response.extensions().get::<Outage>().is_some() {
+        metrics::UNAVAILABLE
+    } else {
+        metrics::outcome(response.status())
+    };
+    metrics::count_request(api, action, outcome, elapsed);
+    tracing::debug!(
+        target: LOG_TARGET,
+        api,
+        action,
+        status = response.status().as_u16(),
+        elapsed_us = elapsed.as_micros() as u64,
+        %request_id,
+        "answered"
+    );
+}
+
+/// What each answer says.
+fn complete(response: &mut Response, request_id: &str, is_head: bool) {
+    if is_head {
+        // It says how long the body would be, and has none: in HTTP/2 nobody takes it away for us.
+        let body = std::mem::take(response.body_mut());
+        let bytes = body.size_hint().exact().filter(|bytes| *bytes > 0);
+        if let Some(bytes) = bytes {
+            response
+                .headers_mut()
+                .insert(header::CONTENT_LENGTH, bytes.into());
+        }
+    } else {
+        // The router says it also where there must be none. Where there is a body, hyper does.
+        response.headers_mut().remove(header::CONTENT_LENGTH);
+    }
+    let headers = response.headers_mut();
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(
+        header::X_CONTENT_TYPE_OPTIONS,
+        HeaderValue::from_static("nosniff"),
+    );
+    if let Ok(request_id) = HeaderValue::from_str(request_id) {
+        headers.insert(REQUEST_ID, request_id);
+    }
+}

@@ -1,0 +1,183 @@
+//! How many requests are worked on at once. A request takes its slot once its caller is known and
+//! within the caller's own limits, before its body is read, and keeps it until its answer was sent:
+//! whoever sends slowly, or takes no answers, uses up only what is his.
+//!
+//! Callers without any grant, who are refused in the end and of whom anybody with a certificate may be
+//! one, have a few slots of their own; so they take none from callers with grants. Neither do those who log in.
+
+use super::large_answers::{LargeAnswers, NoRoom, Room};
+use conclave_config::LimitsSection;
+use conclave_service::operations::{Caller, Permit};
+use conclave_types::grants::PrincipalKind;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The slots of one node.
+pub struct Slots {
+    with_grants: Arc<Semaphore>,
+    without_grants: Arc<Semaphore>,
+    logins: Arc<Semaphore>,
+    large_answers: Arc<LargeAnswers>,
+}
+
+/// A request being worked on, until dropped.
+pub struct Slot {
+    _node: OwnedSemaphorePermit,
+    permit: Permit,
+    large_answers: Arc<LargeAnswers>,
+    /// Its answer's, once that is there, if it is large.
+    room: Option<Room>,
+}
+
+impl Slots {
+    /// `requests_in_flight` for callers with grants, a quarter of as many for those who log in, and a sixteenth, at least
+    /// one, for the others. What one address may have in flight is an eighth: so none takes all logins.
+    pub fn new(limits: &LimitsSection) -> Self {
+        Self {
+            with_grants: Arc::new(Semaphore::new(limits.requests_in_flight)),
+            without_grants: Arc::new(Semaphore::new((limits.requests_in_flight / 16).max(1))),
+            logins: Arc::new(Semaphore::new((limits.requests_in_flight / 4).max(1))),
+            large_answers: LargeAnswers::new(limits.body_bytes, limits.large_answer_bytes),
+        }
+    }
+
+    /// A slot for a request that its caller's limits allow, unless all are taken.
+    pub fn take(&self, caller: &Caller, permit: Permit) -> Option<Slot> {
+        let slots = if caller.principal.kind() == PrincipalKind::Address {
+            &self.logins
+        } else if caller.grants.is_empty() {
+            &self.without_grants
+        } else {
+            &self.with_grants
+        };
+        let node = slots.clone().try_acquire_owned().ok()?;
+        Some(Slot {
+            _node: node,
+            permit,
+            large_answers: self.large_answers.clone(),
+            room: None,
+        })
+    }
+}
+
+impl Slot {
+    /// Makes room for the request's answer, until it was sent.
+    pub(super) fn make_room(&mut self, answer_bytes: usize) -> Result<(), NoRoom> {
+        self.room = self.large_answers.room(self.permit.principal(), answer_bytes)?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        activity::{Activity, Sending},
+        arrival::tests::arrival,
+    };
+    use axum::body::Body;
+    use conclave_service::operations::{Admission, Dialect, OperationLimits};
+    use conclave_types::grants::{Grants, WrittenGrant};
+    use http_body_util::BodyExt;
+    use tokio::time::Instant;
+
+    fn caller(principal: &str, has_grants: bool) -> Caller {
+        let grant: WrittenGrant = serde_json::from_str(r#"{"action": ["audit"]}"#).unwrap();
+        let written = if has_grants { vec![grant] } else { Vec::new() };
+        Caller {
+            principal: principal.parse().unwrap(),
+            account: None,
+            device: None,
+            grants: Arc::new(Grants::from_written(&written).unwrap()),
+            basis: Default::default(),
+            decision: None,
+            asked: None,
+            remote: "127.0.0.1:1".parse().unwrap(),
+            api: Dialect::Setec,
+            request_id: "test".into(),
+        }
+    }
+
+    /// Takes slots as a call does.
+    fn take(limits: &LimitsSection) -> impl Fn(&Caller) -> Option<Slot> + use<> {
+        let admission = Admission::new(&OperationLimits {
+            in_flight_per_principal: limits.requests_in_flight_per_principal,
+            ..OperationLimits::default()
+        });
+        let slots = Slots::new(limits);
+        move |caller| {
+            let permit = admission.admit(caller.account(), Instant::now()).ok()?;
+            slots.take(caller, permit)
+        }
+    }
+
+    fn limits(requests_in_flight: usize) -> LimitsSection {
+        LimitsSection {
+            requests_in_flight,
+            ..LimitsSection::default()
+        }
+    }
+
+    #[test]
+    fn callers_without_grants_take_no_slot_from_those_with() {
+        let take = take(&limits(3));
+        let (stranger, known) = (caller("cn:stranger", false), caller("cn:known", true));
+        let held = take(&stranger);
+        assert!(held.is_some() && take(&stranger).is_none());
+        let slots: Vec<_> = (0..4).map(|_| take(&known)).collect();
+        assert_eq!(slots.iter().flatten().count(), 3);
+        drop((held, slots));
+        assert!(take(&stranger).is_some() && take(&known).is_some());
+    }
+
+    #[test]
+    fn who_logs_in_takes_no_slot_from_others_and_not_all_of_those() {
+        let take = take(&LimitsSection::default());
+        let storm = caller("address:192.0.2.1", true);
+        let held: Vec<_> = std::iter::from_fn(|| take(&storm)).collect();
+        assert!(!held.is_empty());
+        assert!(take(&caller("address:192.0.2.2", true)).is_some());
+        let many = (2..9).map(|number| caller(&format!("address:192.0.2.{number}"), true));
+        let all: Vec<Vec<_>> = many
+            .map(|storm| std::iter::from_fn(|| take(&storm)).collect())
+            .collect();
+        assert!(all.iter().any(Vec::is_empty));
+        assert!(take(&caller("cn:known", true)).is_some());
+    }
+
+    #[test]
+    fn a_few_principals_cannot_take_every_slot() {
+        let take = take(&LimitsSection::default());
+        let mut held = Vec::new();
+        for number in 0..7 {
+            let greedy = caller(&format!("cn:greedy-{number}"), true);
+            held.extend(std::iter::from_fn(|| take(&greedy)));
+        }
+        assert!(take(&caller("cn:modest", true)).is_some());
+    }
+
+    #[tokio::test]
+    async fn an_answer_keeps_its_slot_and_its_room_until_its_bytes_are_gone() {
+        let take = take(&LimitsSection {
+            body_bytes: 4,
+            large_answer_bytes: 10,
+            ..limits(2)
+        });
+        let known = caller("cn:known", true);
+        let (mut slot, mut other) = (take(&known).unwrap(), take(&known).unwrap());
+        assert_eq!(slot.make_room(8), Ok(()));
+        let arrival = arrival(Body::empty());
+        arrival.keep(slot);
+        let mut answer = Sending::new(Activity::new().begin(), arrival, Body::from("a value"));
+        let sent = answer.frame().await.unwrap().unwrap().into_data().unwrap();
+        drop(answer);
+        let rest = sent.slice(2..);
+        drop(sent);
+        assert!(take(&known).is_none());
+        assert_eq!(other.make_room(8), Err(NoRoom::Now));
+        assert_eq!(other.make_room(4), Ok(()), "what is small needs none");
+        drop(rest);
+        assert_eq!(other.make_room(8), Ok(()));
+        assert!(take(&known).is_some());
+    }
+}

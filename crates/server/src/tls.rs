@@ -1,0 +1,543 @@
+//! The API's certificates, and by what clients are judged. On reload each of these is taken up by itself: what cannot be
+//! read, or what clients would refuse, stays the old, and keeps no authority from being withdrawn.
+//!
+//! Machines that joined are let through whatever the files say: who vouches for these lies in the cluster, and is asked
+//! with each request. So are those for whom a role speaks by which somebody logs in.
+//!
+//! Sessions are never resumed, so that each connection proves its certificate against the client CA
+//! in force; a reload ends older connections once they finished what they carry. One whose client is
+//! refused from now on ends within a second.
+
+use conclave_config::{ClientAuthorities, TlsSection};
+use conclave_files::{
+    certificate_flaws::{CertificateFlaw, tls_error_in_words},
+    pem,
+};
+use conclave_identity::{ClientVerifier, Handshake, KnowsRoles};
+use conclave_raft::{
+    metric_definitions::revocation_lists_expire,
+    transport::{
+        certificates::{Certificates, InUse as CertificateInUse},
+        revocation_lists::RevocationLists,
+    },
+};
+use rustls::{
+    RootCertStore, ServerConfig, SupportedProtocolVersion,
+    crypto::CryptoProvider,
+    server::NoServerSessionStorage,
+    sign::{CertifiedKey, SingleCertAndKey},
+    version::TLS13,
+};
+use rustls_pki_types::{CertificateDer, UnixTime};
+use std::{
+    sync::{Arc, OnceLock, PoisonError, RwLock},
+    time::{Duration, SystemTime},
+};
+use tokio_util::sync::CancellationToken;
+use x509_parser::{extensions::GeneralName, prelude::FromDer, prelude::X509Certificate, time::ASN1Time};
+
+const LOG_TARGET: &str = "conclave::server::tls";
+
+/// What new connections use.
+pub struct Tls {
+    files: TlsSection,
+    /// Those that clients show, and which of them are revoked.
+    pub(super) certificates: Arc<Certificates>,
+    in_use: RwLock<Arc<InUse>>,
+    /// Who else lets somebody in.
+    roles: OnceLock<Arc<dyn KnowsRoles>>,
+}
+
+/// One state of the files.
+pub(crate) struct InUse {
+    provider: Arc<CryptoProvider>,
+    versions: &'static [&'static SupportedProtocolVersion],
+    /// The names that the API's certificate gives it, in lower case.
+    pub(crate) names: Vec<String>,
+    /// When that certificate ends.
+    pub(crate) expires: SystemTime,
+    own: Own,
+    clients: Clients,
+    verifier: Arc<ClientVerifier>,
+    /// Cancelled once another state is in use.
+    pub(super) replaced: CancellationToken,
+}
+
+impl Tls {
+    /// Reads the files.
+    pub(crate) fn load(files: &TlsSection, certificates: Arc<Certificates>) -> Result<Self, String> {
+        let clients = Clients::read(files)?;
+        clients.say_remarks();
+        let in_use = InUse::new(files, Own::read(files)?, clients, &certificates)?;
+        Ok(Self {
+            files: files.clone(),
+            certificates,
+            in_use: RwLock::new(Arc::new(in_use)),
+            roles: OnceLock::new(),
+        })
+    }
+
+    /// From now on these are asked for whom a role speaks. Only the first count.
+    pub(crate) fn ask_roles(&self, roles: Arc<dyn KnowsRoles>) {
+        let _ = self.roles.set(roles);
+    }
+
+    /// The next handshake by this state of the files.
+    pub(super) fn handshake(&self, in_use: &InUse) -> Arc<Handshake> {
+        let (clients, provider) = (in_use.verifier.clone(), in_use.provider.clone());
+        let asks_for_any = self.files.api_asks_for_any_certificate;
+        Handshake::new(clients, provider, self.roles.get().cloned(), asks_for_any)
+    }
+
+    /// Reads the API's certificate and key again.
+    pub(crate) fn reload_own(&self) -> Result<(), String> {
+        let own = Own::read(&self.files)?;
+        // A node may start with such a one, for its clock may be wrong. Here there is one that serves.
+        if !(own.certificate.begins..own.certificate.ends).contains(&SystemTime::now()) {
+            let path = self.files.api_certificate.display();
+            return Err(format!(
+                "{path}: has expired or is not valid yet; no client would trust it"
+            ));
+        }
+        self.replace(own, self.in_use().clients.clone())
+    }
+
+    /// Reads by what clients are judged again: their authorities, where they `may_change`, and the revocation lists.
+    /// What cannot be used of these keeps the other from nothing. Answers what stays old, and why.
+    pub(crate) fn reload_clients(&self, may_change: Result<(), String>) -> Vec<String> {
+        let in_use = self.in_use();
+        let mut clients = in_use.clients.clone();
+        let mut errors = Vec::new();
+        match may_change.and_then(|()| read_authorities(&self.files)) {
+            Ok(authorities) => clients.authorities = authorities,
+            Err(error) => errors.push(format!("the client authorities are old: {error}")),
+        }
+        match read_lists(&self.files, &clients.authorities) {
+            Ok(lists) => clients.lists = lists,
+            Err(error) => errors.push(format!("the clients' revocation lists are old: {error}")),
+        }
+        clients.say_remarks();
+        let replaced = self.replace(in_use.own.clone(), clients);
+        errors.extend(
+            replaced
+                .err()
+                .map(|error| format!("the client authorities are old: {error}")),
+        );
+        errors
+    }
+
+    fn replace(&self, own: Own, clients: Clients) -> Result<(), String> {
+        let new = Arc::new(InUse::new(&self.files, own, clients, &self.certificates)?);
+        let mut in_use = self.in_use.write().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *in_use, new).replaced.cancel();
+        Ok(())
+    }
+
+    pub(crate) fn in_use(&self) -> Arc<InUse> {
+        self.in_use.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns once a client is refused that was let in by `in_use`: its certificate was revoked, or files that
+    /// were read since do not accept it.
+    pub(super) async fn client_refused(
+        &self,
+        mut in_use: Arc<InUse>,
+        chain: &[CertificateDer<'static>],
+        certificate: &CertificateInUse,
+    ) {
+        let reread = async {
+            let Some((leaf, intermediates)) = chain.split_first() else {
+                return std::future::pending().await;
+            };
+            loop {
+                in_use.replaced.cancelled().await;
+                in_use = self.in_use();
+                let is_refused = in_use
+                    .verifier
+                    .judge(leaf, intermediates, UnixTime::now())
+                    .is_err();
+                if is_refused {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            () = certificate.revoked() => {}
+            () = reread => {}
+        }
+    }
+}
+
+/// Whether the files can be used: the API's own, and those that clients are judged by. Errors begin with the file that
+/// they are about.
+pub(crate) fn check(files: &TlsSection) -> [Result<(), String>; 2] {
+    let clients = Clients::read(files).and_then(|clients| clients.verifier(files, &Arc::default()));
+    [Own::read(files).map(drop), clients.map(drop)]
+}
+
+impl InUse {
+    fn new(
+        files: &TlsSection,
+        own: Own,
+        clients: Clients,
+        known: &Arc<Certificates>,
+    ) -> Result<Self, String> {
+        let versions = if files.api_requires_tls_1_3 {
+            TLS_1_3_ALONE
+        } else {
+            rustls::DEFAULT_VERSIONS
+        };
+        let verifier = clients.verifier(files, known)?;
+        Ok(Self {
+            provider: provider(),
+            versions,
+            names: own.certificate.names.clone(),
+            expires: own.certificate.ends,
+            own,
+            clients,
+            verifier,
+            replaced: CancellationToken::new(),
+        })
+    }
+}
+
+impl InUse {
+    /// By what one connection is accepted.
+    pub(super) fn config(&self, handshake: Arc<Handshake>) -> Arc<ServerConfig> {
+        let mut config = ServerConfig::builder_with_provider(self.provider.clone())
+            .with_protocol_versions(self.versions)
+            .expect("the provider has what both versions need")
+            .with_client_cert_verifier(handshake)
+            .with_cert_resolver(self.own.shown.clone());
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Arc::new(config)
+    }
+}
+
+const TLS_1_3_ALONE: &[&SupportedProtocolVersion] = &[&TLS13];
+
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// What the API proves itself by.
+#[derive(Clone)]
+struct Own {
+    shown: Arc<SingleCertAndKey>,
+    certificate: OwnCertificate,
+}
+
+impl Own {
+    fn read(files: &TlsSection) -> Result<Self, String> {
+        let chain = pem::certificates(&files.api_certificate).map_err(|fault| fault.to_string())?;
+        let key = pem::private_key(&files.api_private_key).map_err(|fault| fault.to_string())?;
+        let path = files.api_certificate.display();
+        let certificate = OwnCertificate::read(chain.first().map(|leaf| leaf.as_ref()).unwrap_or_default())
+            .map_err(|reason| format!("{path}: {reason}"))?;
+        let certified = CertifiedKey::from_der(chain, key, &provider())
+            .map_err(|error| format!("{path}: {}", tls_error_in_words(&error)))?;
+        Ok(Self {
+            shown: Arc::new(certified.into()),
+            certificate,
+        })
+    }
+}
+
+/// What clients are judged by.
+#[derive(Clone)]
+struct Clients {
+    authorities: Vec<CertificateDer<'static>>,
+    lists: RevocationLists,
+}
+
+impl Clients {
+    fn read(files: &TlsSection) -> Result<Self, String> {
+        let authorities = read_authorities(files)?;
+        let lists = read_lists(files, &authorities)?;
+        Ok(Self { authorities, lists })
+    }
+
+    fn say_remarks(&self) {
+        for remark in &self.lists.remarks {
+            tracing::warn!(target: LOG_TARGET, "{remark}");
+        }
+        revocation_lists_expire("clients", self.lists.expires);
+    }
+
+    fn verifier(&self, files: &TlsSection, known: &Arc<Certificates>) -> Result<Arc<ClientVerifier>, String> {
+        let unusable = |error: rustls::Error| match &files.client_authority {
+            Some(path) => format!("{}: {error}", path.display()),
+            None => error.to_string(),
+        };
+        let mut authorities = RootCertStore::empty();
+        for certificate in &self.authorities {
+            authorities.add(certificate.clone()).map_err(unusable)?;
+        }
+        ClientVerifier::new(authorities, &self.lists, known.clone(), provider()).map_err(unusable)
+    }
+}
+
+fn read_authorities(files: &TlsSection) -> Result<Vec<CertificateDer<'static>>, String> {
+    let Some(path) = &files.client_authority else {
+        return Ok(Vec::new());
+    };
+    let authorities = ClientAuthorities::read(path)?.certificates;
+    for certificate in &authorities {
+        RootCertStore::empty()
+            .add(certificate.clone())
+            .map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    Ok(authorities)
+}
+
+fn read_lists(files: &TlsSection, authorities: &[CertificateDer<'_>]) -> Result<RevocationLists, String> {
+    match (&files.client_revocations, &files.client_authority) {
+        (Some(path), Some(_)) => RevocationLists::read(path, authorities),
+        _ => Ok(RevocationLists::default()),
+    }
+}
+
+/// What the API's certificate says.
+#[derive(Clone)]
+struct OwnCertificate {
+    names: Vec<String>,
+    begins: SystemTime,
+    ends: SystemTime,
+}
+
+impl OwnCertificate {
+    /// Refuses what every client would refuse for good.
+    fn read(certificate: &[u8]) -> Result<Self, String> {
+        if let Some(flaw) = CertificateFlaw::of_version(certificate) {
+            return Err(flaw.to_string());
+        }
+        let malformed = || "not a certificate".to_owned();
+        let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| malformed())?;
+        let uses = certificate.extended_key_usage().map_err(|_| malformed())?;
+        if uses.is_some_and(|uses| !uses.value.any && !uses.value.server_auth) {
+            return Err(
+                "the certificate is not for servers; issue it with extendedKeyUsage serverAuth".to_owned(),
+            );
+        }
+        let alternative_names = certificate.subject_alternative_name().map_err(|_| malformed())?;
+        let names = alternative_names
+            .iter()
+            .flat_map(|extension| &extension.value.general_names);
+        let names = names.filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+            GeneralName::IPAddress(bytes) => match bytes.len() {
+                4 => <[u8; 4]>::try_from(*bytes)
+                    .ok()
+                    .map(|bytes| std::net::IpAddr::from(bytes).to_string()),
+                16 => <[u8; 16]>::try_from(*bytes)
+                    .ok()
+                    .map(|bytes| std::net::IpAddr::from(bytes).to_string()),
+                _ => None,
+            },
+            _ => None,
+        });
+        let moment = |time: ASN1Time| {
+            SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(time.timestamp()).unwrap_or(0))
+        };
+        let validity = certificate.validity();
+        Ok(Self {
+            names: names.collect(),
+            begins: moment(validity.not_before),
+            ends: moment(validity.not_after),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_pki::{Authority, AuthorityKind, Issued, NodeName, Validity};
+    use rcgen::{
+        CertificateParams, CertificateRevocationListParams, CertifiedIssuer, ExtendedKeyUsagePurpose,
+        KeyPair, SerialNumber, date_time_ymd,
+    };
+    use std::{fs, path::PathBuf};
+
+    struct Files {
+        folder: tempfile::TempDir,
+        nodes: Authority,
+    }
+
+    impl Files {
+        fn make() -> (Self, TlsSection) {
+            let folder = tempfile::tempdir().unwrap();
+            let nodes = Authority::generate(AuthorityKind::Nodes, "test", Validity::days(2)).unwrap();
+            let clients = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+            let files = Self { folder, nodes };
+            fs::write(files.path("clients.pem"), clients.certificate_pem()).unwrap();
+            files.give(&files.api(Validity::days(1)));
+            let section = TlsSection {
+                api_certificate: files.path("api.pem"),
+                api_private_key: files.path("api.key"),
+                client_authority: Some(files.path("clients.pem")),
+                ..TlsSection::default()
+            };
+            (files, section)
+        }
+
+        fn path(&self, name: &str) -> PathBuf {
+            self.folder.path().join(name)
+        }
+
+        fn api(&self, validity: Validity) -> Issued {
+            self.nodes.issue_api_server(&["a".to_owned()], validity).unwrap()
+        }
+
+        fn give(&self, issued: &Issued) {
+            fs::write(self.path("api.pem"), &issued.certificate_pem).unwrap();
+            fs::write(self.path("api.key"), &*issued.private_key_pem).unwrap();
+        }
+    }
+
+    #[test]
+    fn what_clients_would_refuse_is_not_taken_up() {
+        let (files, section) = Files::make();
+        let tls = Tls::load(&section, Arc::default()).unwrap();
+        let expires = tls.in_use().expires;
+        let hour = Duration::from_secs(3600);
+        let (now, refuses) = (SystemTime::now(), |reason: &str| {
+            let refused = tls.reload_own().unwrap_err();
+            assert!(
+                refused.contains("api.pem: ") && refused.contains(reason),
+                "{refused}"
+            );
+            assert_eq!(tls.in_use().expires, expires, "the old stays");
+        });
+        for (from, until) in [(now - 2 * hour, now - hour), (now + hour, now + 2 * hour)] {
+            files.give(&files.api(Validity { from, until }));
+            refuses("has expired or is not valid yet");
+            // A start waits for a better clock.
+            assert_eq!(check(&section), [Ok(()), Ok(())]);
+        }
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new(["a".to_owned()]).unwrap();
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        files.give(&Issued {
+            certificate_pem: params.self_signed(&key).unwrap().pem(),
+            private_key_pem: key.serialize_pem().into(),
+        });
+        refuses("not for servers");
+        let [own, clients] = check(&section);
+        assert!(own.unwrap_err().contains("not for servers"));
+        assert_eq!(clients, Ok(()));
+        files.give(&files.api(Validity::days(2)));
+        tls.reload_own().unwrap();
+        assert!(tls.in_use().expires > expires);
+    }
+
+    #[test]
+    fn nothing_keeps_an_authority_from_being_withdrawn() {
+        let (files, mut section) = Files::make();
+        section.client_revocations = Some(files.path("revoked.pem"));
+        let list = |authority: &CertifiedIssuer<'_, KeyPair>| {
+            let list = CertificateRevocationListParams {
+                this_update: date_time_ymd(2020, 1, 1),
+                next_update: date_time_ymd(2200, 1, 1),
+                crl_number: SerialNumber::from(1),
+                issuing_distribution_point: None,
+                revoked_certs: Vec::new(),
+                key_identifier_method: rcgen::KeyIdMethod::Sha256,
+            };
+            list.signed_by(authority).unwrap().pem().unwrap()
+        };
+        let authority = |name: &str| {
+            let mut params = CertificateParams::default();
+            params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+            params.distinguished_name.push(rcgen::DnType::CommonName, name);
+            CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+        };
+        let (old, new, last) = (authority("old"), authority("new"), authority("last"));
+        let trusted = |tls: &Tls| tls.in_use().clients.authorities.clone();
+        fs::write(files.path("clients.pem"), old.pem()).unwrap();
+        fs::write(files.path("revoked.pem"), list(&old)).unwrap();
+        let tls = Tls::load(&section, Arc::default()).unwrap();
+
+        // The API's certificate is none.
+        fs::write(files.path("api.pem"), "garbage").unwrap();
+        fs::write(files.path("clients.pem"), new.pem()).unwrap();
+        fs::write(files.path("revoked.pem"), list(&new)).unwrap();
+        assert_eq!(tls.reload_clients(Ok(())), Vec::<String>::new());
+        assert!(tls.reload_own().is_err());
+        assert_eq!(trusted(&tls), [new.der().clone()]);
+
+        // The lists are none.
+        fs::write(files.path("clients.pem"), last.pem()).unwrap();
+        fs::write(files.path("revoked.pem"), "garbage").unwrap();
+        let errors = tls.reload_clients(Ok(()));
+        assert!(
+            errors.len() == 1 && errors[0].contains("revocation lists are old"),
+            "{errors:?}"
+        );
+        assert_eq!(trusted(&tls), [last.der().clone()]);
+        assert_eq!(tls.in_use().clients.lists.count(), 1);
+
+        // The authorities are none, or may not be taken.
+        fs::write(files.path("revoked.pem"), list(&last) + &list(&new)).unwrap();
+        for may_change in [Ok(()), Err("shared".to_owned())] {
+            fs::write(files.path("clients.pem"), "garbage").unwrap();
+            let errors = tls.reload_clients(may_change);
+            assert!(
+                errors.len() == 1 && errors[0].contains("authorities are old"),
+                "{errors:?}"
+            );
+            assert_eq!(trusted(&tls), [last.der().clone()]);
+            assert_eq!(tls.in_use().clients.lists.count(), 2);
+        }
+    }
+
+    #[test]
+    fn a_full_chain_is_a_client_authority_without_its_leaf() {
+        let (files, section) = Files::make();
+        let leaf = files
+            .nodes
+            .issue_node(&NodeName::new("test", "a").unwrap(), Validity::days(1))
+            .unwrap();
+        let authority = fs::read_to_string(files.path("clients.pem")).unwrap();
+        fs::write(files.path("clients.pem"), leaf.certificate_pem + &authority).unwrap();
+        let tls = Tls::load(&section, Arc::default()).unwrap();
+        assert_eq!(tls.in_use().clients.authorities.len(), 1);
+    }
+
+    #[test]
+    fn a_certificate_that_vouches_for_nobody_is_no_client_authority() {
+        let (files, section) = Files::make();
+        let tls = Tls::load(&section, Arc::default()).unwrap();
+        let node = files
+            .nodes
+            .issue_node(&NodeName::new("test", "a").unwrap(), Validity::days(1))
+            .unwrap();
+        fs::write(files.path("clients.pem"), node.certificate_pem).unwrap();
+        assert!(tls.reload_clients(Ok(()))[0].contains("is no CA's"));
+    }
+
+    #[test]
+    fn tls_1_2_is_spoken_unless_it_is_forbidden() {
+        let (_files, mut section) = Files::make();
+        for requires in [false, true] {
+            section.api_requires_tls_1_3 = requires;
+            let tls = Tls::load(&section, Arc::default()).unwrap();
+            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            let client = rustls::ClientConfig::builder_with_provider(provider)
+                .with_protocol_versions(&[&rustls::version::TLS12])
+                .unwrap()
+                .with_root_certificates(RootCertStore::empty())
+                .with_no_client_auth();
+            let name = rustls_pki_types::ServerName::try_from("a").unwrap();
+            let mut client = rustls::ClientConnection::new(Arc::new(client), name).unwrap();
+            let in_use = tls.in_use();
+            let config = in_use.config(tls.handshake(&in_use));
+            let mut server = rustls::ServerConnection::new(config).unwrap();
+            let mut hello = Vec::new();
+            client.write_tls(&mut hello).unwrap();
+            server.read_tls(&mut hello.as_slice()).unwrap();
+            assert_eq!(server.process_new_packets().is_err(), requires);
+        }
+    }
+}

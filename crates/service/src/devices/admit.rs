@@ -1,0 +1,249 @@
+//! Letting a machine in. One command spends a use of its auth key, makes the device and keeps its certificate, or nothing of it
+//! is done: a name that is taken burns no key.
+
+use super::{
+    Device, Devices, Joined, Joining,
+    device::{Life, Named},
+};
+use crate::{
+    leases::{ApiKey, By, Kept, Lease, Names, NewLease},
+    operations::{Caller, OperationError},
+};
+use conclave_catalog::registry::{Draft, Planned};
+use conclave_cluster::{
+    command::Operation,
+    model::{Action, LeaseId},
+};
+use conclave_proto::{Approval, tailnet_rights::EnrolsMachines};
+use conclave_types::name::NamespacePath;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+impl Devices {
+    /// Makes a device with this name, which is found by one of these bearers from then on. `former`: by which the same machine
+    /// joined before, and which ends now.
+    ///
+    /// # Errors
+    /// Changing, or not found: others join with the same, or the key ended, and it has to be looked at anew.
+    pub(super) async fn admit(
+        &self,
+        caller: &Caller,
+        (joining, name, bearers): (&Joining<'_>, &str, &[Zeroizing<String>]),
+        (key, enrols): (&Lease<ApiKey>, &EnrolsMachines),
+        former: Option<Lease<Named>>,
+        deadline: Instant,
+    ) -> Result<Joined, OperationError> {
+        let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
+        let mut name = name.to_owned();
+        let mut holder = self.holder_of(&name, now_ms, deadline).await?;
+        if let Some(present) = &holder
+            && self.keeps_its_name(present, now_ms, deadline).await?
+        {
+            // The name's holder may be this very device, admitted by a concurrent copy of the request.
+            if matches!(
+                self.free(bearers, former.as_slice()),
+                Err(OperationError::Changing)
+            ) {
+                return Err(OperationError::Changing);
+            }
+            if !enrols.ephemeral {
+                return Err(OperationError::AlreadyExists);
+            }
+            // The last one of its name may just have gone: nobody has to wait until that is known.
+            (name, holder) = (Device::another_name(&name), None);
+        }
+        let waits = self.settings.needs_approval && !enrols.preauthorized;
+        let new = Device {
+            name: name.clone(),
+            kind: joining.kind.to_owned(),
+            tags: enrols.tags.clone(),
+            approval: if waits {
+                let until_ms = now_ms + self.settings.awaited_ms;
+                Approval::Awaited { until_ms }
+            } else {
+                Approval::Given
+            },
+            is_ephemeral: enrols.ephemeral,
+            key: key.handle.to_string(),
+            owner: key.content.owner.clone(),
+            made_ms: now_ms,
+            expires_ms: None,
+            lease: LeaseId([0; 16]),
+            life: None,
+        };
+        let holds = holder.as_ref().map(|holder| holder.id);
+        let mut leaving: Vec<Lease<Named>> = holder.into_iter().chain(former).collect();
+        leaving.dedup_by_key(|named| named.id);
+        let (id, root) = (Device::random_id(), NamespacePath::root());
+        let change = |draft: &mut Draft<'_>| {
+            // All of it was committed before this draft; what comes later, the command itself refuses.
+            if self.lease_of_name(&name, now_ms)? != holds {
+                return Err(OperationError::Changing);
+            }
+            for named in &leaving {
+                let device = draft.get::<Device>(&root, &named.content.device).ok().flatten();
+                if device.is_some_and(|device| device.approval == Approval::Withdrawn) {
+                    return Err(OperationError::Changing);
+                }
+                self.remove(draft, &named.content.device, named.id)?;
+            }
+            let bearer = self.free(bearers, &leaving)?;
+            let mut device = self.name(draft, &id, &new, bearer)?;
+            let joined = if waits {
+                draft.put(&root, &id, &device)?;
+                Joined::Waiting { device: id.clone() }
+            } else {
+                if device.is_ephemeral {
+                    device.life = Some(self.let_live(draft, &id, device.lease)?);
+                }
+                Joined::Admitted(self.issue(draft, &id, &device, joining.public_key, now_ms)?)
+            };
+            draft.also(Planned {
+                action: Action::Redeem,
+                what: new.told(&id, if waits { "waits for approval" } else { "joined" }),
+                operation: Operation::Redeem {
+                    lease: key.id,
+                    disclose: false,
+                },
+                preconditions: Vec::new(),
+            });
+            Ok(joined)
+        };
+        // Those who come with one key for one machine take turns: all but the first are in vain.
+        let about = if enrols.reusable { &*id } else { &*key.handle };
+        let (caller, what) = (&Self::on_behalf_of(caller), format!("joining with {about}"));
+        let joined = self
+            .operations
+            .change_records(caller, &what, change, deadline)
+            .await?;
+        self.counted.note_another();
+        Ok(joined)
+    }
+
+    /// Has an ephemeral device live for a while, in the same command. It can do so until its name's lease ends.
+    pub(super) fn let_live(
+        &self,
+        draft: &mut Draft<'_>,
+        id: &str,
+        name: LeaseId,
+    ) -> Result<LeaseId, OperationError> {
+        let life = NewLease {
+            parent: Some(name),
+            lifetime_ms: Some(self.settings.ephemeral_ms),
+            last_ms: None,
+            uses: None,
+            content: Life {},
+        };
+        // By its handle the records of its renewals name the device.
+        let names = Names {
+            handle: Zeroizing::new(id.to_owned()),
+            ..Names::random("")
+        };
+        let (lease, granting) = self.granting(&names, &life, format!("{} {id}", Life::KIND))?;
+        draft.also(granting);
+        Ok(lease)
+    }
+
+    /// Gives a new device its name, in the same command. Answers the device with the lease that holds it.
+    fn name(
+        &self,
+        draft: &mut Draft<'_>,
+        id: &str,
+        device: &Device,
+        bearer: &Zeroizing<String>,
+    ) -> Result<Device, OperationError> {
+        let names = Names {
+            bearer: bearer.clone(),
+            handle: Zeroizing::new(device.name.clone()),
+        };
+        let named = NewLease {
+            parent: None,
+            lifetime_ms: None,
+            last_ms: None,
+            uses: None,
+            content: Named {
+                device: id.to_owned(),
+            },
+        };
+        let (lease, granting) = self.granting(&names, &named, format!("{} {id}", Named::KIND))?;
+        draft.also(granting);
+        let device = device.clone();
+        Ok(Device { lease, ..device })
+    }
+
+    /// The first of these bearers that no lease has. Changing: somebody holds a living one that does not leave, and so has
+    /// joined already.
+    fn free<'b>(
+        &self,
+        bearers: &'b [Zeroizing<String>],
+        leaving: &[Lease<Named>],
+    ) -> Result<&'b Zeroizing<String>, OperationError> {
+        let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
+        let mut free = None;
+        for bearer in bearers {
+            let id = LeaseId(keyring.lease_id(bearer.as_bytes()));
+            let leaves = leaving.iter().any(|named| named.id == id);
+            match view.lease(id, view.time_ms())? {
+                Some(lease) if lease.is_living && !leaves => return Err(OperationError::Changing),
+                Some(_) => {}
+                None => free = free.or(Some(bearer)),
+            }
+        }
+        // Those that ended go within a minute or so.
+        free.ok_or(OperationError::Overloaded)
+    }
+
+    async fn holder_of(
+        &self,
+        name: &str,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<Option<Lease<Named>>, OperationError> {
+        let (root, by) = (NamespacePath::root(), By::Handle(name));
+        self.leases.find::<Named>(&root, by, now_ms, deadline).await
+    }
+
+    /// Whether the device that has a name is there still, and can say who it is.
+    ///
+    /// # Errors
+    /// Denied: its approval was withdrawn. It stays until somebody deletes it, or else it could join as a new one.
+    async fn keeps_its_name(
+        &self,
+        named: &Lease<Named>,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        let (registry, root) = (self.operations.registry(), NamespacePath::root());
+        let seen = registry.look::<Device>(&root, &named.content.device, deadline);
+        let Some(device) = seen.await?.record else {
+            return Ok(false);
+        };
+        if device.approval == Approval::Withdrawn {
+            return Err(OperationError::Denied);
+        }
+        let has_ended = device.has_ended(&self.cluster.view(), now_ms)?;
+        Ok(!has_ended && self.can_say_who_it_is(&device, now_ms, deadline).await?)
+    }
+
+    /// Whether a device has a certificate that counts, or still waits for one.
+    pub(super) async fn can_say_who_it_is(
+        &self,
+        device: &Device,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        Ok(!device.gives_its_name_up(now_ms)
+            && match device.expires_ms {
+                Some(expires_ms) => self.counts(expires_ms, now_ms, deadline).await?,
+                None => true,
+            })
+    }
+
+    /// The living lease that holds a name, as this node has applied it.
+    fn lease_of_name(&self, name: &str, now_ms: u64) -> Result<Option<LeaseId>, OperationError> {
+        let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
+        let store = keyring.lease_store(Named::KIND, &NamespacePath::root());
+        let found = view.lease_by_handle(store, keyring.lease_handle(store, name), now_ms)?;
+        Ok(found.filter(|found| found.is_living).map(|found| found.lease))
+    }
+}

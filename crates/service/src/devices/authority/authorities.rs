@@ -1,0 +1,369 @@
+//! The authority that signs for machines, and those that it replaced, as they are kept.
+
+use super::{Replaced, SignedCertificate};
+use crate::operations::OperationError;
+use conclave_catalog::registry::Record;
+use conclave_pki::{Authority, AuthorityKind, DeviceName, PkiError, RequestedKey, Validity};
+use conclave_raft::codec;
+use rustls::{RootCertStore, server::WebPkiClientVerifier};
+use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+use zeroize::Zeroizing;
+
+/// All that vouch for machines.
+pub(super) struct Authorities {
+    signing: Signing,
+    /// Those whose certificates count still, the latest first.
+    earlier: Vec<Earlier>,
+    /// Certificates that were signed before count no more: somebody else may have had the key. 0: nobody has.
+    since_ms: u64,
+}
+
+#[derive(Clone)]
+struct Signing {
+    certificate_pem: String,
+    private_key_pem: Zeroizing<String>,
+    /// When its own certificate ends, and all that it signed with it.
+    ends_ms: u64,
+}
+
+/// One that signs no more. Its private key is gone.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Earlier {
+    certificate_pem: String,
+    until_ms: u64,
+}
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// For so long a machine's certificate counts.
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+/// Clocks differ.
+const BACKDATED: Duration = Duration::from_secs(60 * 60);
+const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 60 * 60);
+/// So long before its end an authority is replaced by itself.
+const REPLACED_BEFORE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+/// So many earlier ones are trusted at once.
+const EARLIER_MAX: usize = 8;
+
+/// How they are written. The number tells a later build what follows.
+const FORMAT: u8 = 1;
+type Written = (u8, String, String, u64, Vec<(String, u64)>, u64);
+
+impl Record for Authorities {
+    const KIND: &'static str = "certificate authority";
+    /// It decides about machines alone.
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        let Signing {
+            certificate_pem,
+            private_key_pem,
+            ends_ms,
+        } = &self.signing;
+        let earlier = self.earlier.iter();
+        let earlier: Vec<_> = earlier
+            .map(|earlier| (&earlier.certificate_pem, earlier.until_ms))
+            .collect();
+        let certificates = earlier
+            .iter()
+            .map(|(certificate_pem, _)| certificate_pem.len() + 16);
+        let room = 64 + certificate_pem.len() + private_key_pem.len() + certificates.sum::<usize>();
+        // Growing would leave copies of the key behind that nobody wipes.
+        let mut bytes = Zeroizing::new(Vec::with_capacity(room));
+        let written = (
+            FORMAT,
+            certificate_pem,
+            &**private_key_pem,
+            ends_ms,
+            earlier,
+            self.since_ms,
+        );
+        codec::encode_into(&written, &mut bytes);
+        bytes
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let (format, certificate_pem, private_key_pem, ends_ms, earlier, since_ms) =
+            codec::decode::<Written>(bytes).ok()?;
+        let signing = Signing {
+            certificate_pem,
+            private_key_pem: Zeroizing::new(private_key_pem),
+            ends_ms,
+        };
+        let earlier = earlier.into_iter();
+        let earlier = earlier.map(|(certificate_pem, until_ms)| Earlier {
+            certificate_pem,
+            until_ms,
+        });
+        (format == FORMAT).then(|| Self {
+            signing,
+            earlier: earlier.collect(),
+            since_ms,
+        })
+    }
+}
+
+impl Authorities {
+    /// There is one record of them.
+    pub(super) const NAME: &str = "of machines";
+
+    /// The first that there is.
+    pub(super) fn first(now_ms: u64) -> Result<Self, OperationError> {
+        Ok(Self {
+            signing: Signing::generate(now_ms)?,
+            earlier: Vec::new(),
+            since_ms: 0,
+        })
+    }
+
+    /// With a new one that signs.
+    pub(super) fn rotated(&self, replaced: Replaced, now_ms: u64) -> Result<Self, OperationError> {
+        let mut earlier = Vec::new();
+        if replaced == Replaced::StaysTrusted {
+            earlier.push(Earlier {
+                certificate_pem: self.signing.certificate_pem.clone(),
+                until_ms: now_ms + ms(CERTIFICATE_LIFETIME),
+            });
+            earlier.extend(self.trusted_earlier(now_ms).cloned());
+        }
+        if earlier.len() > EARLIER_MAX {
+            return Err(OperationError::Invalid(format!(
+                "the certificates of {EARLIER_MAX} earlier authorities count still; wait until the first of them have \
+                 expired, or distrust them all"
+            )));
+        }
+        Ok(Self {
+            signing: Signing::generate(now_ms)?,
+            earlier,
+            since_ms: match replaced {
+                Replaced::StaysTrusted => self.since_ms,
+                Replaced::IsDistrusted => now_ms,
+            },
+        })
+    }
+
+    /// Whether one ends soon, or has outlived its last certificate.
+    pub(super) fn are_due(&self, now_ms: u64) -> bool {
+        self.signing.ends_soon(now_ms) || self.trusted_earlier(now_ms).count() < self.earlier.len()
+    }
+
+    /// Without what is due.
+    pub(super) fn kept_up(&self, now_ms: u64) -> Result<Self, OperationError> {
+        if self.signing.ends_soon(now_ms) {
+            return self.rotated(Replaced::StaysTrusted, now_ms);
+        }
+        Ok(Self {
+            signing: self.signing.clone(),
+            earlier: self.trusted_earlier(now_ms).cloned().collect(),
+            since_ms: self.since_ms,
+        })
+    }
+
+    /// Until when certificates of earlier ones count.
+    pub(super) fn earlier_until_ms(&self) -> Option<u64> {
+        self.earlier.iter().map(|earlier| earlier.until_ms).max()
+    }
+
+    /// A certificate that ends by then counts no more: it has expired, or was signed too early.
+    pub(super) fn outdated_by_ms(&self, now_ms: u64) -> u64 {
+        let distrusted_by_ms = match self.since_ms {
+            0 => 0,
+            since_ms => since_ms + ms(CERTIFICATE_LIFETIME) - 1,
+        };
+        now_ms.max(distrusted_by_ms)
+    }
+
+    /// Signs for a machine.
+    pub(super) fn sign(
+        &self,
+        name: &DeviceName,
+        key: &RequestedKey,
+        now_ms: u64,
+    ) -> Result<SignedCertificate, OperationError> {
+        // Nodes do not agree on the time to the millisecond.
+        let now_ms = now_ms.max(self.since_ms);
+        let expires_ms = (now_ms + ms(CERTIFICATE_LIFETIME)).min(self.signing.ends_ms);
+        let validity = Validity {
+            from: at(now_ms) - BACKDATED,
+            until: at(expires_ms),
+        };
+        let authority = self.signing.authority()?;
+        let certificate_pem = authority.certify_device(name, key, validity).map_err(unusable)?;
+        Ok(SignedCertificate {
+            certificate_pem,
+            expires_ms,
+        })
+    }
+
+    /// Whether one that is trusted at this time signed a certificate, and that counts.
+    pub(super) fn vouch_for(&self, certificate: &CertificateDer<'_>, now_ms: u64) -> bool {
+        let earlier = self.trusted_earlier(now_ms);
+        let trusted = earlier.map(|earlier| &earlier.certificate_pem);
+        let mut roots = RootCertStore::empty();
+        for certificate_pem in trusted.chain([&self.signing.certificate_pem]) {
+            roots.add_parsable_certificates(CertificateDer::from_pem_slice(certificate_pem.as_bytes()));
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
+        let now = UnixTime::since_unix_epoch(Duration::from_millis(now_ms));
+        verifier.is_ok_and(|verifier| verifier.verify_client_cert(certificate, &[], now).is_ok())
+    }
+
+    fn trusted_earlier(&self, now_ms: u64) -> impl Iterator<Item = &Earlier> {
+        self.earlier
+            .iter()
+            .filter(move |earlier| earlier.until_ms > now_ms)
+    }
+}
+
+impl Signing {
+    fn generate(now_ms: u64) -> Result<Self, OperationError> {
+        let ends_ms = now_ms + ms(AUTHORITY_LIFETIME);
+        let validity = Validity {
+            from: at(now_ms) - DAY,
+            until: at(ends_ms),
+        };
+        let authority = Authority::generate(AuthorityKind::Devices, "", validity).map_err(unusable)?;
+        Ok(Self {
+            certificate_pem: authority.certificate_pem().to_owned(),
+            private_key_pem: authority.private_key_pem().clone(),
+            ends_ms,
+        })
+    }
+
+    fn ends_soon(&self, now_ms: u64) -> bool {
+        self.ends_ms < now_ms + ms(REPLACED_BEFORE)
+    }
+
+    fn authority(&self) -> Result<Authority, OperationError> {
+        let (certificate_pem, private_key_pem) = (self.certificate_pem.clone(), self.private_key_pem.clone());
+        Authority::from_pem(AuthorityKind::Devices, certificate_pem, private_key_pem).map_err(unusable)
+    }
+}
+
+fn unusable(error: PkiError) -> OperationError {
+    OperationError::Damaged(format!("the certificate authority of machines: {error}"))
+}
+
+fn at(time_ms: u64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(time_ms)
+}
+
+fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rcgen::{CertificateParams, KeyPair};
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+    const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+    fn sign(authorities: &Authorities, now_ms: u64) -> (CertificateDer<'static>, u64) {
+        let request = CertificateParams::default();
+        let request = request.serialize_request(&KeyPair::generate().unwrap()).unwrap();
+        let key = RequestedKey::of_request(&request.pem().unwrap()).unwrap();
+        let name = DeviceName::new("blue", "n3Xk9").unwrap();
+        let signed = authorities.sign(&name, &key, now_ms).unwrap();
+        let certificate = CertificateDer::from_pem_slice(signed.certificate_pem.as_bytes()).unwrap();
+        (certificate, signed.expires_ms)
+    }
+
+    #[test]
+    fn the_old_one_is_trusted_until_its_last_certificate_has_expired() {
+        let old = Authorities::first(NOW_MS).unwrap();
+        let (by_old, expires_ms) = sign(&old, NOW_MS);
+        assert_eq!(expires_ms, NOW_MS + 7 * DAY_MS);
+        assert!(old.vouch_for(&by_old, NOW_MS) && old.vouch_for(&by_old, expires_ms - 1_000));
+        assert!(
+            !old.vouch_for(&by_old, expires_ms + 1_000),
+            "a certificate expires"
+        );
+
+        let rotated_ms = NOW_MS + DAY_MS;
+        let new = old.rotated(Replaced::StaysTrusted, rotated_ms).unwrap();
+        let (by_new, _) = sign(&new, rotated_ms);
+        assert!(new.vouch_for(&by_old, rotated_ms) && new.vouch_for(&by_new, rotated_ms));
+        assert!(!old.vouch_for(&by_new, rotated_ms));
+        assert_eq!(new.earlier_until_ms(), Some(rotated_ms + 7 * DAY_MS));
+        // Then it goes, with the next certificate that is signed.
+        assert!(!new.are_due(rotated_ms + 7 * DAY_MS - 1));
+        let later_ms = rotated_ms + 7 * DAY_MS;
+        assert!(new.are_due(later_ms));
+        let kept_up = new.kept_up(later_ms).unwrap();
+        assert_eq!(kept_up.earlier, []);
+        assert!(kept_up.signing.certificate_pem == new.signing.certificate_pem);
+    }
+
+    #[test]
+    fn one_that_is_distrusted_vouches_for_nobody() {
+        let old = Authorities::first(NOW_MS).unwrap();
+        let (certificate, expires_ms) = sign(&old, NOW_MS);
+        let new = old.rotated(Replaced::IsDistrusted, NOW_MS + 1).unwrap();
+        assert!(!new.vouch_for(&certificate, NOW_MS));
+        let outdated_by_ms = new.outdated_by_ms(NOW_MS + 1);
+        assert!(expires_ms <= outdated_by_ms && sign(&new, NOW_MS).1 > outdated_by_ms);
+        assert_eq!(old.outdated_by_ms(NOW_MS), NOW_MS);
+        assert_eq!(new.earlier_until_ms(), None);
+    }
+
+    #[test]
+    fn one_that_ends_soon_is_replaced_before_it_shortens_anything() {
+        let first = Authorities::first(NOW_MS).unwrap();
+        let last_ms = first.signing.ends_ms - 30 * DAY_MS;
+        assert!(!first.are_due(last_ms));
+        let next = first.kept_up(last_ms + 1).unwrap();
+        assert!(next.signing.ends_ms > first.signing.ends_ms);
+        assert!(next.vouch_for(&sign(&first, last_ms).0, last_ms + 1));
+    }
+
+    #[test]
+    fn only_so_many_are_trusted_at_once() {
+        let mut authorities = Authorities::first(NOW_MS).unwrap();
+        for _ in 0..EARLIER_MAX {
+            authorities = authorities.rotated(Replaced::StaysTrusted, NOW_MS).unwrap();
+        }
+        let refused = authorities.rotated(Replaced::StaysTrusted, NOW_MS);
+        assert!(matches!(refused, Err(OperationError::Invalid(_))));
+        assert!(
+            authorities
+                .rotated(Replaced::StaysTrusted, NOW_MS + 8 * DAY_MS)
+                .is_ok()
+        );
+        assert!(authorities.rotated(Replaced::IsDistrusted, NOW_MS).is_ok());
+    }
+
+    /// What lies in a cluster opens for ever.
+    #[test]
+    fn they_are_written_as_they_always_were() {
+        let authorities = Authorities {
+            signing: Signing {
+                certificate_pem: "new".to_owned(),
+                private_key_pem: Zeroizing::new("key".to_owned()),
+                ends_ms: 3,
+            },
+            earlier: vec![Earlier {
+                certificate_pem: "old".to_owned(),
+                until_ms: 2,
+            }],
+            since_ms: 4,
+        };
+        let written = authorities.write();
+        assert_eq!(
+            written.as_slice(),
+            b"\x01\x01\x03new\x03key\x03\x01\x03old\x02\x04"
+        );
+        let read = Authorities::read(&written).unwrap();
+        assert_eq!(read.write(), written);
+        assert_eq!(read.earlier, authorities.earlier);
+        assert!(
+            Authorities::read(b"\x01\x02\x03new\x03key\x03\x00\x04").is_none(),
+            "a later build's"
+        );
+    }
+}

@@ -1,0 +1,203 @@
+//! Certificates of devices. One leaves a node only once the cluster has recorded it; whoever lost the answer and comes with the
+//! same public key gets the same again for an hour, from any node.
+
+use super::{Device, Devices};
+use crate::{
+    leases::{By, Kept, Names, NewLease},
+    operations::{Caller, OperationError},
+};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use conclave_catalog::registry::{Draft, Planned};
+use conclave_cluster::model::{Action, LeaseId};
+use conclave_pki::RequestedKey;
+use conclave_types::name::NamespacePath;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// A device's certificate, with what it says in words.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DeviceCertificate {
+    /// The device's id.
+    pub device: String,
+    /// What it is called.
+    pub name: String,
+    /// The certificate by PEM.
+    pub certificate_pem: String,
+    /// When it expires.
+    pub expires_ms: u64,
+}
+
+/// A certificate that was given out.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Issued {
+    certificate_pem: String,
+    expires_ms: u64,
+}
+
+/// For so long one is given again.
+const AGAIN_MS: u64 = 60 * 60 * 1_000;
+/// How often it is tried while the device, or who signs, changes.
+const TRIES: usize = 8;
+
+impl Kept for Issued {
+    const KIND: &'static str = "certificate of device";
+}
+
+impl Issued {
+    /// By what it is found: nobody but who has the private key is let as far as to ask.
+    fn bearer(id: &str, public_key: &RequestedKey) -> Zeroizing<String> {
+        let public_key = BASE64_STANDARD.encode(public_key.der());
+        Zeroizing::new(format!("certificate of {id} for {public_key}"))
+    }
+}
+
+impl Devices {
+    /// A new certificate for a device that calls by its present one.
+    ///
+    /// # Errors
+    /// Not found: there is no such device any more.
+    pub async fn renew(
+        &self,
+        caller: &Caller,
+        public_key: &RequestedKey,
+        deadline: Instant,
+    ) -> Result<DeviceCertificate, OperationError> {
+        let id = caller.principal.name();
+        self.certify(caller, id, public_key, deadline).await
+    }
+
+    /// A certificate for this public key of a device: the one that it got within the hour, or a new one.
+    pub(super) async fn certify(
+        &self,
+        caller: &Caller,
+        id: &str,
+        public_key: &RequestedKey,
+        deadline: Instant,
+    ) -> Result<DeviceCertificate, OperationError> {
+        let (caller, what) = (&Self::on_behalf_of(caller), format!("device {id}"));
+        for _ in 0..TRIES {
+            let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
+            if let Some(again) = self.issued(id, public_key, now_ms, deadline).await? {
+                return Ok(again);
+            }
+            let change = |draft: &mut Draft<'_>| {
+                let device = draft.get::<Device>(&NamespacePath::root(), id)?;
+                let device = device.ok_or(OperationError::NotFound)?;
+                if !device.is_authorized() {
+                    return Err(OperationError::Denied);
+                }
+                if self.is_granted(&Issued::bearer(id, public_key))? {
+                    return Err(OperationError::Changing);
+                }
+                self.issue(draft, id, &device, public_key, now_ms)
+            };
+            let changed = self.operations.change_records(caller, &what, change, deadline);
+            match changed.await {
+                // The same device asked at two nodes.
+                Err(OperationError::Changing) => {}
+                changed => return changed,
+            }
+        }
+        Err(OperationError::Overloaded)
+    }
+
+    /// Signs for a device that is made or changed in this command, and keeps that for whoever does not hear the answer.
+    pub(super) fn issue(
+        &self,
+        draft: &mut Draft<'_>,
+        id: &str,
+        device: &Device,
+        public_key: &RequestedKey,
+        now_ms: u64,
+    ) -> Result<DeviceCertificate, OperationError> {
+        let signed = self.authority.sign(draft, public_key, id, now_ms)?;
+        let got = match device.expires_ms {
+            None => "got its first certificate",
+            Some(_) => "got its next certificate",
+        };
+        let what = device.told(id, got);
+        let device = Device {
+            expires_ms: Some(signed.expires_ms),
+            ..device.clone()
+        };
+        draft.put(&NamespacePath::root(), id, &device)?;
+        let issued = NewLease {
+            // It ends with the device.
+            parent: Some(device.lease),
+            lifetime_ms: Some(AGAIN_MS),
+            last_ms: Some(AGAIN_MS),
+            uses: None,
+            content: Issued {
+                certificate_pem: signed.certificate_pem.clone(),
+                expires_ms: signed.expires_ms,
+            },
+        };
+        let names = Names {
+            bearer: Issued::bearer(id, public_key),
+            ..Names::random("")
+        };
+        let (_, granting) = self.granting(&names, &issued, what)?;
+        draft.also(granting);
+        Ok(DeviceCertificate {
+            device: id.to_owned(),
+            name: device.name,
+            certificate_pem: signed.certificate_pem,
+            expires_ms: signed.expires_ms,
+        })
+    }
+
+    /// What a device got for this public key within the hour, as this node has applied it.
+    pub(super) async fn issued(
+        &self,
+        id: &str,
+        public_key: &RequestedKey,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<Option<DeviceCertificate>, OperationError> {
+        let (root, bearer) = (NamespacePath::root(), Issued::bearer(id, public_key));
+        let by = By::Bearer(bearer.as_bytes());
+        let Some(issued) = self.leases.find::<Issued>(&root, by, now_ms, deadline).await? else {
+            return Ok(None);
+        };
+        if !self.counts(issued.content.expires_ms, now_ms, deadline).await? {
+            return Ok(None);
+        }
+        let seen = self
+            .operations
+            .registry()
+            .look::<Device>(&root, id, deadline)
+            .await?;
+        Ok(seen.record.map(|device| DeviceCertificate {
+            device: id.to_owned(),
+            name: device.name.clone(),
+            certificate_pem: issued.content.certificate_pem.clone(),
+            expires_ms: issued.content.expires_ms,
+        }))
+    }
+
+    /// A step that grants a lease in the same command.
+    pub(super) fn granting<T: Kept>(
+        &self,
+        names: &Names,
+        new: &NewLease<T>,
+        what: String,
+    ) -> Result<(LeaseId, Planned), OperationError> {
+        let keyring = self.sealer.keyring()?;
+        let (lease, operation) = self.leases.granting(&keyring, &NamespacePath::root(), names, new);
+        let granting = Planned {
+            action: Action::Grant,
+            what,
+            operation,
+            preconditions: Vec::new(),
+        };
+        Ok((lease, granting))
+    }
+
+    /// Whether somebody holds a living lease by this, as this node has applied it.
+    fn is_granted(&self, bearer: &Zeroizing<String>) -> Result<bool, OperationError> {
+        let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
+        let found = view.lease(LeaseId(keyring.lease_id(bearer.as_bytes())), view.time_ms())?;
+        Ok(found.is_some_and(|found| found.is_living))
+    }
+}

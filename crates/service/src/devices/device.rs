@@ -1,0 +1,270 @@
+//! What is kept of a device.
+
+use crate::leases::{ApiKey, Kept, random_characters};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use conclave_catalog::registry::Record;
+use conclave_cluster::{model::LeaseId, state::StateView};
+use conclave_proto::Approval;
+use conclave_types::{name::Tags, plaintext};
+use serde::{Deserialize, Serialize};
+use std::io;
+use zeroize::Zeroizing;
+
+/// A machine that joined. What a later build adds to it has a default.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Device {
+    /// What it calls itself, in small letters. No other device has the same.
+    pub name: String,
+    /// What kind of machine it says it is: `linux`.
+    pub kind: String,
+    /// By which grants name it with others.
+    pub tags: Tags,
+    /// Whether somebody lets it do anything.
+    pub approval: Approval,
+    /// Whether it ends once it has not called for a while.
+    pub is_ephemeral: bool,
+    /// The id of the auth key that let it in.
+    pub key: String,
+    /// Whose key that was. `None`: nobody's.
+    pub owner: Option<String>,
+    /// State time in milliseconds when it joined.
+    pub made_ms: u64,
+    /// When its newest certificate expires. `None`: it has had none yet.
+    pub expires_ms: Option<u64>,
+    /// The lease that holds its name, as long as there is something of it.
+    pub(super) lease: LeaseId,
+    /// The lease that an ephemeral one lives by, once it was let in.
+    pub(super) life: Option<LeaseId>,
+}
+
+/// That a name is a device's. Its holder presents an auth key and his own public key: so whoever joined finds his device again.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Named {
+    pub(super) device: String,
+}
+
+impl Kept for Named {
+    const KIND: &'static str = "name of device";
+}
+
+/// That an ephemeral device lives. Nobody holds it.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Life {}
+
+impl Kept for Life {
+    const KIND: &'static str = "life of device";
+}
+
+impl Device {
+    /// The longest name, in bytes: that of a host in the DNS.
+    const NAME_BYTES_MAX: usize = 253;
+    const KIND_BYTES_MAX: usize = 32;
+
+    /// An id that no device ever had.
+    pub(super) fn random_id() -> String {
+        const ALPHABET: &[u8] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+        format!("n{}", *random_characters(ALPHABET, 16))
+    }
+
+    /// Whether something can be a device's id: nobody looks for others.
+    pub fn is_id(text: &str) -> bool {
+        text.len() == 17 && text.starts_with('n') && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    }
+
+    /// A name as it is kept. `None`: no device can have it.
+    pub(super) fn name_of(said: &str) -> Option<String> {
+        // Whoever says the whole name of a host may end it with a dot.
+        let name = said.strip_suffix('.').unwrap_or(said);
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
+        let are_parts = name.split('.').all(|part| !part.is_empty());
+        (name.len() <= Self::NAME_BYTES_MAX && are_parts && name.bytes().all(is_plain))
+            .then(|| name.to_ascii_lowercase())
+    }
+
+    /// Another name, for one that comes and goes while the former of its name is still known.
+    pub(super) fn another_name(name: &str) -> String {
+        const ALPHABET: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+        let random = random_characters(ALPHABET, 6);
+        let (host, domain) = name.split_at(name.find('.').unwrap_or(name.len()));
+        let domain = Some(domain).filter(|domain| domain.len() < Self::NAME_BYTES_MAX / 2);
+        let domain = domain.unwrap_or_default();
+        let room = Self::NAME_BYTES_MAX - domain.len() - random.len() - 1;
+        let host = &host[..host.len().min(room)];
+        format!("{host}-{}{domain}", *random)
+    }
+
+    /// Whether a machine can say that it is of this kind. It may say nothing.
+    pub(super) fn is_kind(text: &str) -> bool {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b' ');
+        text.len() <= Self::KIND_BYTES_MAX && text.bytes().all(is_plain)
+    }
+
+    /// As records say what became of it, with the key that let it in.
+    pub(super) fn told(&self, id: &str, what: &str) -> String {
+        format!("{} {id} {what} ({} {})", Self::KIND, ApiKey::KIND, self.key)
+    }
+
+    /// Whether it may do what is granted to it.
+    pub fn is_authorized(&self) -> bool {
+        self.approval == Approval::Given
+    }
+
+    /// Whether it is there only until somebody removes what is left of it.
+    pub(super) fn has_ended(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
+        if matches!(self.approval, Approval::Awaited { until_ms } if until_ms <= now_ms) {
+            return Ok(true);
+        }
+        let Some(life) = self.life else {
+            return Ok(false);
+        };
+        let lease = view.lease(life, now_ms)?;
+        Ok(lease.is_none_or(|lease| !lease.is_living))
+    }
+
+    /// Whether another machine may have its name: this one can no longer say who it is, and has to join again.
+    pub(super) fn gives_its_name_up(&self, now_ms: u64) -> bool {
+        match self.expires_ms {
+            Some(expires_ms) => expires_ms <= now_ms,
+            None => matches!(self.approval, Approval::Awaited { until_ms } if until_ms <= now_ms),
+        }
+    }
+}
+
+impl Record for Device {
+    const KIND: &'static str = "device";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl Named {
+    /// By what it is found: by the key with which its device joined, and that one's public key. A device that joins again
+    /// so, soon after it was deleted, is found by the next of them: what ended keeps its own for a while.
+    pub(super) fn bearers(key: &str, public_key: &[u8]) -> [Zeroizing<String>; 8] {
+        std::array::from_fn(|time| Self::bearer(key, public_key, time))
+    }
+
+    fn bearer(key: &str, public_key: &[u8], time: usize) -> Zeroizing<String> {
+        const PREFIX: &str = "joined with ";
+        let public_key = BASE64_STANDARD.encode(public_key);
+        let time = time.to_string();
+        // Grown later it would leave copies.
+        let bytes = PREFIX.len() + key.len() + public_key.len() + time.len() + 2;
+        let mut bearer = Zeroizing::new(String::with_capacity(bytes));
+        for part in [PREFIX, key, " ", &public_key, " ", &time] {
+            bearer.push_str(part);
+        }
+        bearer
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn device() -> Device {
+        Device {
+            name: "build-1".to_owned(),
+            kind: "linux".to_owned(),
+            tags: Tags::default(),
+            approval: Approval::Given,
+            is_ephemeral: false,
+            key: "k1".to_owned(),
+            owner: None,
+            made_ms: 1,
+            expires_ms: Some(100),
+            lease: LeaseId([7; 16]),
+            life: None,
+        }
+    }
+
+    #[test]
+    fn names_are_those_of_hosts_in_small_letters() {
+        for (said, kept) in [
+            ("Build-1", "build-1"),
+            ("a.example.", "a.example"),
+            ("web_01", "web_01"),
+        ] {
+            assert_eq!(Device::name_of(said).as_deref(), Some(kept));
+        }
+        let longest = "a".repeat(Device::NAME_BYTES_MAX);
+        assert!(Device::name_of(&longest).is_some());
+        for said in [
+            "",
+            ".",
+            "a..b",
+            ".a",
+            "a b",
+            "a\n",
+            "é",
+            "a/b",
+            "a\0",
+            &format!("{longest}a"),
+        ] {
+            assert_eq!(Device::name_of(said), None, "{said:?}");
+        }
+    }
+
+    #[test]
+    fn another_name_is_a_name_of_the_same_domain() {
+        let longest = format!("{}.example", "a".repeat(245));
+        for (name, start, end) in [
+            ("ci", "ci-", ""),
+            ("ci.example.com", "ci-", ".example.com"),
+            (&longest, "aaa", ".example"),
+        ] {
+            let other = Device::another_name(name);
+            assert!(other.starts_with(start) && other.ends_with(end) && other != Device::another_name(name));
+            assert_eq!(Device::name_of(&other).as_ref(), Some(&other));
+        }
+    }
+
+    #[test]
+    fn ids_are_letters_and_digits_and_never_the_same() {
+        let (id, other) = (Device::random_id(), Device::random_id());
+        assert!(Device::is_id(&id) && id != other);
+        for other in ["", "n", "build-1", "n/../../../../../..", &id[1..]] {
+            assert!(!Device::is_id(other), "{other}");
+        }
+    }
+
+    #[test]
+    fn a_name_is_free_once_its_device_can_no_longer_say_who_it_is() {
+        assert!(!device().gives_its_name_up(99) && device().gives_its_name_up(100));
+        let waiting = Device {
+            approval: Approval::Awaited { until_ms: 50 },
+            expires_ms: None,
+            ..device()
+        };
+        assert!(!waiting.gives_its_name_up(49) && waiting.gives_its_name_up(50));
+    }
+
+    /// What lies in a cluster is read by every later build.
+    #[test]
+    fn it_is_written_as_it_always_was() {
+        let written = String::from_utf8(device().write().to_vec()).unwrap();
+        assert_eq!(
+            written,
+            r#"{"name":"build-1","kind":"linux","tags":[],"approval":"given","is_ephemeral":false,"key":"k1","owner":null,"made_ms":1,"expires_ms":100,"lease":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7],"life":null}"#
+        );
+        assert_eq!(Device::read(written.as_bytes()), Some(device()));
+    }
+
+    #[test]
+    fn another_key_or_public_key_finds_nothing() {
+        let bearer = Named::bearer("tskey-auth-a-b", b"k", 0);
+        for other in [
+            Named::bearer("tskey-auth-a-c", b"k", 0),
+            Named::bearer("tskey-auth-a-b", b"l", 0),
+            Named::bearer("tskey-auth-a-b", b"k", 1),
+        ] {
+            assert!(bearer != other);
+        }
+    }
+}

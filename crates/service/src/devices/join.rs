@@ -1,0 +1,224 @@
+//! Who joins with an auth key, who has joined before, and who is refused.
+
+use super::{Device, DeviceCertificate, Devices, device::Named};
+use crate::{
+    leases::{ApiKey, AuthKey, By, Kept, Lease, WhyPast},
+    operations::{Caller, OperationError},
+};
+use conclave_audit::Subject;
+use conclave_cluster::model::Action;
+use conclave_pki::RequestedKey;
+use conclave_proto::Approval;
+use conclave_types::{grants::Grants, name::NamespacePath};
+use std::sync::Arc;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// Who wants to join.
+#[derive(Clone, Copy)]
+pub struct Joining<'a> {
+    /// The auth key, whole.
+    pub key: &'a str,
+    /// What its certificate is to be for; that it has the private key was checked.
+    pub public_key: &'a RequestedKey,
+    /// What it calls itself.
+    pub name: &'a str,
+    /// What kind of machine it says it is.
+    pub kind: &'a str,
+}
+
+/// What became of somebody who joins.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Joined {
+    /// It is a device now, or was already.
+    Admitted(DeviceCertificate),
+    /// Somebody has to approve the device of this id first.
+    Waiting { device: String },
+}
+
+/// Why somebody did not join. Nothing was spent.
+#[derive(Debug, thiserror::Error)]
+pub enum NotJoined {
+    /// Unknown, dead, misspelt, or for something else: all alike.
+    #[error("there is no such auth key")]
+    Key,
+    /// By another public key.
+    #[error("the auth key was already used")]
+    Used,
+    /// There are as many devices as there may be.
+    #[error("no further machine can join: there are as many as may be (limits.devices)")]
+    Full,
+    /// Anything else. Denied: somebody withdrew the approval of this machine, or of the one that has its name.
+    #[error(transparent)]
+    Operation(#[from] OperationError),
+}
+
+/// How often it is tried while others join with the same key or name.
+const TRIES: usize = 16;
+
+impl Devices {
+    /// Lets a machine in, once. Whoever comes again with the same key and public key hears the same: so it is also how one asks
+    /// that waits for approval. `caller` is an address.
+    pub async fn join(
+        &self,
+        caller: &Caller,
+        joining: Joining<'_>,
+        deadline: Instant,
+    ) -> Result<Joined, NotJoined> {
+        let name = checked_name(&joining)?;
+        let bearers = Named::bearers(joining.key, joining.public_key.der());
+        for _ in 0..TRIES {
+            let key = self.confirmed_auth_key(caller, joining.key, deadline).await?;
+            let former = self.joined_by(&bearers, deadline).await?;
+            if let Some(former) = &former
+                && let Some(joined) = self.again(caller, former, joining.public_key, deadline).await?
+            {
+                return Ok(joined);
+            }
+            let (key, enrols) = match key {
+                AuthKey::Living(key, enrols) => (key, enrols),
+                AuthKey::Past { key_id, why } => {
+                    let (why, refused) = match why {
+                        WhyPast::Used => ("it was used", NotJoined::Used),
+                        WhyPast::Expired => ("it has expired", NotJoined::Key),
+                        WhyPast::Deleted => ("it was deleted", NotJoined::Key),
+                    };
+                    self.note_refusal(caller, &name, &key_id, why, deadline).await;
+                    return Err(refused);
+                }
+            };
+            if !self.have_room(deadline).await? {
+                let why = "there are as many devices as may be";
+                self.note_refusal(caller, &name, &key.handle, why, deadline).await;
+                return Err(NotJoined::Full);
+            }
+            let admitted = self.admit(
+                caller,
+                (&joining, &name, &bearers),
+                (&key, &enrols),
+                former,
+                deadline,
+            );
+            match admitted.await {
+                // Somebody was faster with the key or the name, or the key ended.
+                Err(OperationError::Changing | OperationError::NotFound) => {}
+                Err(refused) => {
+                    let why = match &refused {
+                        OperationError::Invalid(reason) => reason,
+                        OperationError::AlreadyExists => "a device has the same name",
+                        OperationError::Denied => "the device of the same name is not approved any more",
+                        _ => return Err(refused.into()),
+                    };
+                    self.note_refusal(caller, &name, &key.handle, why, deadline).await;
+                    return Err(refused.into());
+                }
+                Ok(joined) => return Ok(joined),
+            }
+        }
+        Err(OperationError::Overloaded.into())
+    }
+
+    /// Looks up an auth key behind a read barrier: another node may just have deleted it, or admitted a device with it.
+    async fn confirmed_auth_key(
+        &self,
+        caller: &Caller,
+        key: &str,
+        deadline: Instant,
+    ) -> Result<AuthKey, NotJoined> {
+        let (key, from) = (key.as_bytes(), caller.remote.ip());
+        // For a key that is not valid locally, the lookup takes its own barrier, within a limit per source address.
+        let mut found = self.leases.auth_key(key, from, deadline).await?;
+        if matches!(found, Some(AuthKey::Living(..))) {
+            let barrier = self.cluster.read_barrier(deadline).await;
+            barrier.map_err(OperationError::from)?;
+            found = self.leases.auth_key(key, from, deadline).await?;
+        }
+        found.ok_or(NotJoined::Key)
+    }
+
+    /// Answers somebody who joined already. `None`: that device has ended, or its certificate has, and it has to join anew.
+    async fn again(
+        &self,
+        caller: &Caller,
+        former: &Lease<Named>,
+        public_key: &RequestedKey,
+        deadline: Instant,
+    ) -> Result<Option<Joined>, OperationError> {
+        let id = &former.content.device;
+        // Another node may just have approved it.
+        let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
+        let (registry, root) = (self.operations.registry(), NamespacePath::root());
+        let seen = registry.look::<Device>(&root, id, deadline).await?;
+        let Some(device) = seen.record else {
+            return Ok(None);
+        };
+        if device.approval == Approval::Withdrawn {
+            let (name, why) = (&device.name, format!("device {id} is not approved any more"));
+            self.note_refusal(caller, name, &device.key, &why, deadline).await;
+            return Err(OperationError::Denied);
+        }
+        if device.has_ended(&self.cluster.view(), now_ms)? {
+            return Ok(None);
+        }
+        if let Some(certificate) = self.issued(id, public_key, now_ms, deadline).await? {
+            return Ok(Some(Joined::Admitted(certificate)));
+        }
+        if !self.can_say_who_it_is(&device, now_ms, deadline).await? {
+            return Ok(None);
+        }
+        if !device.is_authorized() {
+            let device = id.to_owned();
+            return Ok(Some(Joined::Waiting { device }));
+        }
+        // Approved just now; or the answer was lost for longer than it is kept. Whoever has this key pair could renew.
+        let certificate = self.certify(caller, id, public_key, deadline).await?;
+        Ok(Some(Joined::Admitted(certificate)))
+    }
+
+    /// The device that joined with this key and public key, as this node has applied it.
+    async fn joined_by(
+        &self,
+        bearers: &[Zeroizing<String>],
+        deadline: Instant,
+    ) -> Result<Option<Lease<Named>>, OperationError> {
+        let root = NamespacePath::root();
+        for bearer in bearers {
+            let by = By::Bearer(bearer.as_bytes());
+            if let Some(named) = self.leases.find::<Named>(&root, by, 0, deadline).await? {
+                return Ok(Some(named));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Records that a real key was refused to a machine of this name.
+    async fn note_refusal(&self, caller: &Caller, name: &str, key_id: &str, why: &str, deadline: Instant) {
+        let what = format!("{name} joining with {} {key_id}: {why}", ApiKey::KIND);
+        let subject = Subject::Other(&what);
+        self.operations
+            .deny(caller, Action::Login, subject, deadline)
+            .await;
+    }
+
+    /// Somebody whose right to this was found already in what he presented.
+    pub(super) fn on_behalf_of(caller: &Caller) -> Caller {
+        Caller {
+            grants: Arc::new(Grants::all()),
+            ..caller.clone()
+        }
+    }
+}
+
+fn checked_name(joining: &Joining<'_>) -> Result<String, OperationError> {
+    let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
+    if !Device::is_kind(joining.kind) {
+        return Err(invalid(
+            "kind: at most 32 letters, digits, spaces, dots, hyphens and underscores",
+        ));
+    }
+    Device::name_of(joining.name).ok_or_else(|| {
+        invalid(
+            "name: a host's name, of letters, digits, hyphens and underscores, with dots between its parts",
+        )
+    })
+}

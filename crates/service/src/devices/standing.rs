@@ -1,0 +1,137 @@
+//! Whether a device may do anything now, and which call: ephemeral ones live by that.
+
+use super::{Device, Devices, device::Life};
+use crate::{
+    leases::By,
+    operations::{Caller, OperationError},
+};
+use conclave_cluster::{command::Precondition, model::LeaseId};
+use conclave_types::name::NamespacePath;
+use futures::{StreamExt, stream};
+use std::{
+    collections::HashMap,
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+use tokio::time::Instant;
+
+const LOG_TARGET: &str = "conclave::devices::standing";
+
+/// By what a device is judged that may do something.
+pub struct Standing {
+    /// What is kept of it.
+    pub device: Arc<Device>,
+    /// That all of this is still so.
+    pub by: Vec<Precondition>,
+}
+
+/// The ephemeral devices that called here since that was last looked at, with the leases that they live by.
+#[derive(Default)]
+pub(super) struct Contacts(Mutex<HashMap<String, LeaseId>>);
+
+/// So many renewals are on their way at once: the cluster puts them into a few entries.
+const RENEWED_AT_ONCE: usize = 256;
+
+impl Devices {
+    /// What a device that calls may be judged by, as this node has applied it by now. `None`: there is no such device, or no
+    /// longer, or nobody has approved it.
+    pub async fn standing(&self, id: &str, deadline: Instant) -> Result<Option<Standing>, OperationError> {
+        if !Device::is_id(id) {
+            return Ok(None);
+        }
+        let registry = self.operations.registry();
+        let seen = registry
+            .look::<Device>(&NamespacePath::root(), id, deadline)
+            .await?;
+        let Some(device) = seen.record.filter(|device| device.is_authorized()) else {
+            return Ok(None);
+        };
+        let mut by = vec![seen.unchanged];
+        if let Some(life) = device.life {
+            let view = self.cluster.view();
+            if device.has_ended(&view, view.time_ms())? {
+                return Ok(None);
+            }
+            self.contacts.note(id, life);
+            by.push(Precondition::Living { lease: life });
+        }
+        Ok(Some(Standing { device, by }))
+    }
+
+    /// Lets those live on that called, in the name of this node.
+    pub async fn renew_called(&self, caller: &Caller, deadline: Instant) {
+        let called = self.contacts.take();
+        if called.is_empty() {
+            return;
+        }
+        // Where nothing is written the state's own time stands still.
+        let now_ms = match self.cluster.read_barrier(deadline).await {
+            Ok(now) => now.now_ms(),
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "ephemeral devices called, and their time was not renewed yet");
+                called
+                    .iter()
+                    .for_each(|(id, lease)| self.contacts.note(id, *lease));
+                return;
+            }
+        };
+        let called = called.into_iter();
+        let renewing = called.map(|(id, lease)| self.renew_one(caller, id, lease, now_ms, deadline));
+        stream::iter(renewing)
+            .buffer_unordered(RENEWED_AT_ONCE)
+            .collect::<()>()
+            .await;
+    }
+
+    async fn renew_one(&self, caller: &Caller, id: String, lease: LeaseId, now_ms: u64, deadline: Instant) {
+        if let Err(error) = self.renew_lease(caller, lease, now_ms, deadline).await {
+            tracing::warn!(target: LOG_TARGET, %error, device = id, "an ephemeral device called, and its time was not renewed yet");
+            self.contacts.note(&id, lease);
+        }
+    }
+
+    async fn renew_lease(
+        &self,
+        caller: &Caller,
+        lease: LeaseId,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let (root, by) = (NamespacePath::root(), By::Id(lease));
+        let Some(life) = self.leases.find::<Life>(&root, by, now_ms, deadline).await? else {
+            return Ok(());
+        };
+        // A device lives at least that long after it called: not each call is worth a renewal.
+        let is_due = life
+            .ends_ms
+            .is_some_and(|ends_ms| ends_ms < life.seen_ms + self.settings.ephemeral_ms / 6 * 5);
+        if !is_due {
+            return Ok(());
+        }
+        let renewed = self
+            .leases
+            .renew(caller, life, self.settings.ephemeral_ms, deadline);
+        match renewed.await {
+            // It ended, or was deleted, before.
+            Err(OperationError::NotFound) => Ok(()),
+            renewed => renewed.map(drop),
+        }
+    }
+}
+
+impl Contacts {
+    fn note(&self, id: &str, lease: LeaseId) {
+        let mut called = self.called();
+        if !called.contains_key(id) {
+            called.insert(id.to_owned(), lease);
+        }
+    }
+
+    fn take(&self) -> HashMap<String, LeaseId> {
+        mem::take(&mut *self.called())
+    }
+
+    fn called(&self) -> MutexGuard<'_, HashMap<String, LeaseId>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,78 @@
+//! What is done for devices without being asked: ephemeral ones that called live on, and what is left of those that ended is
+//! removed. The latter is never in a hurry, for they are refused already: the leader does it, and others where that has not
+//! done it for a day. Beside that it is kept which public keys nodes have.
+
+use super::{Device, Devices, authority::keep_node_keys};
+use crate::operations::{
+    Caller, OperationError,
+    sweep::{BREATH, PATIENCE, PAUSE, patience},
+};
+use conclave_types::grants::Grants;
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+const LOG_TARGET: &str = "conclave::devices::sweep";
+
+/// Between two looks who called.
+const CONTACTS_PAUSE: Duration = Duration::from_secs(15);
+/// Devices that are removed in one command.
+const AT_ONCE: usize = 64;
+
+/// Does so while this node has keys, until the last handle is dropped.
+pub async fn sweep(devices: Weak<Devices>, cluster_name: String, node_name: String) {
+    let caller = Caller {
+        grants: Arc::new(Grants::all()),
+        ..Caller::node_itself(&cluster_name, &node_name)
+    };
+    tokio::join!(
+        keep_node_keys(devices.clone(), &caller),
+        keep_up(devices, &caller)
+    );
+}
+
+async fn keep_up(devices: Weak<Devices>, caller: &Caller) {
+    let mut swept = Instant::now();
+    loop {
+        sleep(CONTACTS_PAUSE).await;
+        let Some(devices) = devices.upgrade() else { return };
+        if devices.sealer.keyring().is_err() {
+            continue;
+        }
+        devices.renew_called(caller, Instant::now() + PATIENCE).await;
+        if swept.elapsed() < PAUSE + patience(&devices.cluster) {
+            continue;
+        }
+        swept = Instant::now();
+        if let Err(error) = devices.remove_ended(caller).await {
+            tracing::warn!(target: LOG_TARGET, %error, "what is left of devices that ended is removed later");
+        }
+    }
+}
+
+impl Devices {
+    /// Removes what is left of all devices that ended, and answers how many those were.
+    pub async fn remove_ended(&self, caller: &Caller) -> Result<usize, OperationError> {
+        let deadline = || Instant::now() + PATIENCE;
+        let now_ms = self.cluster.read_barrier(deadline()).await?.now_ms();
+        let (mut after, mut removed) = (None::<String>, 0);
+        loop {
+            let has_ended = |device: &Device| device.has_ended(&self.cluster.view(), now_ms);
+            let is_picked = |_: &str, device: &Device| has_ended(device).unwrap_or(false);
+            let page = self.pick(after.as_deref(), AT_ONCE, is_picked, deadline());
+            let page = page.await?;
+            // Somebody may have approved one just in time.
+            let is_to_go = |device: &Device| Ok(has_ended(device)?);
+            removed += self
+                .delete_several(caller, &page.devices, is_to_go, deadline())
+                .await?;
+            if !page.has_more {
+                return Ok(removed);
+            }
+            after = page.devices.last().map(|known| known.device.name.clone());
+            sleep(BREATH).await;
+        }
+    }
+}

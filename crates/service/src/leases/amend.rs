@@ -1,0 +1,125 @@
+//! Leases that say something that changes: nobody holds them, all nodes find them by their handle. A change names what it
+//! was made from, so that of several at once none is lost.
+
+use super::{Kept, Leases, Names, NewLease, change::about, content};
+use crate::operations::{Caller, OperationError};
+use conclave_cluster::{
+    apply::CHECKED_RETENTION,
+    command::{Operation, Outcome, Refusal, Step},
+    model::{Action, LeaseId},
+};
+use conclave_types::{name::NamespacePath, random::random_bytes};
+use tokio::time::Instant;
+
+/// What is to become of such a lease.
+pub enum Amended<T> {
+    /// It says this from now on, and lives for so long.
+    Says { content: T, lifetime_ms: u64 },
+    /// It ends.
+    Ends,
+    /// Nothing, whether it is there or not.
+    Stays,
+}
+
+/// How often a change is tried while others change the same.
+const TRIES: usize = 16;
+
+impl Leases {
+    /// Changes what the lease says that is known by this handle, or makes it. `change` is given what it says as of now, if it
+    /// lives, and asked again where somebody else changed it meanwhile; it also says what to answer.
+    pub async fn amend<T: Kept, A>(
+        &self,
+        caller: &Caller,
+        namespace: &NamespacePath,
+        (handle, parent): (&str, Option<LeaseId>),
+        change: impl Fn(Option<&T>) -> (Amended<T>, A) + Send + Sync,
+        deadline: Instant,
+    ) -> Result<A, OperationError> {
+        let about = about::<T>(handle);
+        for _ in 0..TRIES {
+            let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
+            let keyring = self.sealer.keyring_by(deadline).await?;
+            let store = keyring.lease_store(T::KIND, namespace);
+            let view = self.cluster.view();
+            let now_ms = now_ms.max(view.time_ms());
+            let found = view.lease_by_handle(store, keyring.lease_handle(store, handle), now_ms)?;
+            let found = found.filter(|found| found.is_living);
+            let present = match &found {
+                Some(found) => Some(self.open::<T>(&keyring, found, now_ms, deadline).await?.content),
+                None => None,
+            };
+            let lease = match &found {
+                Some(found) => found.lease,
+                None if !T::IS_AUDITED && self.cluster.rules_in_force() >= CHECKED_RETENTION => {
+                    LeaseId::unaudited(random_bytes())
+                }
+                None => LeaseId(random_bytes()),
+            };
+            let (amended, answer) = change(present.as_deref());
+            let refilling = |content: &T| {
+                let found = found.as_ref()?;
+                Some(content::refilling(&keyring, found, handle, content))
+            };
+            let steps = match (amended, &found, &present) {
+                (Amended::Says { content, lifetime_ms }, Some(_), _) => {
+                    let renewing = Operation::Renew { lease, lifetime_ms };
+                    vec![
+                        (Action::Refill, refilling(&content)),
+                        (Action::Renew, Some(renewing)),
+                    ]
+                }
+                (Amended::Says { content, lifetime_ms }, None, _) => {
+                    let new = NewLease {
+                        parent,
+                        lifetime_ms: Some(lifetime_ms),
+                        last_ms: None,
+                        uses: None,
+                        content,
+                    };
+                    let names = Names {
+                        handle: handle.to_owned().into(),
+                        ..Names::random("")
+                    };
+                    let (_, granting) = self.granting_with_id(&keyring, store, lease, &names, &new);
+                    vec![(Action::Grant, Some(granting))]
+                }
+                // Only as it was seen: what it says by now may have to stay.
+                (Amended::Ends, Some(_), Some(present)) => {
+                    let revoking = Operation::Revoke {
+                        lease,
+                        release: false,
+                    };
+                    vec![
+                        (Action::Refill, refilling(present)),
+                        (Action::Revoke, Some(revoking)),
+                    ]
+                }
+                _ => return Ok(answer),
+            };
+            let call = self.call(caller, steps[0].0, &about, deadline).await?;
+            let step = |action, operation| match lease.is_unaudited() {
+                true => Step {
+                    preconditions: Vec::new(),
+                    operation,
+                    audit: None,
+                },
+                false => call.step_as(action, operation),
+            };
+            let steps = steps.into_iter();
+            let steps = steps.filter_map(|(action, operation)| Some(step(action, operation?)));
+            let refusal = match call.propose_steps(steps.collect()).await?.outcome {
+                Outcome::Done(_) => return Ok(answer),
+                Outcome::Refused { refusal, .. } => refusal,
+            };
+            match refusal {
+                // Somebody else changed it, made it or ended it.
+                Refusal::Changed
+                | Refusal::AlreadyExists
+                | Refusal::LeaseEnded { .. }
+                | Refusal::NotFound => {}
+                refusal => return Err(refusal.into()),
+            }
+        }
+        Err(OperationError::Overloaded)
+    }
+}

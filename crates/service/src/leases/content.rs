@@ -1,0 +1,251 @@
+//! What is sealed of a lease: what its dialect says in it, and once more what stands in clear beside it. Whoever has a
+//! node's certificate and no keys could write that; with other words in clear the content does not count.
+
+use super::path_index::handle_key;
+use conclave_cluster::{
+    command::{LeaseView, Operation},
+    model::{LeaseId, Sealed, Token},
+};
+use conclave_seal::Keyring;
+use conclave_types::plaintext;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+/// What a dialect says in leases of one kind, as JSON. What a later build adds to it has a default.
+pub trait Kept: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// Leases of different kinds are not taken for one another, whatever is presented.
+    const KIND: &'static str;
+    /// Whether it may be kept opened in memory for the next request: not where it holds values.
+    const IS_REMEMBERED: bool = false;
+    /// Whether handles of this kind can name a position in the [path index](super::Indexed).
+    const IS_INDEXED: bool = false;
+    /// Whether [`Leases::amend`](super::Leases::amend) writes audit entries. False only for bookkeeping that
+    /// unauthenticated callers cause and that grants nothing.
+    const IS_AUDITED: bool = true;
+}
+
+/// What is repeated of what stands in clear.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Clear {
+    pub(super) parent: Option<LeaseId>,
+    /// How long after it was made its end may lie.
+    pub(super) last_ms: Option<u64>,
+    pub(super) uses: Option<u32>,
+    pub(super) sealed_at_index: u64,
+}
+
+/// As it is written.
+#[derive(Serialize, Deserialize)]
+struct Written<T> {
+    /// Rises where earlier builds would misread it.
+    format: u32,
+    handle: String,
+    clear: Clear,
+    content: T,
+}
+
+const FORMAT: u32 = 1;
+
+/// Why a lease cannot be used that is there. No message says what is in it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum ContentError {
+    #[error("a lease's content cannot be read")]
+    Malformed,
+    #[error("a lease's content has a format that only later versions of Conclave read")]
+    Later,
+    #[error("a lease says something else in clear than in what was sealed")]
+    OtherInClear,
+}
+
+/// Seals what is said in a lease.
+pub(super) fn seal<T: Kept>(
+    keyring: &Keyring,
+    lease: LeaseId,
+    store: Token,
+    handle: &str,
+    clear: &Clear,
+    content: &T,
+) -> Sealed {
+    let written = Written {
+        format: FORMAT,
+        handle: handle.to_owned(),
+        clear: clear.clone(),
+        content,
+    };
+    keyring.seal_lease(lease.0, store, &plaintext::json(&written))
+}
+
+/// The operation that puts something else into a lease, if nobody else has done so since it was seen.
+pub(super) fn refilling<T: Kept>(
+    keyring: &Keyring,
+    seen: &LeaseView,
+    handle: &str,
+    content: &T,
+) -> Operation {
+    Operation::Refill {
+        lease: seen.lease,
+        content: seal(keyring, seen.lease, seen.store, handle, &Clear::of(seen), content),
+        at_revision: seen.revision,
+    }
+}
+
+/// Reads what was opened, and compares it with what stands in clear. Answers the handle too.
+pub(super) fn read<T: Kept>(
+    keyring: &Keyring,
+    view: &LeaseView,
+    json: &[u8],
+) -> Result<(String, Clear, T), ContentError> {
+    #[derive(Deserialize)]
+    struct Format {
+        format: u32,
+    }
+    let written: Written<T> = match serde_json::from_slice(json) {
+        Ok(written) => written,
+        Err(_) => {
+            let format = serde_json::from_slice(json).map(|Format { format }| format);
+            return Err(match format {
+                Ok(format) if format > FORMAT => ContentError::Later,
+                _ => ContentError::Malformed,
+            });
+        }
+    };
+    if written.format > FORMAT {
+        return Err(ContentError::Later);
+    }
+    if !written.clear.is_of(view) || handle_key::<T>(keyring, view.store, &written.handle) != view.handle {
+        return Err(ContentError::OtherInClear);
+    }
+    Ok((written.handle, written.clear, written.content))
+}
+
+impl Clear {
+    /// What stands in clear of a lease, for other content.
+    fn of(view: &LeaseView) -> Self {
+        Self {
+            parent: view.parent,
+            last_ms: view.last_ms.map(|last_ms| last_ms.saturating_sub(view.made_ms)),
+            uses: view.uses_left,
+            sealed_at_index: view.sealed_at_index,
+        }
+    }
+
+    /// Whether this stands in clear there. Uses may have been spent since.
+    pub(super) fn is_of(&self, view: &LeaseView) -> bool {
+        let uses_fit = match (self.uses, view.uses_left) {
+            (None, None) => true,
+            (Some(uses), Some(left)) => left <= uses,
+            _ => false,
+        };
+        let last_ms = self.last_ms.map(|last_ms| view.made_ms.saturating_add(last_ms));
+        uses_fit
+            && self.parent == view.parent
+            && last_ms == view.last_ms
+            && self.sealed_at_index == view.sealed_at_index
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Serialize, Deserialize, PartialEq, Debug)]
+    struct Note(String);
+
+    impl Kept for Note {
+        const KIND: &'static str = "note";
+    }
+
+    const LEASE: LeaseId = LeaseId([7; 16]);
+    const STORE: Token = Token([8; 16]);
+
+    fn clear() -> Clear {
+        Clear {
+            parent: Some(LeaseId([1; 16])),
+            last_ms: Some(500),
+            uses: Some(3),
+            sealed_at_index: 9,
+        }
+    }
+
+    fn view(keyring: &Keyring) -> LeaseView {
+        LeaseView {
+            lease: LEASE,
+            store: STORE,
+            handle: keyring.lease_handle(STORE, "h"),
+            parent: Some(LeaseId([1; 16])),
+            depth: 1,
+            made_ms: 1_000,
+            sealed_at_index: 9,
+            ends_ms: Some(1_100),
+            last_ms: Some(1_500),
+            uses_left: Some(3),
+            revision: 1,
+            content: Sealed::nothing(),
+            is_living: true,
+        }
+    }
+
+    #[test]
+    fn nothing_in_clear_can_be_changed_but_what_life_changes() {
+        let keyring = Keyring::generate();
+        let sealed = seal(&keyring, LEASE, STORE, "h", &clear(), &Note("n".to_owned()));
+        let json = keyring.open_lease(LEASE.0, STORE, &sealed).unwrap();
+        let read = |view: &LeaseView| read::<Note>(&keyring, view, &json);
+        let view = view(&keyring);
+        for living_on in [
+            view.clone(),
+            LeaseView {
+                ends_ms: Some(1_400),
+                uses_left: Some(1),
+                ..view.clone()
+            },
+        ] {
+            let (handle, _, content) = read(&living_on).unwrap();
+            assert_eq!((handle.as_str(), content), ("h", Note("n".to_owned())));
+        }
+        for changed in [
+            LeaseView {
+                parent: None,
+                ..view.clone()
+            },
+            LeaseView {
+                last_ms: None,
+                ..view.clone()
+            },
+            LeaseView {
+                last_ms: Some(1_501),
+                ..view.clone()
+            },
+            LeaseView {
+                uses_left: None,
+                ..view.clone()
+            },
+            LeaseView {
+                uses_left: Some(4),
+                ..view.clone()
+            },
+            LeaseView {
+                sealed_at_index: 10,
+                ..view.clone()
+            },
+            LeaseView {
+                handle: keyring.lease_handle(STORE, "other"),
+                ..view.clone()
+            },
+        ] {
+            assert_eq!(read(&changed), Err(ContentError::OtherInClear), "{changed:?}");
+        }
+        // Neither another lease nor another store gets it.
+        assert!(keyring.open_lease([6; 16], STORE, &sealed).is_err());
+        assert!(keyring.open_lease(LEASE.0, Token([6; 16]), &sealed).is_err());
+    }
+
+    #[test]
+    fn what_a_later_build_wrote_is_told_from_damage() {
+        let keyring = Keyring::generate();
+        let read = |json: &str| read::<Note>(&keyring, &view(&keyring), json.as_bytes()).err();
+        assert_eq!(read(r#"{"format":2,"content":[]}"#), Some(ContentError::Later));
+        for damaged in ["", "[]", r#"{"format":1}"#] {
+            assert_eq!(read(damaged), Some(ContentError::Malformed), "{damaged}");
+        }
+    }
+}

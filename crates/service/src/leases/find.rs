@@ -1,0 +1,272 @@
+//! Which lease somebody holds, or names. "There is none" is said only after a read barrier: what one node granted, the next
+//! may be asked for before it knows.
+
+use super::{
+    Kept, Lease, Leases,
+    content::{self, ContentError},
+    opened::Read,
+    path_index::handle_key,
+};
+use crate::operations::OperationError;
+use conclave_cluster::{command::LeaseView, model::LeaseId};
+use conclave_seal::{Keyring, OpenError};
+use conclave_types::name::NamespacePath;
+use std::{net::IpAddr, ops::ControlFlow, sync::Arc};
+use tokio::time::Instant;
+
+/// By what a lease is known.
+#[derive(Clone, Copy)]
+pub enum By<'a> {
+    /// What its holder presents.
+    Bearer(&'a [u8]),
+    /// Its handle.
+    Handle(&'a str),
+    /// Its id.
+    Id(LeaseId),
+}
+
+/// Some of the leases of one kind, in an order that says nothing.
+pub struct Page {
+    /// Their handles.
+    pub handles: Vec<String>,
+    /// Whether there are more after the last of them.
+    pub has_more: bool,
+}
+
+impl Leases {
+    /// The living lease that somebody presents who calls from there, as this node knows it: for calls whose commands want it
+    /// [living](conclave_cluster::command::Precondition::Living).
+    pub async fn presented<T: Kept>(
+        &self,
+        namespace: &NamespacePath,
+        bearer: &[u8],
+        from: IpAddr,
+        deadline: Instant,
+    ) -> Result<Option<Lease<T>>, OperationError> {
+        let found = self.presented_in(&[namespace], bearer, from, deadline).await?;
+        Ok(found.map(|(_, lease)| lease))
+    }
+
+    /// The same of a lease that lies in one of several namespaces. Answers in which of them.
+    pub async fn presented_in<T: Kept>(
+        &self,
+        namespaces: &[&NamespacePath],
+        bearer: &[u8],
+        from: IpAddr,
+        deadline: Instant,
+    ) -> Result<Option<(usize, Lease<T>)>, OperationError> {
+        if let Some(found) = self.find_in(namespaces, bearer, 0, deadline).await? {
+            return Ok(Some(found));
+        }
+        let _place = self.waiting.enter(from).ok_or(OperationError::Overloaded)?;
+        let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
+        self.find_in(namespaces, bearer, now_ms, deadline).await
+    }
+
+    /// A living lease, as it is now.
+    pub async fn find_now<T: Kept>(
+        &self,
+        namespace: &NamespacePath,
+        by: By<'_>,
+        deadline: Instant,
+    ) -> Result<Option<Lease<T>>, OperationError> {
+        let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
+        self.find(namespace, by, now_ms, deadline).await
+    }
+
+    /// The handles of at most `limit` living leases, those after a given one.
+    pub async fn page<T: Kept>(
+        &self,
+        namespace: &NamespacePath,
+        after: Option<&str>,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<Page, OperationError> {
+        let (leases, has_more) = self.some::<T>(namespace, after, limit, deadline).await?;
+        let handles = leases.iter().map(|lease| lease.handle.to_string()).collect();
+        Ok(Page { handles, has_more })
+    }
+
+    /// At most `limit` living leases, those after the one with a given handle, and whether there are more.
+    pub async fn some<T: Kept>(
+        &self,
+        namespace: &NamespacePath,
+        after: Option<&str>,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<(Vec<Lease<T>>, bool), OperationError> {
+        let (mut leases, mut has_more) = (Vec::new(), false);
+        let take = |lease: Lease<T>| {
+            has_more = leases.len() == limit;
+            if has_more {
+                return ControlFlow::Break(());
+            }
+            leases.push(lease);
+            ControlFlow::Continue(())
+        };
+        self.each(namespace, after, take, deadline).await?;
+        Ok((leases, has_more))
+    }
+
+    /// Goes through all living leases of a kind, those after a given handle, until it is told to stop.
+    pub async fn each<T: Kept>(
+        &self,
+        namespace: &NamespacePath,
+        after: Option<&str>,
+        mut take: impl FnMut(Lease<T>) -> ControlFlow<()>,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
+        let keyring = self.sealer.keyring()?;
+        let store = keyring.lease_store(T::KIND, namespace);
+        let mut after = after.map(|handle| handle_key::<T>(&keyring, store, handle));
+        loop {
+            let views = self
+                .cluster
+                .view()
+                .leases_of(store, after, Self::READ_AT_ONCE, now_ms)?;
+            let Some(last) = views.last() else {
+                return Ok(());
+            };
+            after = Some(last.handle);
+            for view in views.iter().filter(|view| view.is_living) {
+                let lease = self.open::<T>(&keyring, view, now_ms, deadline).await?;
+                if take(lease).is_break() {
+                    return Ok(());
+                }
+            }
+            if Instant::now() >= deadline {
+                return Err(OperationError::Overloaded);
+            }
+            // Others have their turn: opening them is work.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Leases that are read at once for a page.
+    pub(super) const READ_AT_ONCE: usize = 256;
+
+    /// Whether somebody who calls from there presents a living lease, of whatever kind and wherever it lies.
+    pub async fn is_presented(
+        &self,
+        bearer: &[u8],
+        from: IpAddr,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        let lease = LeaseId(self.sealer.keyring_by(deadline).await?.lease_id(bearer));
+        let lives = |now_ms: u64| {
+            let view = self.cluster.view();
+            let found = view.lease(lease, now_ms.max(view.time_ms()))?;
+            Ok::<_, OperationError>(found.is_some_and(|found| found.is_living))
+        };
+        if lives(0)? {
+            return Ok(true);
+        }
+        let _place = self.waiting.enter(from).ok_or(OperationError::Overloaded)?;
+        lives(self.cluster.read_barrier(deadline).await?.now_ms())
+    }
+
+    /// What somebody presents, as it is applied here.
+    async fn find_in<T: Kept>(
+        &self,
+        namespaces: &[&NamespacePath],
+        bearer: &[u8],
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<Option<(usize, Lease<T>)>, OperationError> {
+        let keyring = self.sealer.keyring_by(deadline).await?;
+        let view = self.cluster.view();
+        let now_ms = now_ms.max(view.time_ms());
+        let found = view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?;
+        let Some(found) = found.filter(|found| found.is_living) else {
+            return Ok(None);
+        };
+        let is_its = |namespace: &&NamespacePath| keyring.lease_store(T::KIND, namespace) == found.store;
+        match namespaces.iter().position(is_its) {
+            None => Ok(None),
+            Some(at) => {
+                let lease = self.open(&keyring, &found, now_ms, deadline).await?;
+                Ok(Some((at, lease)))
+            }
+        }
+    }
+
+    /// What is applied here, judged at this time or at the state's, whichever is later.
+    pub async fn find<T: Kept>(
+        &self,
+        namespace: &NamespacePath,
+        by: By<'_>,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<Option<Lease<T>>, OperationError> {
+        let keyring = self.sealer.keyring_by(deadline).await?;
+        let store = keyring.lease_store(T::KIND, namespace);
+        let view = self.cluster.view();
+        let now_ms = now_ms.max(view.time_ms());
+        let found = match by {
+            By::Bearer(bearer) => view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?,
+            By::Id(id) => view.lease(id, now_ms)?,
+            By::Handle(handle) => {
+                let handle = handle_key::<T>(&keyring, store, handle);
+                view.lease_by_handle(store, handle, now_ms)?
+            }
+        };
+        // What was granted as something else, or elsewhere, is none.
+        let Some(found) = found.filter(|found| found.is_living && found.store == store) else {
+            return Ok(None);
+        };
+        let lease = self.open::<T>(&keyring, &found, now_ms, deadline).await?;
+        // The key of an indexed lease depends on only 32 bits of its handle's digest.
+        let is_other = matches!(by, By::Handle(handle) if handle != &*lease.handle);
+        Ok((!is_other).then_some(lease))
+    }
+
+    pub(super) async fn open<T: Kept>(
+        &self,
+        keyring: &Keyring,
+        view: &LeaseView,
+        seen_ms: u64,
+        deadline: Instant,
+    ) -> Result<Lease<T>, OperationError> {
+        let (handle, content) = match self.opened.find(view) {
+            Some(read) => read,
+            None => self.open_anew(keyring, view, deadline).await?,
+        };
+        Ok(Lease {
+            id: view.lease,
+            handle,
+            parent: view.parent,
+            depth: view.depth,
+            made_ms: view.made_ms,
+            ends_ms: view.ends_ms,
+            last_ms: view.last_ms,
+            uses_left: view.uses_left,
+            seen_ms,
+            content,
+        })
+    }
+
+    async fn open_anew<T: Kept>(
+        &self,
+        keyring: &Keyring,
+        view: &LeaseView,
+        deadline: Instant,
+    ) -> Result<Read<T>, OperationError> {
+        let open = |keyring: &Keyring| keyring.open_lease(view.lease.0, view.store, &view.content);
+        let opened = match open(keyring) {
+            // Sealed with a key that another node has just made.
+            Err(OpenError::UnknownTerm(_)) => {
+                let index = self.cluster.view().applied_index().unwrap_or(0);
+                open(&*self.sealer.keyring_as_of(index, deadline).await?)
+            }
+            opened => opened,
+        };
+        let opened = opened.map_err(|error| OperationError::Damaged(error.to_string()))?;
+        let read = content::read::<T>(keyring, view, &opened);
+        let (handle, clear, content) =
+            read.map_err(|error: ContentError| OperationError::Damaged(error.to_string()))?;
+        let read = (handle.into(), Arc::new(content));
+        self.opened.note(view, clear, &read);
+        Ok(read)
+    }
+}

@@ -1,0 +1,54 @@
+//! What holders present, and the handles by which leases are found without them: random letters and digits.
+
+use conclave_types::random::random_bytes;
+use zeroize::Zeroizing;
+
+pub(super) const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+/// 142 bits.
+const CHARACTERS: usize = 24;
+
+/// So many that nobody guesses one, after a prefix that says what it is and before what says where it belongs.
+pub(super) fn random_text(prefix: &str, suffix: &str) -> Zeroizing<String> {
+    // Grown later it would leave copies.
+    let mut text = Zeroizing::new(String::with_capacity(prefix.len() + CHARACTERS + suffix.len()));
+    text.push_str(prefix);
+    text.push_str(&random_characters(ALPHABET, CHARACTERS));
+    text.push_str(suffix);
+    text
+}
+
+/// So many characters of an alphabet, each as likely as any other.
+pub fn random_characters(alphabet: &[u8], count: usize) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(count));
+    // Beyond the last multiple of its length a byte would favour the first characters.
+    let fair = 256 - 256 % alphabet.len();
+    while text.len() < count {
+        let drawn = Zeroizing::new(random_bytes::<32>());
+        let drawn = drawn.iter().map(|byte| usize::from(*byte));
+        let characters = drawn
+            .filter(|byte| *byte < fair)
+            .map(|byte| char::from(alphabet[byte % alphabet.len()]));
+        let missing = count - text.len();
+        text.extend(characters.take(missing));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn it_has_its_prefix_and_every_character_of_the_alphabet() {
+        let texts: Vec<_> = (0..200).map(|_| random_text("s.", ".t")).collect();
+        let mut seen = BTreeSet::new();
+        for text in &texts {
+            let random = text.strip_prefix("s.").unwrap().strip_suffix(".t").unwrap();
+            assert_eq!(random.len(), CHARACTERS);
+            seen.extend(random.bytes());
+        }
+        assert!(seen.iter().eq(ALPHABET));
+        assert_ne!(texts[0], texts[1]);
+    }
+}

@@ -1,0 +1,216 @@
+//! How many leases of a kind may live at once. They are not counted each time: after a count a node may make an eighth of what
+//! is missing, so that all nodes together stay below the limit. Of access tokens each client has a share, so that one which
+//! gets a new one for each call takes none from the others.
+
+use super::{ApiKey, Kept, Leases, key_trace::KeyTrace};
+use crate::operations::OperationError;
+use conclave_types::name::NamespacePath;
+use std::{
+    collections::HashMap,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::time::{Instant, timeout_at};
+
+/// What is left of that.
+#[derive(Default)]
+pub(super) struct Room {
+    left: Mutex<Option<Left>>,
+    /// One count at a time: others wait for what it finds.
+    counting: tokio::sync::Mutex<()>,
+}
+
+struct Left {
+    may_make: usize,
+    until: Instant,
+}
+
+/// What each client got lately, by its id.
+#[derive(Default)]
+pub(super) struct Shares(Mutex<HashMap<String, Taken>>);
+
+struct Taken {
+    tokens: usize,
+    since: Instant,
+}
+
+impl Shares {
+    /// Each client has this part of all that may live.
+    const PART: usize = 10;
+
+    /// Takes one of a client's share of `most`, which it gets anew after so long.
+    pub(super) fn take(&self, client: &str, most: usize, anew: Duration) -> Result<(), OperationError> {
+        self.take_at(client, most, anew, Instant::now())
+    }
+
+    fn take_at(&self, client: &str, most: usize, anew: Duration, now: Instant) -> Result<(), OperationError> {
+        let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !shares.contains_key(client) {
+            // Of those that are gone nothing stays.
+            shares.retain(|_, taken| now < taken.since + anew);
+        }
+        let new = || Taken {
+            tokens: 0,
+            since: now,
+        };
+        let taken = shares.entry(client.to_owned()).or_insert_with(new);
+        if now >= taken.since + anew {
+            *taken = new();
+        }
+        if taken.tokens >= (most / Self::PART).max(1) {
+            let retry_after = taken.since + anew - now;
+            return Err(OperationError::RateLimited { retry_after });
+        }
+        taken.tokens += 1;
+        Ok(())
+    }
+
+    /// The one that was taken last was never made.
+    pub(super) fn give_back(&self, client: &str) {
+        let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(taken) = shares.get_mut(client) {
+            taken.tokens = taken.tokens.saturating_sub(1);
+        }
+    }
+}
+
+impl Room {
+    /// After so long they are counted again: others may have ended, or been made elsewhere.
+    const COUNT_HOLDS: Duration = Duration::from_secs(5 * 60);
+    /// More nodes hardly make keys at the same time.
+    const NODES: usize = 8;
+
+    /// Whether one more may be made without a count.
+    fn take(&self, now: Instant) -> bool {
+        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        match left.as_mut().filter(|left| now < left.until && left.may_make > 0) {
+            Some(left) => {
+                left.may_make -= 1;
+                true
+            }
+            None => false,
+        }
+    }
+
+    /// So many are missing. One of them is made now.
+    fn counted(&self, missing: usize, now: Instant) {
+        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        *left = Some(Left {
+            may_make: (missing / Self::NODES).saturating_sub(1),
+            until: now + Self::COUNT_HOLDS,
+        });
+    }
+}
+
+impl Leases {
+    /// Refuses to make one more key where as many live as may, or as much is kept of those that ended.
+    pub(super) async fn check_room_for_key(&self, deadline: Instant) -> Result<(), OperationError> {
+        let keys = (self.keys_max, "API keys that live");
+        self.check_room_for::<ApiKey>(&self.room_for_keys, keys, deadline)
+            .await?;
+        let traces_max = self.keys_max.saturating_mul(Self::TRACES_FOR_EACH_KEY);
+        let traces = (
+            traces_max,
+            "API keys that live or are shown for a while after their end",
+        );
+        self.check_room_for::<KeyTrace>(&self.room_for_traces, traces, deadline)
+            .await
+    }
+
+    /// So many traces there may be for each key that may live.
+    const TRACES_FOR_EACH_KEY: usize = 20;
+
+    /// Refuses to make one more where `most` live already, which are called `what`.
+    pub(super) async fn check_room_for<T: Kept>(
+        &self,
+        room: &Room,
+        (most, what): (usize, &str),
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        if room.take(Instant::now()) {
+            return Ok(());
+        }
+        let counting = timeout_at(deadline, room.counting.lock()).await;
+        let _counting = counting.map_err(|_| OperationError::Overloaded)?;
+        let now = Instant::now();
+        if room.take(now) {
+            return Ok(());
+        }
+        let living = self.count::<T>(most, deadline).await?;
+        if living >= most {
+            return Err(OperationError::PreconditionFailed(format!(
+                "there are {most} {what}, as many as limits.api_keys allows: some have to go first"
+            )));
+        }
+        room.counted(most - living, now);
+        Ok(())
+    }
+
+    /// How many live, up to `most`.
+    pub async fn count<T: Kept>(&self, most: usize, deadline: Instant) -> Result<usize, OperationError> {
+        self.count_in::<T>(&NamespacePath::root(), most, deadline).await
+    }
+
+    /// Counts the valid leases in a namespace without decrypting them. Stops after the page that reaches `most`.
+    pub async fn count_in<T: Kept>(
+        &self,
+        namespace: &NamespacePath,
+        most: usize,
+        deadline: Instant,
+    ) -> Result<usize, OperationError> {
+        let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
+        let store = self.sealer.keyring()?.lease_store(T::KIND, namespace);
+        let (mut living, mut after) = (0, None);
+        while living < most {
+            let some = self
+                .cluster
+                .view()
+                .leases_of(store, after, Self::READ_AT_ONCE, now_ms)?;
+            let Some(last) = some.last() else { break };
+            after = Some(last.handle);
+            living += some.iter().filter(|lease| lease.is_living).count();
+            tokio::task::yield_now().await;
+        }
+        Ok(living)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_has_its_share_and_no_more() {
+        let (shares, now, hour) = (Shares::default(), Instant::now(), Duration::from_secs(3_600));
+        let take = |client: &str, now: Instant| shares.take_at(client, 20, hour, now);
+        assert!(take("a", now).is_ok() && take("a", now).is_ok());
+        let later = now + Duration::from_secs(600);
+        match take("a", later) {
+            Err(OperationError::RateLimited { retry_after }) => {
+                assert_eq!(retry_after, Duration::from_secs(3_000));
+            }
+            other => panic!("{other:?}"),
+        }
+        assert!(take("b", later).is_ok(), "others are unhurt");
+        shares.give_back("a");
+        assert!(take("a", later).is_ok() && take("a", later).is_err());
+        assert!(take("a", now + hour).is_ok());
+    }
+
+    #[test]
+    fn nodes_that_count_together_stay_below_the_limit() {
+        let now = Instant::now();
+        for missing in [1, 2, 7, 8, 9, 100, 10_000] {
+            let room = Room::default();
+            assert!(!room.take(now), "nothing was counted yet");
+            room.counted(missing, now);
+            let more = std::iter::repeat_with(|| room.take(now)).take_while(|taken| *taken);
+            assert!(
+                (1 + more.count()) * Room::NODES <= missing.max(Room::NODES),
+                "{missing}"
+            );
+            room.counted(missing, now);
+            assert!(!room.take(now + Room::COUNT_HOLDS));
+        }
+    }
+}

@@ -1,0 +1,307 @@
+//! Making, changing and deleting keys of Tailscale's API. Each is one command, with the trace that stays of the key.
+
+use super::{
+    Allowed, Anchor, ApiKey, Granted, Kept, Lease, Leases, Names, NewLease, OauthClient, TailnetPrefix,
+    change::{TRIES, about, unexpected_answer},
+    content,
+    key_trace::{KeyTrace, KnownKey},
+};
+use crate::operations::{Call, Caller, OperationError};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    command::{Done, Operation, Outcome, Refusal, Step},
+    model::{Action, LeaseId},
+};
+use conclave_proto::tailnet_rights::TailnetRights;
+use conclave_types::name::NamespacePath;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// What an OAuth client got by its secret. It is presented as an API key is.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct AccessToken {
+    /// The client's id.
+    pub client: String,
+    /// What the token allows: what the client did at most.
+    pub rights: TailnetRights,
+}
+
+impl Kept for AccessToken {
+    const KIND: &'static str = "access token";
+    const IS_REMEMBERED: bool = true;
+}
+
+impl AccessToken {
+    /// How long one lives.
+    pub const LIFETIME: Duration = Duration::from_secs(60 * 60);
+}
+
+/// One step of a command, and as what the audit knows it.
+type Planned = (Action, String, Operation);
+
+impl Leases {
+    /// Makes a key that ends after so long, at the latest. One that enrols a single machine ends when it has done so.
+    pub async fn make_key(
+        &self,
+        caller: &Caller,
+        key: ApiKey,
+        lifetime: Duration,
+        deadline: Instant,
+    ) -> Result<Granted<ApiKey>, OperationError> {
+        self.check_room_for_key(deadline).await?;
+        let prefix = key.allows.tailnet_prefix().unwrap_or(TailnetPrefix::Api);
+        let names = ApiKey::tailnet_names(prefix);
+        let uses = match &key.allows {
+            Allowed::Machines(enrols) if !enrols.reusable => Some(1),
+            _ => None,
+        };
+        let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
+        let (trace, its_names) = (KeyTrace::beside(&key, lifetime_ms), KeyTrace::names(&names));
+        let new = NewLease {
+            parent: None,
+            lifetime_ms: Some(lifetime_ms),
+            last_ms: Some(lifetime_ms),
+            uses,
+            content: key,
+        };
+        let root = NamespacePath::root();
+        // Each step says what it is about.
+        let call = self.call(caller, Action::Grant, ApiKey::KIND, deadline).await?;
+        let plan = || {
+            let (_, granting) = self.granting(&call.keyring, &root, &names, &new);
+            let (_, tracing) = self.granting(&call.keyring, &root, &its_names, &trace);
+            Ok(vec![
+                (Action::Grant, about::<ApiKey>(&names.handle), granting),
+                (Action::Grant, about::<KeyTrace>(&names.handle), tracing),
+            ])
+        };
+        let (answers, time_ms) = self.change_together(&call, plan).await?;
+        let id = LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
+        let ends_ms = ends(answers.first())?;
+        Ok(Granted::new(id, names, new, (time_ms, ends_ms)))
+    }
+
+    /// Makes an OAuth client, which lives until it is deleted.
+    pub async fn make_client(
+        &self,
+        caller: &Caller,
+        (owner, description): (Option<String>, String),
+        rights: TailnetRights,
+        deadline: Instant,
+    ) -> Result<Granted<ApiKey>, OperationError> {
+        self.check_room_for_key(deadline).await?;
+        let (names, its_tokens) = (ApiKey::tailnet_names(TailnetPrefix::Client), Names::random(""));
+        // Each step says what it is about.
+        let call = self.call(caller, Action::Grant, ApiKey::KIND, deadline).await?;
+        let id_of = |names: &Names| LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
+        let tokens = id_of(&its_tokens);
+        let new = endless(
+            None,
+            ApiKey {
+                owner,
+                description,
+                allows: Allowed::Client(OauthClient { rights, tokens }),
+            },
+        );
+        let (id, root) = (id_of(&names), NamespacePath::root());
+        let plan = || {
+            let (_, granting) = self.granting(&call.keyring, &root, &names, &new);
+            Ok(vec![
+                (Action::Grant, about::<ApiKey>(&names.handle), granting),
+                self.anchoring_tokens(&call, id, &names.handle, &its_tokens),
+            ])
+        };
+        let (_, time_ms) = self.change_together(&call, plan).await?;
+        Ok(Granted::new(id, names, new, (time_ms, None)))
+    }
+
+    /// Changes what is said of an OAuth client and what it has. The tokens that it got before end with that.
+    ///
+    /// # Errors
+    /// Not found: it lives no more, or is no client.
+    pub async fn change_client(
+        &self,
+        caller: &Caller,
+        client: &Lease<ApiKey>,
+        (description, rights): (String, TailnetRights),
+        deadline: Instant,
+    ) -> Result<Lease<ApiKey>, OperationError> {
+        let Allowed::Client(former) = &client.content.allows else {
+            return Err(OperationError::NotFound);
+        };
+        let (handle, its_tokens) = (&*client.handle, Names::random(""));
+        // Each step says what it is about.
+        let call = self.call(caller, Action::Refill, ApiKey::KIND, deadline).await?;
+        let tokens = LeaseId(call.keyring.lease_id(its_tokens.bearer.as_bytes()));
+        let key = ApiKey {
+            owner: client.content.owner.clone(),
+            description,
+            allows: Allowed::Client(OauthClient { rights, tokens }),
+        };
+        let plan = || {
+            let view = self.cluster.view();
+            let seen = view.lease(client.id, view.time_ms())?;
+            let seen = seen
+                .filter(|seen| seen.is_living)
+                .ok_or(OperationError::NotFound)?;
+            let refilling = content::refilling(&call.keyring, &seen, handle, &key);
+            let ending = Operation::Revoke {
+                lease: former.tokens,
+                release: false,
+            };
+            Ok(vec![
+                (Action::Refill, about::<ApiKey>(handle), refilling),
+                (Action::Revoke, its_tokens_of(handle), ending),
+                self.anchoring_tokens(&call, client.id, handle, &its_tokens),
+            ])
+        };
+        self.change_together(&call, plan).await?;
+        Ok(Lease {
+            content: key.into(),
+            ..client.clone()
+        })
+    }
+
+    /// Gives an OAuth client a token.
+    ///
+    /// # Errors
+    /// Over its rate: it got its share of this hour's.
+    /// Not found: the client lives no more, or is another by now.
+    pub async fn make_token(
+        &self,
+        caller: &Caller,
+        (client, tokens): (&str, LeaseId),
+        rights: TailnetRights,
+        deadline: Instant,
+    ) -> Result<Granted<AccessToken>, OperationError> {
+        self.shares_of_tokens
+            .take(client, self.keys_max, AccessToken::LIFETIME)?;
+        let made = self.make_token_at_once(caller, (client, tokens), rights, deadline);
+        let made = made.await;
+        if made.is_err() {
+            self.shares_of_tokens.give_back(client);
+        }
+        made
+    }
+
+    async fn make_token_at_once(
+        &self,
+        caller: &Caller,
+        (client, tokens): (&str, LeaseId),
+        rights: TailnetRights,
+        deadline: Instant,
+    ) -> Result<Granted<AccessToken>, OperationError> {
+        let most = (self.keys_max, "access tokens that live");
+        self.check_room_for::<AccessToken>(&self.room_for_tokens, most, deadline)
+            .await?;
+        let names = ApiKey::tailnet_names(TailnetPrefix::Api);
+        let lifetime_ms = AccessToken::LIFETIME.as_secs() * 1_000;
+        let new = NewLease {
+            parent: Some(tokens),
+            lifetime_ms: Some(lifetime_ms),
+            last_ms: Some(lifetime_ms),
+            uses: None,
+            content: AccessToken {
+                client: client.to_owned(),
+                rights,
+            },
+        };
+        let root = NamespacePath::root();
+        self.grant_as(caller, Action::Grant, &root, names, new, deadline)
+            .await
+    }
+
+    /// Deletes a key, also one that has ended already: it is said to be deleted from then on. From the answer on no node lets
+    /// its holder do anything.
+    pub async fn delete_key(
+        &self,
+        caller: &Caller,
+        key: &KnownKey,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        // Each step says what it is about.
+        let call = self.call(caller, Action::Revoke, ApiKey::KIND, deadline).await?;
+        let plan = || {
+            let view = self.cluster.view();
+            let lease = match &key.living {
+                Some(key) => view.lease(key.id, view.time_ms())?,
+                None => None,
+            };
+            // It may have ended since, or been deleted by others.
+            let lease = lease.filter(|lease| lease.is_living).map(|lease| lease.lease);
+            let revoking = lease.map(|lease| {
+                let release = false;
+                let revoking = Operation::Revoke { lease, release };
+                (Action::Revoke, about::<ApiKey>(&key.id), revoking)
+            });
+            let traced = self.tracing(&call.keyring, key)?.into_iter().map(|operation| {
+                let action = match operation {
+                    Operation::Refill { .. } => Action::Refill,
+                    Operation::Renew { .. } => Action::Renew,
+                    _ => Action::Grant,
+                };
+                (action, about::<KeyTrace>(&key.id), operation)
+            });
+            Ok(revoking.into_iter().chain(traced).collect())
+        };
+        self.change_together(&call, plan).await.map(drop)
+    }
+
+    /// On what the tokens of a client hang that it gets from now on.
+    fn anchoring_tokens(&self, call: &Call<'_>, client: LeaseId, handle: &str, names: &Names) -> Planned {
+        let anchor = endless(Some(client), Anchor {});
+        let (_, granting) = self.granting(&call.keyring, &NamespacePath::root(), names, &anchor);
+        (Action::Grant, its_tokens_of(handle), granting)
+    }
+
+    /// Does all that is planned, or nothing. It is planned again where others changed meanwhile what it was made of. Answers
+    /// also the state time in milliseconds.
+    async fn change_together(
+        &self,
+        call: &Call<'_>,
+        plan: impl Fn() -> Result<Vec<Planned>, OperationError>,
+    ) -> Result<(Vec<Done>, u64), OperationError> {
+        for _ in 0..TRIES {
+            let planned = plan()?;
+            let steps = planned.into_iter().map(|(action, what, operation)| -> Step {
+                call.step_about(Subject::Other(&what), action, operation)
+            });
+            let answer = call.propose_steps(steps.collect()).await?;
+            match answer.outcome {
+                Outcome::Done(answers) => return Ok((answers, answer.time_ms)),
+                Outcome::Refused {
+                    refusal:
+                        Refusal::Changed | Refusal::AlreadyExists | Refusal::NotFound | Refusal::LeaseEnded { .. },
+                    ..
+                } => {
+                    self.cluster.read_barrier(call.deadline).await?;
+                }
+                Outcome::Refused { refusal, .. } => return Err(refusal.into()),
+            }
+        }
+        Err(OperationError::Changing)
+    }
+}
+
+/// As records call them.
+fn its_tokens_of(client: &str) -> String {
+    format!("{}s of API key {client}", AccessToken::KIND)
+}
+
+fn endless<T>(parent: Option<LeaseId>, content: T) -> NewLease<T> {
+    NewLease {
+        parent,
+        lifetime_ms: None,
+        last_ms: None,
+        uses: None,
+        content,
+    }
+}
+
+fn ends(answer: Option<&Done>) -> Result<Option<u64>, OperationError> {
+    match answer {
+        Some(Done::Until { ends_ms }) => Ok(*ends_ms),
+        _ => Err(unexpected_answer()),
+    }
+}

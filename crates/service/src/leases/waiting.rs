@@ -1,0 +1,91 @@
+//! Whoever presents what this node does not know waits until it has asked the others. Nobody has identified them yet: so each
+//! source has a share of the places, and keeps none of the others' from them.
+
+use conclave_identity::source_of;
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    net::IpAddr,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+/// Those who wait.
+#[derive(Default)]
+pub(crate) struct Waiting(Mutex<Counts>);
+
+#[derive(Default)]
+struct Counts {
+    all: usize,
+    by_source: HashMap<IpAddr, usize>,
+}
+
+/// One who waits, until dropped.
+pub(crate) struct Place<'a> {
+    waiting: &'a Waiting,
+    source: IpAddr,
+}
+
+impl Waiting {
+    /// So many wait at once; the others are refused.
+    const ALL_MAX: usize = 1024;
+    /// So many of one source. It may be a proxy, with many behind it.
+    const OF_SOURCE_MAX: usize = 64;
+
+    /// A place for one who calls from there. `None`: there is none left.
+    pub(crate) fn enter(&self, address: IpAddr) -> Option<Place<'_>> {
+        let source = source_of(address);
+        let mut counts = self.counts();
+        let of_source = counts.by_source.get(&source).copied().unwrap_or(0);
+        if counts.all >= Self::ALL_MAX || of_source >= Self::OF_SOURCE_MAX {
+            return None;
+        }
+        counts.all += 1;
+        counts.by_source.insert(source, of_source + 1);
+        let waiting = self;
+        Some(Place { waiting, source })
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        let mut counts = self.waiting.counts();
+        counts.all -= 1;
+        if let Entry::Occupied(mut of_source) = counts.by_source.entry(self.source) {
+            *of_source.get_mut() -= 1;
+            if *of_source.get() == 0 {
+                of_source.remove();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_has_its_share_and_gives_it_back() {
+        let waiting = Waiting::default();
+        let enter = |address: &str| waiting.enter(address.parse().unwrap());
+        let mut places: Vec<_> = (0..Waiting::OF_SOURCE_MAX)
+            .map(|_| enter("192.0.2.1").expect("a place"))
+            .collect();
+        assert!(enter("192.0.2.1").is_none());
+        assert!(enter("192.0.2.2").is_some(), "others are unhurt");
+        places.pop();
+        assert!(enter("192.0.2.1").is_some());
+        drop(places);
+        assert!(waiting.counts().by_source.is_empty() && waiting.counts().all == 0);
+    }
+
+    #[test]
+    fn there_are_not_endlessly_many() {
+        let waiting = Waiting::default();
+        let enter = |number: usize| waiting.enter([10, 0, (number / 250) as u8, (number % 250) as u8].into());
+        let places: Vec<_> = (0..2 * Waiting::ALL_MAX).map_while(enter).collect();
+        assert_eq!(places.len(), Waiting::ALL_MAX);
+    }
+}

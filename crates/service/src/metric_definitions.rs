@@ -1,0 +1,501 @@
+//! Every metric of this crate: name, unit and help, in one place. No label names a secret or a
+//! person.
+
+use conclave_identity::Unidentified;
+use conclave_raft::metric_definitions::{BYTES_BUCKETS, ENTRIES_BUCKETS, HISTOGRAM_BUCKETS, SECONDS_BUCKETS};
+use hyper::StatusCode;
+use metrics::{
+    Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
+
+const REQUESTS: &str = "conclave_requests_total";
+const REQUEST_SECONDS: &str = "conclave_request_seconds";
+const UNIDENTIFIED: &str = "conclave_unidentified_callers_total";
+const OPEN_CONNECTIONS: &str = "conclave_open_connections";
+const OPEN_STREAMS: &str = "conclave_open_streams";
+const STREAM_LAG: &str = "conclave_stream_lag_records";
+const STREAMS_ENDED: &str = "conclave_streams_ended_total";
+const LOG_DROPPED_LINES: &str = "conclave_log_dropped_lines_total";
+const REFUSED_CONNECTIONS: &str = "conclave_refused_connections_total";
+const SEALED: &str = "conclave_sealed";
+const SEAL_WARNING: &str = "conclave_seal_warning";
+const KEY_TERM: &str = "conclave_seal_key_term";
+const DATA_KEY_MADE_SECONDS: &str = "conclave_seal_data_key_made_timestamp_seconds";
+const CERTIFICATE_EXPIRY_SECONDS: &str = "conclave_api_certificate_expiry_timestamp_seconds";
+const GRANTS_DIGEST: &str = "conclave_grants_digest";
+const GRANTS_LOAD_ERROR: &str = "conclave_grants_load_error";
+const RELOADS: &str = "conclave_reloads_total";
+const RELOAD_ERRORS: &str = "conclave_reload_errors_total";
+const RELOAD_FAILED: &str = "conclave_reload_failed";
+const AUDIT_FORKS: &str = "conclave_audit_forks_total";
+const AUDIT_ARCHIVED_RECORDS: &str = "conclave_audit_archived_records";
+const AUDIT_STAYING_BYTES: &str = "conclave_audit_staying_bytes";
+const AUDIT_FULL_IN_SECONDS: &str = "conclave_audit_full_in_seconds";
+const AUDIT_KEPT_SECONDS: &str = "conclave_audit_kept_seconds";
+const WITHOUT_PATH: &str = "conclave_secrets_without_path";
+const LEADER: &str = "conclave_leader";
+const HAS_LEADER: &str = "conclave_has_leader";
+const VOTERS: &str = "conclave_voters";
+const LEARNERS: &str = "conclave_learners";
+const LEADER_CHANGES: &str = "conclave_leader_changes_total";
+const ELECTIONS: &str = "conclave_elections_total";
+const TERM: &str = "conclave_term";
+const INFO: &str = "conclave_build_info";
+
+/// The outcome of a request that met an outage: no majority, sealed, no space, overload.
+pub const UNAVAILABLE: &str = "unavailable";
+
+/// Installs the exporter for this process, with buckets for every histogram by its unit.
+pub fn install() -> Result<PrometheusHandle, BuildError> {
+    let handle = with_buckets(PrometheusBuilder::new())?.install_recorder()?;
+    conclave_raft::metric_definitions::describe();
+    conclave_cluster::metric_definitions::describe();
+    describe();
+    gauge!(INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    Ok(handle)
+}
+
+/// By name where a crate says so, else by what the name ends with.
+fn with_buckets(builder: PrometheusBuilder) -> Result<PrometheusBuilder, BuildError> {
+    let mut builder = builder
+        .set_buckets(ENTRIES_BUCKETS)?
+        .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), SECONDS_BUCKETS)?
+        .set_buckets_for_metric(Matcher::Suffix("_bytes".to_owned()), BYTES_BUCKETS)?;
+    for (name, buckets) in HISTOGRAM_BUCKETS {
+        builder = builder.set_buckets_for_metric(Matcher::Full((*name).to_owned()), buckets)?;
+    }
+    Ok(builder)
+}
+
+fn describe() {
+    describe_counter!(REQUESTS, Unit::Count, "Requests by API, action and outcome");
+    describe_histogram!(
+        REQUEST_SECONDS,
+        Unit::Seconds,
+        "Time from a request's headers to its answer"
+    );
+    describe_counter!(
+        UNIDENTIFIED,
+        Unit::Count,
+        "Requests refused because nobody could be identified, by reason"
+    );
+    describe_gauge!(
+        OPEN_CONNECTIONS,
+        Unit::Count,
+        "Open connections of the API listener"
+    );
+    describe_gauge!(
+        OPEN_STREAMS,
+        Unit::Count,
+        "Open streams of audit records and events"
+    );
+    describe_gauge!(
+        STREAM_LAG,
+        Unit::Count,
+        "Records that the slowest open stream has not taken yet"
+    );
+    describe_counter!(
+        STREAMS_ENDED,
+        Unit::Count,
+        "Streams that ended, by reason; disconnected: the client hung up, or took nothing for too long"
+    );
+    describe_counter!(
+        REFUSED_CONNECTIONS,
+        Unit::Count,
+        "Connections refused by a limit or in the TLS handshake"
+    );
+    describe_counter!(
+        LOG_DROPPED_LINES,
+        Unit::Count,
+        "Lines of the log that were dropped, for nobody took them from standard error"
+    );
+    describe_gauge!(SEALED, Unit::Count, "1 while this node has no seal key");
+    describe_gauge!(
+        SEAL_WARNING,
+        Unit::Count,
+        "1 while this node has its keys and could not get them at a start: its seal key is gone, or the stored keyring"
+    );
+    describe_gauge!(
+        KEY_TERM,
+        Unit::Count,
+        "The newest data-key term that this node knows"
+    );
+    describe_gauge!(
+        DATA_KEY_MADE_SECONDS,
+        Unit::Seconds,
+        "When the newest data key was made, in Unix time"
+    );
+    describe_gauge!(
+        CERTIFICATE_EXPIRY_SECONDS,
+        Unit::Seconds,
+        "When the certificate ends that this node shows to clients, in Unix time"
+    );
+    describe_gauge!(
+        GRANTS_DIGEST,
+        Unit::Count,
+        "The first 48 bits of the digest of the grants in force; it differs where a node was left behind"
+    );
+    describe_gauge!(
+        GRANTS_LOAD_ERROR,
+        Unit::Count,
+        "1 while the last reload of grants failed"
+    );
+    describe_counter!(RELOADS, Unit::Count, "Reloads asked for by SIGHUP");
+    describe_counter!(
+        RELOAD_ERRORS,
+        Unit::Count,
+        "Reloads in which something could not be read"
+    );
+    describe_gauge!(
+        RELOAD_FAILED,
+        Unit::Count,
+        "1 while the last reload could not read something"
+    );
+    describe_counter!(
+        AUDIT_FORKS,
+        Unit::Count,
+        "Audit histories that this node met and that are not its own: signed by another node, or in its own state"
+    );
+    describe_gauge!(
+        AUDIT_ARCHIVED_RECORDS,
+        Unit::Count,
+        "Audit records that are archived, from the first on"
+    );
+    describe_gauge!(
+        AUDIT_STAYING_BYTES,
+        Unit::Bytes,
+        "Bytes of audit records that must not be pruned now: at the limit values are refused"
+    );
+    describe_gauge!(
+        AUDIT_FULL_IN_SECONDS,
+        Unit::Seconds,
+        "Time until values are refused because the audit is full, if none is archived any more; infinite where the \
+         oldest are pruned"
+    );
+    describe_gauge!(
+        AUDIT_KEPT_SECONDS,
+        Unit::Seconds,
+        "For how long there is room for audit records that are archived nowhere, if they go on to come as they did \
+         lately: then the oldest are pruned; infinite where none goes for want of room"
+    );
+    describe_gauge!(
+        LEADER,
+        Unit::Count,
+        "1 on the node that leads, while a majority follows it"
+    );
+    describe_gauge!(
+        HAS_LEADER,
+        Unit::Count,
+        "1 while this node knows of a leader that a majority follows"
+    );
+    describe_gauge!(
+        WITHOUT_PATH,
+        Unit::Count,
+        "Secrets of a project and region that Scaleway's API cannot show, as their names are no paths; at its last listing"
+    );
+    describe_gauge!(VOTERS, Unit::Count, "Members that vote, as this node knows them");
+    describe_gauge!(LEARNERS, Unit::Count, "Members that do not vote yet");
+    describe_counter!(
+        LEADER_CHANGES,
+        Unit::Count,
+        "Changes of leader that this node saw"
+    );
+    describe_counter!(
+        ELECTIONS,
+        Unit::Count,
+        "Terms of the log that began while this node ran"
+    );
+    describe_gauge!(TERM, Unit::Count, "The present term of the log");
+    describe_gauge!(INFO, Unit::Count, "1, with the version as a label");
+    // Counters are there from the start, so that the first event is seen as an increase.
+    for name in [
+        REFUSED_CONNECTIONS,
+        LOG_DROPPED_LINES,
+        RELOADS,
+        RELOAD_ERRORS,
+        AUDIT_FORKS,
+        LEADER_CHANGES,
+        ELECTIONS,
+    ] {
+        counter!(name).increment(0);
+    }
+    gauge!(RELOAD_FAILED).set(0.0);
+}
+
+/// An open connection of the API listener, until dropped.
+pub struct OpenConnection(());
+
+impl OpenConnection {
+    pub(crate) fn count() -> Self {
+        gauge!(OPEN_CONNECTIONS).increment(1.0);
+        Self(())
+    }
+}
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        gauge!(OPEN_CONNECTIONS).decrement(1.0);
+    }
+}
+
+/// Streams that ended for a reason.
+pub(crate) fn ended_streams(reason: &'static str) -> Counter {
+    counter!(STREAMS_ENDED, "reason" => reason)
+}
+
+pub fn show_streams(open: usize, lag_records: u64) {
+    gauge!(OPEN_STREAMS).set(open as f64);
+    gauge!(STREAM_LAG).set(lag_records as f64);
+}
+
+pub fn show_log(dropped_lines: u64) {
+    counter!(LOG_DROPPED_LINES).absolute(dropped_lines);
+}
+
+pub fn count_refused_connection() {
+    counter!(REFUSED_CONNECTIONS).increment(1);
+}
+
+pub fn count_request(api: &'static str, action: &'static str, outcome: &'static str, elapsed: Duration) {
+    REQUESTS_OF.with_borrow_mut(|known| {
+        let requests = known.entry([api, action, outcome]).or_insert_with(|| RequestsOf {
+            count: counter!(REQUESTS, "api" => api, "action" => action, "outcome" => outcome),
+            seconds: histogram!(REQUEST_SECONDS, "api" => api, "action" => action),
+        });
+        requests.count.increment(1);
+        requests.seconds.record(elapsed.as_secs_f64());
+    });
+}
+
+thread_local! {
+    /// What requests are counted by, as each thread has found it: the registry takes longer than counting. There are as many
+    /// as there are routes and outcomes.
+    static REQUESTS_OF: RefCell<BTreeMap<[&'static str; 3], RequestsOf>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Requests of one API, action and outcome.
+struct RequestsOf {
+    count: Counter,
+    seconds: Histogram,
+}
+
+pub fn count_unidentified(reason: &Unidentified) {
+    counter!(UNIDENTIFIED, "reason" => reason.kind()).increment(1);
+}
+
+pub fn count_reload(succeeded: bool) {
+    counter!(RELOADS).increment(1);
+    gauge!(RELOAD_FAILED).set(f64::from(u8::from(!succeeded)));
+    if !succeeded {
+        counter!(RELOAD_ERRORS).increment(1);
+    }
+}
+
+pub(crate) fn count_audit_fork() {
+    counter!(AUDIT_FORKS).increment(1);
+}
+
+pub fn show_grants(status: &conclave_types::grants::GrantsStatus) {
+    let first_48_bits = status
+        .digest
+        .get(..12)
+        .and_then(|digits| u64::from_str_radix(digits, 16).ok());
+    gauge!(GRANTS_DIGEST).set(first_48_bits.unwrap_or_default() as f64);
+    gauge!(GRANTS_LOAD_ERROR).set(f64::from(u8::from(status.load_error.is_some())));
+}
+
+pub fn show_seal(status: &conclave_seal::SealStatus, data_key_made_ms: Option<u64>) {
+    let is_sealed = status.sealed.as_ref().is_some_and(|reason| !reason.is_awaited());
+    gauge!(SEALED).set(f64::from(u8::from(is_sealed)));
+    gauge!(SEAL_WARNING).set(f64::from(u8::from(status.warning.is_some())));
+    gauge!(KEY_TERM).set(f64::from(status.key_term.unwrap_or_default()));
+    if let Some(made_ms) = data_key_made_ms {
+        gauge!(DATA_KEY_MADE_SECONDS).set(made_ms as f64 / 1000.0);
+    }
+}
+
+pub fn show_certificate(expires: SystemTime) {
+    let since_1970 = expires.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    gauge!(CERTIFICATE_EXPIRY_SECONDS).set(since_1970.as_secs_f64());
+}
+
+pub fn show_audit(room: &conclave_audit::AuditRoom) {
+    gauge!(AUDIT_ARCHIVED_RECORDS).set(room.archived as f64);
+    gauge!(AUDIT_STAYING_BYTES).set(room.staying_bytes as f64);
+    let full_in_seconds = room.full_in_ms.map(|ms| ms as f64 / 1000.0);
+    gauge!(AUDIT_FULL_IN_SECONDS).set(full_in_seconds.unwrap_or(f64::INFINITY));
+    let kept_seconds = room.kept_ms.map(|ms| ms as f64 / 1000.0);
+    gauge!(AUDIT_KEPT_SECONDS).set(kept_seconds.unwrap_or(f64::INFINITY));
+}
+
+pub fn show_node(status: &conclave_cluster::node::ClusterStatus) {
+    let raft = &status.raft;
+    let is_leader = raft.role == conclave_raft::node::Role::Leader && !status.quorum_lost;
+    let has_leader = raft.leader.is_some() && !status.quorum_lost;
+    gauge!(LEADER).set(f64::from(u8::from(is_leader)));
+    gauge!(HAS_LEADER).set(f64::from(u8::from(has_leader)));
+    let voters = raft.members.values().filter(|member| member.voter).count();
+    gauge!(VOTERS).set(voters as f64);
+    gauge!(LEARNERS).set((raft.members.len() - voters) as f64);
+    gauge!(TERM).set(raft.term as f64);
+}
+
+/// So many secrets of a project and region have names that are no paths, and are in no listing by paths.
+pub fn show_without_path(project: impl std::fmt::Display, region: &str, secrets: usize) {
+    let labels = [("project", project.to_string()), ("region", region.to_owned())];
+    gauge!(WITHOUT_PATH, &labels).set(secrets as f64);
+}
+
+/// Counts terms and leaders until the node ends.
+pub async fn follow_elections(cluster: conclave_cluster::node::Cluster) {
+    let mut status = cluster.status();
+    let (mut term, mut leader) = {
+        let raft = &status.borrow().raft;
+        (raft.term, raft.leader)
+    };
+    while let Ok(changed) = status
+        .wait_for(|status| (status.raft.term, status.raft.leader) != (term, leader))
+        .await
+    {
+        let raft = &changed.raft;
+        // The first is the stored one: nobody was elected in it since.
+        if term > 0 {
+            counter!(ELECTIONS).increment(raft.term.saturating_sub(term));
+        }
+        if raft.leader.is_some() && raft.leader != leader {
+            counter!(LEADER_CHANGES).increment(1);
+        }
+        (term, leader) = (raft.term, raft.leader);
+    }
+}
+
+/// How a request with this status is counted, where the status alone says it.
+pub fn outcome(status: StatusCode) -> &'static str {
+    match status.as_u16() {
+        200..=299 => "ok",
+        304 => "not_modified",
+        300..=399 => "redirected",
+        401 | 403 => "denied",
+        404 | 410 => "not_found",
+        408 => "too_slow",
+        409 | 412 => "refused",
+        421 => "unknown_host",
+        429 => "rate_limited",
+        400..=499 | 501 => "invalid",
+        502 => "upstream_failed",
+        503 | 504 | 507 => UNAVAILABLE,
+        _ => "error",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString};
+    use std::{collections::BTreeSet, sync::Mutex};
+
+    #[test]
+    fn only_failures_of_the_node_feed_the_alert() {
+        let alerting = (200..=507).filter(|status| {
+            let status = StatusCode::from_u16(*status).unwrap();
+            ["error", UNAVAILABLE].contains(&outcome(status))
+        });
+        assert_eq!(alerting.collect::<Vec<u16>>(), [500, 503, 504, 505, 506, 507]);
+    }
+
+    #[test]
+    fn histograms_have_buckets() {
+        let recorder = with_buckets(PrometheusBuilder::new()).unwrap().build_recorder();
+        let handle = recorder.handle();
+        metrics::with_local_recorder(&recorder, || {
+            describe();
+            count_request("setec", "get", outcome(StatusCode::OK), Duration::from_millis(3));
+        });
+        let text = handle.render();
+        assert!(
+            text.contains("conclave_request_seconds_bucket{api=\"setec\",action=\"get\",le=\"0.005\"} 1"),
+            "{text}"
+        );
+        assert!(
+            text.contains("# HELP conclave_requests_total Requests by API"),
+            "{text}"
+        );
+        assert!(!text.contains("quantile"), "{text}");
+    }
+
+    /// Names, units and helps as they are described.
+    #[derive(Default)]
+    struct Described(Mutex<Vec<(String, Option<Unit>, String)>>);
+
+    impl Described {
+        fn note(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+            let described = (name.as_str().to_owned(), unit, help.into_owned());
+            self.0.lock().unwrap().push(described);
+        }
+    }
+
+    impl Recorder for Described {
+        fn describe_counter(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+            assert!(name.as_str().ends_with("_total"), "{}", name.as_str());
+            self.note(name, unit, help);
+        }
+
+        fn describe_gauge(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+            assert!(!name.as_str().ends_with("_total"), "{}", name.as_str());
+            self.note(name, unit, help);
+        }
+
+        fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+            assert!(!name.as_str().ends_with("_total"), "{}", name.as_str());
+            self.note(name, unit, help);
+        }
+
+        fn register_counter(&self, _: &Key, _: &Metadata<'_>) -> Counter {
+            Counter::noop()
+        }
+
+        fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
+            Gauge::noop()
+        }
+
+        fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
+            Histogram::noop()
+        }
+    }
+
+    /// The exporter writes no units, so that names must show them.
+    #[test]
+    fn every_metric_has_help_and_shows_its_unit_in_its_name() {
+        let described = Described::default();
+        metrics::with_local_recorder(&described, || {
+            conclave_raft::metric_definitions::describe();
+            conclave_cluster::metric_definitions::describe();
+            describe();
+        });
+        let described = described.0.into_inner().unwrap();
+        assert!(described.len() > 40, "{}", described.len());
+        for (name, unit, help) in &described {
+            assert!(
+                name.starts_with("conclave_") && !help.is_empty(),
+                "{name}: {help}"
+            );
+            let shown =
+                ["_seconds", "_bytes"].map(|suffix| name.trim_end_matches("_total").ends_with(suffix));
+            let expected = match unit {
+                Some(Unit::Seconds) => [true, false],
+                Some(Unit::Bytes) => [false, true],
+                Some(Unit::Count) => [false, false],
+                other => panic!("{name} has the unit {other:?}"),
+            };
+            assert_eq!(shown, expected, "{name}: {unit:?}");
+        }
+        let names: BTreeSet<&String> = described.iter().map(|(name, ..)| name).collect();
+        assert_eq!(names.len(), described.len(), "a name is described twice");
+    }
+}

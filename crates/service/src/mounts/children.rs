@@ -1,0 +1,218 @@
+//! Making, changing and deleting namespaces.
+
+use super::{
+    Metadata, Mounts, Namespace,
+    change::{invalid, lying},
+    ids::NamespaceId,
+    namespace::Kept,
+    removed::{Removed, What},
+    uuid,
+};
+use crate::operations::{Caller, OperationError};
+use conclave_catalog::registry::Draft;
+use conclave_types::name::{NamespacePath, is_format_character};
+use tokio::time::Instant;
+
+/// What stands for something else, or leads into every namespace.
+const RESERVED: [&str; 9] = [
+    "",
+    ".",
+    "..",
+    "root",
+    "sys",
+    "audit",
+    "auth",
+    "cubbyhole",
+    "identity",
+];
+/// How deep namespaces can lie: every command in one names all above it.
+const DEPTH_MAX: usize = 16;
+/// The longest name, in bytes, and the most that is said of one.
+const NAME_BYTES_MAX: usize = 128;
+const METADATA_BYTES_MAX: usize = 16 * 1024;
+
+impl Mounts {
+    /// Makes a namespace in another, or changes what is said of it. `change` is given what is said, or nothing where there is
+    /// none yet, and asked again where somebody else changed it meanwhile.
+    pub async fn set_namespace(
+        &self,
+        caller: &Caller,
+        parent: &Namespace,
+        name: &str,
+        change: impl Fn(Option<&Metadata>) -> Result<Metadata, OperationError> + Send + Sync,
+        deadline: Instant,
+    ) -> Result<Namespace, OperationError> {
+        check_name(name)?;
+        let new_uuid = self.unused_uuid(deadline).await?;
+        let change = |draft: &mut Draft<'_>| {
+            let table = lying(draft, parent)?;
+            let present = draft.get::<Kept>(&parent.home, name)?;
+            let metadata = change(present.as_ref().map(|kept| &kept.metadata))?;
+            let size: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
+            if size > METADATA_BYTES_MAX {
+                let reason = format!("custom_metadata has more than {METADATA_BYTES_MAX} bytes");
+                return Err(invalid(reason));
+            }
+            let mut kept = match &present {
+                Some(present) => Kept::clone(present),
+                None => Kept {
+                    uuid: new_uuid.clone(),
+                    anchor: None,
+                    metadata: Metadata::new(),
+                },
+            };
+            kept.metadata = metadata;
+            let child = |kept: &Kept| {
+                let child = parent.child(name, kept);
+                child.map_err(|error| invalid(error.to_string()))
+            };
+            if present.is_none() {
+                table.check_room_for(parent, name)?;
+                let (new, root) = (child(&kept)?, NamespacePath::root());
+                if draft.get::<NamespaceId>(&root, new.id())?.is_some() {
+                    return Err(OperationError::Changing);
+                }
+                let path = new.path.clone();
+                draft.put(&root, new.id(), &NamespaceId { path })?;
+                kept.anchor = Some(self.grant_anchor(draft, &new, parent.anchor)?);
+            }
+            draft.put(&parent.home, name, &kept)?;
+            child(&kept)
+        };
+        let what = format!("namespace {name}");
+        self.operations
+            .change_records(caller, &what, change, deadline)
+            .await
+    }
+
+    /// Returns a UUID whose prefix, the namespace ID, is not in use.
+    async fn unused_uuid(&self, deadline: Instant) -> Result<String, OperationError> {
+        loop {
+            let uuid = uuid::random();
+            let path = self.path_by_id(&uuid[..Namespace::ID_BYTES], deadline).await?;
+            if path.is_none() {
+                return Ok(uuid);
+            }
+        }
+    }
+
+    /// Deletes a namespace with all that is in it: from the answer on nobody finds any of it, and none of its tokens lives.
+    /// Answers whether there was one.
+    pub async fn delete_namespace(
+        &self,
+        caller: &Caller,
+        parent: &Namespace,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        let removed_ms = self.cluster.read_barrier(deadline).await?.now_ms();
+        let change = |draft: &mut Draft<'_>| {
+            let table = lying(draft, parent)?;
+            let Some(namespace) = table.namespace(name) else {
+                // That somebody tried is recorded.
+                draft.delete::<Kept>(&parent.home, name)?;
+                return Ok(false);
+            };
+            if lying(draft, namespace)?.namespaces().next().is_some() {
+                return Err(invalid("unable to delete namespace containing child namespaces"));
+            }
+            draft.delete::<Kept>(&parent.home, name)?;
+            draft.delete::<NamespaceId>(&NamespacePath::root(), namespace.id())?;
+            self.revoke(draft, namespace.anchor)?;
+            let removed = Removed {
+                removed_ms,
+                namespace: namespace.path.as_str().to_owned(),
+                home: namespace.home.as_str().to_owned(),
+                what: What::Namespace {
+                    uuid: namespace.uuid.clone(),
+                },
+                is_doomed: false,
+            };
+            removed.keep(draft)?;
+            Ok(true)
+        };
+        let what = format!("namespace {name}");
+        self.operations
+            .change_records(caller, &what, change, deadline)
+            .await
+    }
+}
+
+/// Whether a namespace can be called so.
+fn check_name(name: &str) -> Result<(), OperationError> {
+    let refuse = |reason: &str| Err(invalid(format!("{name:?} {reason}")));
+    if name.is_empty() {
+        return Err(invalid("namespace name cannot be empty"));
+    }
+    if name.contains('/') {
+        return Err(invalid("namespace name cannot contain /"));
+    }
+    if RESERVED.contains(&name) {
+        return refuse("is a reserved path and cannot be used as a namespace name");
+    }
+    if name.len() > NAME_BYTES_MAX {
+        return Err(invalid(format!(
+            "namespace name has more than {NAME_BYTES_MAX} bytes"
+        )));
+    }
+    if name.contains(char::is_whitespace) {
+        return refuse("contains space characters that cannot be used in a namespace name");
+    }
+    if name.contains(['+', '*']) {
+        return refuse("contains wildcard characters that cannot be used in a namespace name");
+    }
+    if name.contains(|at: char| at.is_control() || is_format_character(at)) {
+        return refuse("contains unicode characters that cannot be used in a namespace name");
+    }
+    Ok(())
+}
+
+impl super::table::Table {
+    fn check_room_for(&self, parent: &Namespace, name: &str) -> Result<(), OperationError> {
+        let path = format!("{name}/");
+        let mut mounts = self.mounts().map(|mounted| mounted.path.as_str());
+        if let Some(taken) = mounts.find(|mount| mount.starts_with(&path)) {
+            return Err(invalid(format!(
+                "new namespace conflicts with existing mount: {taken}"
+            )));
+        }
+        let depth = parent
+            .path
+            .as_str()
+            .split('/')
+            .filter(|part| !part.is_empty())
+            .count();
+        if depth >= DEPTH_MAX {
+            return Err(invalid(format!("namespaces lie at most {DEPTH_MAX} deep")));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn some_names_lead_elsewhere() {
+        for name in ["team", "team-1", "équipe", "a~b", "secret"] {
+            assert!(check_name(name).is_ok(), "{name}");
+        }
+        let long = "a".repeat(NAME_BYTES_MAX + 1);
+        for name in [
+            "",
+            "a/b",
+            "sys",
+            "root",
+            "..",
+            "a b",
+            "a*",
+            "+",
+            "a\0",
+            "a\u{200b}b",
+            &long,
+        ] {
+            assert!(check_name(name).is_err(), "{name}");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Resolves the mounts that grants name, against the state that this node has applied.
+
+use super::{Engine, Mounted, Mounts};
+use crate::operations::OperationError;
+use conclave_identity::By;
+use conclave_types::{
+    grants::{Grants, MountPath, RuleScope, names_store, path_of_stored_namespace},
+    name::{NamespacePath, StoreName, StorePath},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use tokio::time::Instant;
+
+/// The stores of the root namespace that exist without a mount: setec's, and that of the CRUD API's `yaml://`.
+const BUILT_IN_STORES: [&str; 2] = [StoreName::SETEC, "yaml"];
+
+impl Mounts {
+    /// These grants, with each `mount` rule bound to the store that is at its path.
+    pub(crate) async fn resolve_grants(
+        &self,
+        grants: &Grants,
+        deadline: Instant,
+    ) -> Result<Arc<Grants>, OperationError> {
+        let paths: BTreeSet<&MountPath> = grants.mount_paths().collect();
+        let mut stores = BTreeMap::new();
+        for path in paths {
+            if let Some(store) = self.store_at(path, deadline).await? {
+                stores.insert(path.clone(), store);
+            }
+        }
+        Ok(Arc::new(grants.with_mounts(stores)))
+    }
+
+    /// The store of the KV mount that has exactly this path.
+    pub(crate) async fn store_at(
+        &self,
+        mount: &MountPath,
+        deadline: Instant,
+    ) -> Result<Option<StorePath>, OperationError> {
+        let found = self.look(mount.namespace.as_str(), &mount.path, By::Namespaces, deadline);
+        let mounted = found.await?.and_then(|found| found.mounted).filter(|mounted| {
+            is_kv(mounted) && mounted.path == mount.path && mounted.namespace.path == mount.namespace
+        });
+        Ok(mounted.map(|mounted| mounted.store()))
+    }
+
+    /// Whether a rule with this scope applies to any store.
+    pub(crate) async fn has_store_for(
+        &self,
+        scope: &RuleScope,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        let rule = match scope {
+            RuleScope::Everywhere => return Ok(true),
+            RuleScope::Mount(path) => return Ok(self.store_at(path, deadline).await?.is_some()),
+            RuleScope::Store(rule) => rule,
+        };
+        if rule.namespace == NamespacePath::root() && BUILT_IN_STORES.contains(&rule.store.as_str()) {
+            return Ok(true);
+        }
+        let is_named = |mounted: &Arc<Mounted>| {
+            let store = mounted.store();
+            is_kv(mounted) && names_store(rule, &store.namespace, &store.store)
+        };
+        let paths = [
+            Some(rule.namespace.as_str()),
+            path_of_stored_namespace(&rule.namespace),
+        ];
+        for path in paths.into_iter().flatten() {
+            let Some(found) = self.look(path, "", By::Namespaces, deadline).await? else {
+                continue;
+            };
+            if self.all(&found.namespace, deadline).await?.iter().any(is_named) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn is_kv(mounted: &Mounted) -> bool {
+    matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2)
+}

@@ -1,0 +1,236 @@
+//! What was taken away, and can be brought back for a while. Then the [sweep](super::sweep) destroys what it stored.
+
+use super::{
+    Mount, Mounts, Namespace,
+    change::{invalid, lying},
+};
+use crate::operations::{Caller, OperationError};
+use conclave_catalog::registry::{Draft, Record};
+use conclave_types::{name::NamespacePath, plaintext};
+use serde::{Deserialize, Serialize};
+use std::{io, sync::Arc, time::Duration};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// For so long what a mount stored can be brought back.
+pub const RESTORABLE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+/// The folder of these records in the root.
+pub(super) const REMOVED: &str = "removed";
+
+/// A record of the root, by the accessor of the mount, or the id of the namespace.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Removed {
+    /// State time in milliseconds.
+    pub(super) removed_ms: u64,
+    /// The namespace that it lay in, or was, and where that is stored.
+    pub(super) namespace: String,
+    pub(super) home: String,
+    pub(super) what: What,
+    /// It is being destroyed: nobody can bring it back any more.
+    #[serde(default)]
+    pub(super) is_doomed: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum What {
+    Mount { path: String, mount: Box<Mount> },
+    Namespace { uuid: String },
+}
+
+/// A mount that can be brought back.
+pub struct Restorable {
+    /// The path of the namespace that it lay in.
+    pub namespace: String,
+    /// Its path there.
+    pub path: String,
+    /// What lay there.
+    pub mount: Mount,
+    /// State time in milliseconds when it was taken away.
+    pub removed_ms: u64,
+    /// State time in milliseconds until which it can be brought back. `None`: for ever, as with setec's store.
+    pub until_ms: Option<u64>,
+}
+
+/// A record's name.
+fn name(id: &str) -> String {
+    format!("{REMOVED}/{id}")
+}
+
+impl Restorable {
+    /// Its path from the root namespace.
+    pub fn full_path(&self) -> String {
+        match self.namespace.as_str() {
+            "" => self.path.clone(),
+            namespace => format!("{namespace}/{}", self.path),
+        }
+    }
+}
+
+impl Record for Removed {
+    const KIND: &'static str = "removed mount or namespace";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl Removed {
+    /// Remembers it, in the command that takes it away.
+    pub(super) fn keep(&self, draft: &mut Draft<'_>) -> Result<(), OperationError> {
+        let id = match &self.what {
+            What::Mount { mount, .. } => &mount.accessor,
+            What::Namespace { uuid } => uuid,
+        };
+        Ok(draft.put(&NamespacePath::root(), &name(id), self)?)
+    }
+
+    /// From when on it can be destroyed. `None`: never. Where a cluster was [founded](Mounts::founded_ms) on this state since,
+    /// the time begins anew: what was disabled may be just what a backup was restored for.
+    pub(super) fn until_ms(&self, restorable: Duration, founded_ms: u64) -> Option<u64> {
+        let is_setec = matches!(&self.what, What::Mount { mount, .. } if mount.is_setec());
+        let restorable_ms = u64::try_from(restorable.as_millis()).unwrap_or(u64::MAX);
+        (!is_setec).then(|| self.removed_ms.max(founded_ms).saturating_add(restorable_ms))
+    }
+
+    fn restorable(self, founded_ms: u64) -> Option<Restorable> {
+        if self.is_doomed {
+            return None;
+        }
+        let until_ms = self.until_ms(RESTORABLE, founded_ms);
+        let What::Mount { path, mount } = self.what else {
+            return None;
+        };
+        Some(Restorable {
+            namespace: self.namespace,
+            path,
+            mount: *mount,
+            removed_ms: self.removed_ms,
+            until_ms,
+        })
+    }
+}
+
+impl Mounts {
+    /// The most that are listed.
+    const LISTED_MAX: usize = 10_000;
+    /// Those that are read together.
+    const PAGE: usize = 1_000;
+
+    /// What can be brought back, the latest first: all, or what lay at one path from the root namespace. Needs `operate`; the
+    /// look is recorded.
+    pub async fn restorable(
+        &self,
+        caller: &Caller,
+        path: Option<&str>,
+        deadline: Instant,
+    ) -> Result<Vec<Restorable>, OperationError> {
+        let operations = &self.operations;
+        operations
+            .look_at_records(caller, "removed mounts", deadline)
+            .await?;
+        let (root, founded_ms) = (NamespacePath::root(), self.founded_ms()?);
+        let (mut found, mut after) = (Vec::<Restorable>::new(), None::<String>);
+        loop {
+            let path = path.map(str::to_owned);
+            let pick = move |_: &str, removed: Arc<Removed>| {
+                let restorable = Removed::clone(&removed).restorable(founded_ms)?;
+                let is_meant = path.as_ref().is_none_or(|path| restorable.full_path() == *path);
+                is_meant.then_some(restorable)
+            };
+            let page = operations
+                .registry()
+                .page(&root, REMOVED, after.as_deref(), Self::PAGE, pick, deadline)
+                .await?;
+            after = page.picked.last().map(|last| name(&last.mount.accessor));
+            // They lie in no order that says anything.
+            found.extend(page.picked);
+            found.sort_unstable_by_key(|removed| std::cmp::Reverse(removed.removed_ms));
+            found.truncate(Self::LISTED_MAX);
+            if !page.has_more {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// When a cluster was last founded on this state, by a restore or a recovery, in milliseconds since 1970. 0: never.
+    pub(super) fn founded_ms(&self) -> io::Result<u64> {
+        let foundings = self.cluster.view().foundings()?;
+        Ok(foundings.last().map_or(0, |founded| founded.time_us / 1_000))
+    }
+
+    /// Brings a mount back to where it lay, with all that it stored; it is named by its accessor. Who had logged in there
+    /// logs in again. Answers where it lies.
+    ///
+    /// # Errors
+    /// Not found: there is none, or not any more. Invalid: something else lies there by now.
+    pub async fn restore(
+        &self,
+        caller: &Caller,
+        accessor: &str,
+        deadline: Instant,
+    ) -> Result<Restorable, OperationError> {
+        let (root, founded_ms) = (NamespacePath::root(), self.founded_ms()?);
+        let change = |draft: &mut Draft<'_>| {
+            let removed = draft
+                .get::<Removed>(&root, &name(accessor))?
+                .ok_or(OperationError::NotFound)?;
+            let restorable = Removed::clone(&removed).restorable(founded_ms);
+            let restorable = restorable.ok_or(OperationError::NotFound)?;
+            let namespace = self.namespace_in(draft, &restorable.namespace)?;
+            let namespace = namespace.filter(|namespace| namespace.home.as_str() == removed.home);
+            let gone = || invalid(format!("its namespace {:?} is gone", restorable.namespace));
+            let namespace = namespace.ok_or_else(gone)?;
+            lying(draft, &namespace)?.check_free(&restorable.path)?;
+            self.lay(draft, &namespace, &restorable.path, restorable.mount.clone())?;
+            draft.delete::<Removed>(&root, &name(accessor))?;
+            Ok(restorable)
+        };
+        let what = format!("mount restore {accessor}");
+        self.operations
+            .change_records(caller, &what, change, deadline)
+            .await
+    }
+
+    /// The namespace at a path, for a command that is refused if that changes meanwhile.
+    fn namespace_in(&self, draft: &mut Draft<'_>, path: &str) -> Result<Option<Namespace>, OperationError> {
+        let mut namespace = Namespace::root();
+        for name in path.split('/').filter(|name| !name.is_empty()) {
+            match lying(draft, &namespace)?.namespace(name) {
+                Some(child) => namespace = child.clone(),
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(namespace))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mounts::Engine;
+
+    #[test]
+    fn the_time_begins_anew_where_a_cluster_was_founded() {
+        let removed = Removed {
+            removed_ms: 5_000,
+            namespace: String::new(),
+            home: String::new(),
+            what: What::Mount {
+                path: "kv/".to_owned(),
+                mount: Box::new(Mount::new(Engine::KvV2)),
+            },
+            is_doomed: false,
+        };
+        let until_ms = |founded_ms| removed.until_ms(Duration::from_secs(1), founded_ms);
+        assert_eq!(until_ms(0), Some(6_000));
+        assert_eq!(until_ms(4_000), Some(6_000));
+        assert_eq!(until_ms(90_000), Some(91_000));
+    }
+}

@@ -1,0 +1,261 @@
+//! Destroying what was stored in mounts and namespaces that nobody can bring back any more. It is never in a hurry: the
+//! leader destroys a little, and lets others go first. Where it has no keys, other nodes do it a day later.
+
+use super::{
+    Engine, Mount, Mounts, Namespace,
+    removed::{REMOVED, RESTORABLE, Removed, What},
+};
+use crate::operations::{
+    Caller, OperationError,
+    sweep::{BREATH, PATIENCE, PAUSE, patience},
+};
+use conclave_catalog::registry::{Draft, Planned};
+use conclave_cluster::{
+    command::{Expected, Operation},
+    model::{Action, Place, SecretSettings, Token},
+};
+use conclave_types::{
+    grants::Grants,
+    name::{NamespacePath, StorePath},
+};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+const LOG_TARGET: &str = "conclave::mounts::sweep";
+
+/// Mounts and namespaces that are looked at together.
+const LOOKED_AT: usize = 64;
+/// Secrets that one command destroys.
+const AT_ONCE: usize = 32;
+/// As audit records call it.
+const SWEPT: &str = "what was stored in a removed mount or namespace";
+/// Where a namespace keeps records of which there are many, beside those of its mounts.
+const OF_NAMESPACES: [&str; 1] = ["identity"];
+
+/// Destroys what is due while this node has keys, until the last handle is dropped.
+pub async fn sweep(mounts: Weak<Mounts>, cluster_name: String, node_name: String) {
+    let caller = Caller {
+        grants: Arc::new(Grants::all()),
+        ..Caller::node_itself(&cluster_name, &node_name)
+    };
+    loop {
+        sleep(PAUSE).await;
+        let Some(mounts) = mounts.upgrade() else { return };
+        if mounts.sealer.keyring().is_err() {
+            continue;
+        }
+        let restorable = RESTORABLE + patience(&mounts.cluster);
+        if let Err(error) = mounts.destroy_due(&caller, restorable).await {
+            tracing::warn!(target: LOG_TARGET, %error, "what was stored in removed mounts is destroyed later");
+        }
+    }
+}
+
+impl Mounts {
+    /// Destroys what was stored in all mounts and namespaces that were removed so long ago.
+    pub async fn destroy_due(&self, caller: &Caller, restorable: Duration) -> Result<(), OperationError> {
+        let root = NamespacePath::root();
+        let now_ms = self.cluster.read_barrier(due()).await?.now_ms();
+        let founded_ms = self.founded_ms()?;
+        let (mut after, mut failed) = (None::<String>, None);
+        loop {
+            let is_due = move |id: &str, removed: Arc<Removed>| {
+                let until_ms = removed.until_ms(restorable, founded_ms)?;
+                (until_ms <= now_ms).then(|| (id.to_owned(), removed))
+            };
+            let registry = self.operations.registry();
+            let page = registry
+                .page(&root, REMOVED, after.as_deref(), LOOKED_AT, is_due, due())
+                .await?;
+            for (id, removed) in page.picked {
+                // What cannot be destroyed now keeps nothing else.
+                if let Err(error) = self.destroy(caller, &id, &removed).await {
+                    failed = Some(error);
+                }
+                after = Some(id);
+            }
+            if !page.has_more {
+                return failed.map_or(Ok(()), Err);
+            }
+        }
+    }
+
+    async fn destroy(&self, caller: &Caller, id: &str, removed: &Removed) -> Result<(), OperationError> {
+        if !self.doom(caller, id, removed).await? {
+            return Ok(());
+        }
+        self.destroy_stored(caller, removed).await?;
+        let root = NamespacePath::root();
+        let forget = self
+            .operations
+            .change_record::<Removed>(caller, &root, id, &|_| Ok(None), due());
+        forget.await
+    }
+
+    /// From now on nobody brings it back. Answers whether nobody has. What was brought back and removed again has the same id,
+    /// and all its time before it.
+    async fn doom(&self, caller: &Caller, id: &str, removed: &Removed) -> Result<bool, OperationError> {
+        let root = NamespacePath::root();
+        let doom = |draft: &mut Draft<'_>| {
+            let present = draft.get::<Removed>(&root, id)?;
+            if present.is_none_or(|present| present.removed_ms != removed.removed_ms) {
+                return Ok(false);
+            }
+            let doomed = Removed {
+                is_doomed: true,
+                ..removed.clone()
+            };
+            draft.put(&root, id, &doomed)?;
+            Ok(true)
+        };
+        self.operations.change_records(caller, SWEPT, doom, due()).await
+    }
+
+    async fn destroy_stored(&self, caller: &Caller, removed: &Removed) -> Result<(), OperationError> {
+        let home = NamespacePath::new(removed.home.as_str());
+        let home = home.map_err(|error| OperationError::Damaged(error.to_string()))?;
+        let uuid = match &removed.what {
+            What::Mount { mount, .. } => {
+                if let Some(others) = self.others.get().filter(|_| mount.engine.is_login()) {
+                    others(caller.clone(), home.clone(), mount.accessor.clone()).await?;
+                }
+                return self.destroy_mount(caller, &home, mount).await;
+            }
+            What::Namespace { uuid } => uuid,
+        };
+        let records = self.operations.registry().records(&home, due()).await?;
+        for path in records.names::<Mount>() {
+            if let Some(mount) = records.get::<Mount>(&path)? {
+                self.destroy_mount(caller, &home, &mount).await?;
+            }
+        }
+        for folder in OF_NAMESPACES {
+            self.forget(caller, &home, Some(folder)).await?;
+        }
+        let namespace = Namespace {
+            uuid: uuid.clone(),
+            ..Namespace::root()
+        };
+        let tokens = Mount::from_the_start(Engine::Token, &namespace);
+        self.forget(caller, &home, Some(&tokens.accessor)).await?;
+        self.forget(caller, &home, None).await
+    }
+
+    async fn destroy_mount(
+        &self,
+        caller: &Caller,
+        home: &NamespacePath,
+        mount: &Mount,
+    ) -> Result<(), OperationError> {
+        // Only a node that knows the engine knows everything that it stored.
+        mount.check_supported()?;
+        self.empty(caller, &mount.store_in(home)).await?;
+        if mount.engine == Engine::Cert {
+            self.forget_certificates(caller, home, &mount.accessor, SWEPT)
+                .await?;
+        }
+        self.forget(caller, home, Some(&mount.accessor)).await
+    }
+
+    /// Takes away the records that lie in a folder, or those of a whole namespace that every node holds in memory.
+    async fn forget(
+        &self,
+        caller: &Caller,
+        home: &NamespacePath,
+        folder: Option<&str>,
+    ) -> Result<(), OperationError> {
+        let mut after = None;
+        loop {
+            let sweep = |draft: &mut Draft<'_>| Ok(draft.sweep(home, folder, after)?);
+            after = self
+                .operations
+                .change_records(caller, SWEPT, sweep, due())
+                .await?;
+            if after.is_none() {
+                return Ok(());
+            }
+            sleep(BREATH).await;
+        }
+    }
+
+    /// Destroys all secrets of a store.
+    async fn empty(&self, caller: &Caller, store: &StorePath) -> Result<(), OperationError> {
+        // Whatever a record says: those are not Vault's alone.
+        if *store == StorePath::setec() {
+            tracing::error!(target: LOG_TARGET, "setec's secrets are never destroyed with a mount");
+            return Ok(());
+        }
+        let Place { namespace, store, .. } = self.sealer.keyring()?.store_place(store);
+        let mut after = None;
+        loop {
+            let places = self
+                .cluster
+                .view()
+                .places_after(namespace, store, &[], after, AT_ONCE)?;
+            let Some((last, _)) = places.last() else {
+                return Ok(());
+            };
+            after = Some(*last);
+            let lying = places.iter().filter(|(_, at)| at.secret.is_some());
+            let lying: Vec<Token> = lying.map(|(name, _)| *name).collect();
+            if lying.is_empty() {
+                // Of many names only what says that numbers were used may be left.
+                tokio::task::yield_now().await;
+                continue;
+            }
+            let destroy = |draft: &mut Draft<'_>| {
+                let view = self.cluster.view();
+                for name in &lying {
+                    let place = Place {
+                        namespace,
+                        store,
+                        name: *name,
+                    };
+                    // Another node may destroy the same.
+                    let Some(secret) = view.place(&place)?.and_then(|at| at.secret) else {
+                        continue;
+                    };
+                    let at = Expected::At(place);
+                    let planned = |action, operation| Planned {
+                        action,
+                        what: SWEPT.to_owned(),
+                        operation,
+                        preconditions: Vec::new(),
+                    };
+                    // A secret is protected from being deleted by itself. Whoever removed the mount had the right to remove all
+                    // of it, and a week to think again.
+                    let settings = view.secret(&secret)?.map(|record| record.settings);
+                    if let Some(settings) = settings.filter(|settings| settings.protected) {
+                        let settings = SecretSettings {
+                            protected: false,
+                            ..settings
+                        };
+                        let unprotecting = Operation::Configure {
+                            at,
+                            metadata: None,
+                            settings: Some(settings),
+                        };
+                        draft.also(planned(Action::Configure, unprotecting));
+                    }
+                    let deleting = Operation::Delete {
+                        at,
+                        recoverable_ms: None,
+                    };
+                    draft.also(planned(Action::Delete, deleting));
+                }
+                Ok(())
+            };
+            self.operations
+                .change_records(caller, SWEPT, destroy, due())
+                .await?;
+            sleep(BREATH).await;
+        }
+    }
+}
+
+fn due() -> Instant {
+    Instant::now() + PATIENCE
+}

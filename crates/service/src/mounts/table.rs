@@ -1,0 +1,174 @@
+//! All that lies in one namespace, as it was at one index.
+
+use super::{Engine, Mount, Mounted, Namespace, namespace::Kept};
+use conclave_catalog::registry::{DamagedRecord, Record, Records};
+use conclave_cluster::command::Precondition;
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use zeroize::Zeroizing;
+
+/// The namespaces and mounts that lie in one.
+pub(super) struct Table {
+    /// That none of them changed, nor anything else that decides rights there.
+    pub(super) unchanged: Precondition,
+    namespaces: Arc<BTreeMap<String, Namespace>>,
+    mounts: Arc<BTreeMap<String, Arc<Mounted>>>,
+}
+
+/// Where setec's store lies, unless somebody took it away.
+pub(super) const SECRET: &str = "secret/";
+
+/// What is in every namespace, and stays.
+pub(super) const FROM_THE_START: [(&str, Engine); 4] = [
+    ("auth/token/", Engine::Token),
+    ("cubbyhole/", Engine::Cubbyhole),
+    ("identity/", Engine::Identity),
+    ("sys/", Engine::System),
+];
+
+/// That setec's store does not lie where it did from the start: a record of the root, by that path.
+pub(super) struct Away;
+
+impl Record for Away {
+    const KIND: &'static str = "mount taken away";
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        Zeroizing::default()
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        bytes.is_empty().then_some(Self)
+    }
+}
+
+impl Table {
+    /// What the records of a namespace say.
+    pub(super) fn of(records: &Records, namespace: &Namespace) -> Result<Arc<Self>, DamagedRecord> {
+        let read = || {
+            // The maps survive changes to other kinds of records. The precondition does not.
+            let kinds = &[Mount::KIND, Kept::KIND, Away::KIND];
+            let maps = records.index_of(kinds, || Self::read(records, namespace))?;
+            Ok(Self {
+                unchanged: records.unchanged(),
+                namespaces: maps.namespaces.clone(),
+                mounts: maps.mounts.clone(),
+            })
+        };
+        records.derived("what is mounted", |_: &Self| true, read)
+    }
+
+    fn read(records: &Records, namespace: &Namespace) -> Result<Self, DamagedRecord> {
+        let mut mounts = BTreeMap::new();
+        let mut lay = |path: &str, mount: Arc<Mount>| {
+            let mounted = Mounted {
+                namespace: namespace.clone(),
+                path: path.to_owned(),
+                mount,
+            };
+            mounts.insert(path.to_owned(), Arc::new(mounted));
+        };
+        for (path, engine) in FROM_THE_START {
+            lay(path, Mount::from_the_start(engine, namespace).into());
+        }
+        if namespace.is_root() && records.get::<Away>(SECRET)?.is_none() {
+            lay(SECRET, Mount::setec().into());
+        }
+        for path in records.names::<Mount>() {
+            if let Some(mount) = records.get::<Mount>(&path)? {
+                lay(&path, mount);
+            }
+        }
+        let mut namespaces = BTreeMap::new();
+        for name in records.names::<Kept>() {
+            let kept = records.get::<Kept>(&name)?;
+            // One whose path is too long was never made.
+            if let Some(Ok(below)) = kept.map(|kept| namespace.child(&name, &kept)) {
+                namespaces.insert(name, below);
+            }
+        }
+        Ok(Self {
+            unchanged: records.unchanged(),
+            namespaces: namespaces.into(),
+            mounts: mounts.into(),
+        })
+    }
+
+    /// The namespace of this name.
+    pub(super) fn namespace(&self, name: &str) -> Option<&Namespace> {
+        self.namespaces.get(name)
+    }
+
+    /// All namespaces that lie here, by their names.
+    pub(super) fn namespaces(&self) -> impl Iterator<Item = (&str, &Namespace)> {
+        let all = self.namespaces.iter();
+        all.map(|(name, namespace)| (name.as_str(), namespace))
+    }
+
+    /// The mount at exactly this path.
+    pub(super) fn mount(&self, path: &str) -> Option<&Arc<Mounted>> {
+        self.mounts.get(path)
+    }
+
+    /// All mounts, by their paths.
+    pub(super) fn mounts(&self) -> impl Iterator<Item = &Arc<Mounted>> {
+        self.mounts.values()
+    }
+
+    /// The mount that a path leads into. A path may lack the last slash of the mount's.
+    pub(super) fn mount_of(&self, path: &str) -> Option<&Arc<Mounted>> {
+        // None lies under another: so only the last before the path can be above it.
+        let until = (Bound::Unbounded, Bound::Included(path));
+        let before = self.mounts.range::<str, _>(until).next_back();
+        let above = before.filter(|(mount, _)| path.starts_with(mount.as_str()));
+        match above {
+            Some((_, mounted)) => Some(mounted),
+            None => self.mounts.get(&format!("{path}/")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table(paths: &[&str]) -> Table {
+        let mounted = |path: &&str| {
+            let mounted = Mounted {
+                namespace: Namespace::root(),
+                path: (*path).to_owned(),
+                mount: Mount::new(Engine::KvV2).into(),
+            };
+            ((*path).to_owned(), Arc::new(mounted))
+        };
+        Table {
+            unchanged: Precondition::Unchanged {
+                secret: conclave_cluster::model::SecretId([0; 16]),
+                revision: 0,
+            },
+            namespaces: Arc::default(),
+            mounts: Arc::new(paths.iter().map(mounted).collect()),
+        }
+    }
+
+    #[test]
+    fn a_path_leads_into_the_mount_above_it() {
+        let table = table(&["a-b/", "a/", "a0/b/", "auth/approle/", "b/c/d/"]);
+        for (path, mount) in [
+            ("a/x/y", Some("a/")),
+            ("a/", Some("a/")),
+            ("a", Some("a/")),
+            ("a-b/x", Some("a-b/")),
+            ("a-c/x", None),
+            ("a0/b", Some("a0/b/")),
+            ("a0/bc", None),
+            ("a0/", None),
+            ("auth/approle/login", Some("auth/approle/")),
+            ("auth/other/login", None),
+            ("b/c/d/e", Some("b/c/d/")),
+            ("", None),
+            ("zz", None),
+        ] {
+            let found = table.mount_of(path).map(|mounted| mounted.path.as_str());
+            assert_eq!(found, mount, "{path}");
+        }
+    }
+}

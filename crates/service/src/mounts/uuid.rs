@@ -1,0 +1,30 @@
+//! Random ids, written as UUIDs are (version 4).
+
+use conclave_types::{name::Uuid, random::random_bytes};
+
+/// The one that is not random.
+pub(super) const NIL: &str = "00000000-0000-0000-0000-000000000000";
+
+/// One that nothing else has.
+pub fn random() -> String {
+    Uuid::of_random(random_bytes()).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_has_the_form_of_a_random_one() {
+        let one = random();
+        assert_eq!(one.len(), NIL.len());
+        assert!(
+            one.chars()
+                .zip(NIL.chars())
+                .all(|(digit, nil)| (digit == '-') == (nil == '-'))
+        );
+        assert_eq!(&one[14..15], "4");
+        assert!(matches!(&one[19..20], "8" | "9" | "a" | "b"));
+        assert_ne!(one, random());
+    }
+}

@@ -1,0 +1,44 @@
+//! Backups of the state, as it is just after the record of who takes one.
+
+use super::{Caller, OperationError, Operations, call::Call};
+use bytes::Bytes;
+use conclave_audit::{CheckpointKey, Subject};
+use conclave_cluster::{backup, model::Action};
+use conclave_types::grants::Action as Right;
+use std::io;
+use tokio::{sync::OwnedSemaphorePermit, time::Instant};
+
+/// A backup that is being taken, part by part. Each part reads the disk.
+pub struct Backup {
+    parts: backup::Backup,
+    _turn: OwnedSemaphorePermit,
+}
+
+impl Operations {
+    /// Begins a backup. Needs `operate`. It ends with a checkpoint of the audit that also names its hash, signed with
+    /// the cluster's key.
+    pub async fn backup(&self, caller: &Caller, deadline: Instant) -> Result<Backup, OperationError> {
+        let call = Call::begin(self, caller, Action::Operate, Subject::Other("backup"), deadline).await?;
+        call.require(Right::Operate, None).await?;
+        let turn = self.backups.clone().try_acquire_owned();
+        let turn = turn.map_err(|_| OperationError::Overloaded)?;
+        let (checkpoint, view) = self.keep_roots(&call).await?;
+        let key = CheckpointKey::of_log(&call.keyring, &checkpoint.origin);
+        let statement = move |sha256| {
+            let checkpoint = checkpoint.of_backup(sha256);
+            checkpoint.note(&[key.sign(&checkpoint)])
+        };
+        Ok(Backup {
+            parts: self.cluster.backup(view, statement)?,
+            _turn: turn,
+        })
+    }
+}
+
+impl Iterator for Backup {
+    type Item = io::Result<Bytes>;
+
+    fn next(&mut self) -> Option<io::Result<Bytes>> {
+        self.parts.next()
+    }
+}

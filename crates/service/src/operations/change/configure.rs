@@ -1,0 +1,296 @@
+//! What is said of a secret, the rules for its versions, and its name.
+
+use super::{Changed, Changing};
+use crate::operations::{
+    Caller, OperationError, Operations, SecretFacts, SecretMetadata, Seen,
+    call::{Applied, Call, at, outcome},
+    target::told,
+};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    apply::FETCH,
+    command::{Create, Operation, Outcome, Precondition, Step},
+    model::{Action, Place, SecretId, SecretSettings},
+};
+use conclave_types::{grants::Action as Right, name::FullName, random::random_bytes};
+use tokio::time::Instant;
+
+/// Makes a secret's new configuration of what is there.
+pub type Configure<'a> =
+    dyn Fn(Option<&SecretFacts>) -> Result<Configuration, OperationError> + Send + Sync + 'a;
+
+/// What is said of a secret, and the rules for its versions.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct Configuration {
+    /// The name that it gets; `None`: it keeps its own. That needs `get`, `put` and `delete` for the old name, which goes,
+    /// and `put` for the new one, under which others may read it.
+    pub name: Option<FullName>,
+    /// What callers say of it. When that was changed is noted by itself.
+    pub metadata: SecretMetadata,
+    /// Rules for its versions.
+    pub settings: SecretSettings,
+}
+
+impl Configuration {
+    /// The present one.
+    pub fn of(facts: &SecretFacts) -> Self {
+        Self {
+            name: None,
+            metadata: facts.metadata.clone(),
+            settings: facts.settings.clone(),
+        }
+    }
+
+    /// Whether the rules for versions differ. Setting them needs `delete`, because they can destroy or hide values.
+    fn has_other_rules_than(&self, before: &Self) -> bool {
+        self.settings != before.settings || self.metadata.keep_versions != before.metadata.keep_versions
+    }
+
+    /// Applies metadata check-and-set to a caller that did not check and count its own change.
+    fn count_change(&mut self, before: &Self) -> Result<(), OperationError> {
+        let is_counted = self.metadata.changes != before.metadata.changes;
+        let is_covered = self.metadata.custom != before.metadata.custom
+            || self.metadata.keep_versions != before.metadata.keep_versions
+            || self.settings.check_and_set_required != before.settings.check_and_set_required
+            || self.settings.default_lifetime_ms != before.settings.default_lifetime_ms;
+        if is_counted || !is_covered {
+            return Ok(());
+        }
+        if before.metadata.check_and_set_required {
+            let reason = "the secret has metadata_cas_required, and this API cannot send metadata_cas: \
+                          turn it off through the Vault API first";
+            return Err(OperationError::PreconditionFailed(reason.to_owned()));
+        }
+        self.metadata.changes = self.metadata.changes.saturating_add(1);
+        Ok(())
+    }
+}
+
+/// A secret whose configuration is to change.
+struct Configured {
+    facts: SecretFacts,
+    /// State time in milliseconds.
+    now_ms: u64,
+}
+
+impl Changing<'_> {
+    /// Changes what a secret's configuration says, if the secret is still as it was, or makes one that is not there.
+    pub(super) async fn configure(&self, configure: &Configure<'_>) -> Result<Changed, OperationError> {
+        let operations = self.operations;
+        let mut call = self.call(Action::Configure).await?;
+        call.require(Right::Put, None).await?;
+        operations.wait_briefly_for_rules(FETCH, self.deadline).await?;
+        self.require_living(&call).await?;
+        let place = call.keyring.place(self.name());
+        let store = operations
+            .obeyed_settings(&call, &self.name().store_path())
+            .await?;
+        let _turn = operations.changes.take(&place, self.deadline).await?;
+        let present = self.configured(&call, place).await?;
+        let facts = present.as_ref().map(|present| &present.facts);
+        let wanted = configure(facts).and_then(|mut wanted| {
+            let before = facts.map(Configuration::of).unwrap_or_default();
+            if wanted.metadata.keep_versions != before.metadata.keep_versions {
+                // It is in force at once. Where nobody says it any more, the next write sees to it.
+                let keep_versions = store.keep(wanted.metadata.keep_versions);
+                wanted.settings.keep_versions = keep_versions.or(before.settings.keep_versions);
+            }
+            wanted.name = wanted.name.filter(|name| name != self.name());
+            if facts.is_some() {
+                wanted.count_change(&before)?;
+            }
+            Ok(wanted)
+        });
+        let new_name = wanted.as_ref().ok().and_then(|wanted| wanted.name.clone());
+        let steps = match (wanted, &present) {
+            (Err(error), _) => Err(error),
+            (Ok(wanted), Some(present)) => {
+                self.check_rights(&call, present, &wanted).await?;
+                call.made_of = Some(Precondition::Unchanged {
+                    secret: present.facts.secret,
+                    revision: present.facts.revision,
+                });
+                present.steps(&mut call, place, wanted)
+            }
+            (Ok(wanted), None) => {
+                authorize_creation(&call, &wanted).await?;
+                call.made_of = Some(Precondition::StillThere { place, secret: None });
+                creation(&call, self.name(), place, wanted).map(|step| vec![step])
+            }
+        };
+        let steps = match steps {
+            Ok(steps) => steps,
+            Err(error) => return Err(call.record_failure(place, error).await),
+        };
+        let answer = call.propose_steps(steps).await?;
+        match answer.outcome {
+            Outcome::Done(_) => Ok(Changed {
+                secret: present.map(|present| present.facts.secret),
+                name: new_name.unwrap_or_else(|| self.name().clone()),
+                version: None,
+                applied: Applied::from(&answer),
+            }),
+            Outcome::Refused { refusal, .. } => Err(refusal.into()),
+        }
+    }
+
+    /// Rules can make later writes destroy what is there, and a name that goes takes the secret from whoever reads it there.
+    async fn check_rights(
+        &self,
+        call: &Call<'_>,
+        present: &Configured,
+        wanted: &Configuration,
+    ) -> Result<(), OperationError> {
+        if wanted.has_other_rules_than(&Configuration::of(&present.facts)) || wanted.name.is_some() {
+            call.require(Right::Delete, None).await?;
+        }
+        if let Some(name) = &wanted.name {
+            call.require(Right::Get, None).await?;
+            if !self.caller.rights().allows(Right::Put, name) {
+                return call.refuse(None).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// What lies at a secret's place now. Nothing of it leaves but with the record of the change.
+    async fn configured(&self, call: &Call<'_>, place: Place) -> Result<Option<Configured>, OperationError> {
+        let cluster = &self.operations.cluster;
+        let freshness = cluster.read_barrier(self.deadline).await?;
+        let view = cluster.view();
+        if let Some(found) = &call.found
+            && !found.stands(&view)?
+        {
+            return Err(OperationError::Changing);
+        }
+        let Some(secret) = view.place(&place)?.and_then(|place| place.secret) else {
+            return Ok(None);
+        };
+        let Some(record) = view.secret(&secret)? else {
+            return Ok(None);
+        };
+        let name = self.name();
+        call.check_name(name, secret, &record.name, freshness.index)
+            .await?;
+        // All of it, whoever asks: what is not to change is written as it was.
+        let metadata = call
+            .open_metadata(secret, record.metadata.as_ref(), freshness.index)
+            .await??;
+        Ok(Some(Configured {
+            facts: SecretFacts::new(name, &record.view(secret, Vec::new()), metadata),
+            now_ms: view.time_ms().max(freshness.time_ms),
+        }))
+    }
+}
+
+impl Configured {
+    /// Changes what is another.
+    fn steps(
+        &self,
+        call: &mut Call<'_>,
+        place: Place,
+        mut wanted: Configuration,
+    ) -> Result<Vec<Step>, OperationError> {
+        let Self { facts, now_ms } = self;
+        wanted.metadata.changed_ms = facts.metadata.changed_ms;
+        let without_protection = |settings: &SecretSettings| SecretSettings {
+            protected: false,
+            ..settings.clone()
+        };
+        let is_told = wanted.metadata != facts.metadata
+            || wanted.name.is_some()
+            || without_protection(&wanted.settings) != without_protection(&facts.settings);
+        if is_told {
+            wanted.metadata.changed_ms = *now_ms;
+        }
+        let metadata = match wanted.metadata == facts.metadata {
+            true => None,
+            false => Some(wanted.metadata.seal(&call.keyring, facts.secret)?),
+        };
+        let mut steps = vec![call.step(Operation::Configure {
+            at: at(place),
+            metadata,
+            settings: Some(wanted.settings).filter(|settings| *settings != facts.settings),
+        })];
+        if let Some(name) = &wanted.name {
+            check_new(name)?;
+            call.detail = Some(format!("to {}", told(name)));
+            let moving = Operation::Move {
+                at: at(place),
+                to: call.keyring.place(name),
+                name: call.keyring.seal_name(facts.secret, name),
+            };
+            steps.push(call.step_as(Action::Move, moving));
+        }
+        Ok(steps)
+    }
+}
+
+impl Operations {
+    /// Makes a secret without a version, and answers with all that is said of it. Needs `put`, and `delete` too if it
+    /// sets rules for its versions.
+    ///
+    /// # Errors
+    /// [`OperationError::AlreadyExists`] where one is there; whoever deletes it recoverably makes way.
+    pub async fn create(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        configuration: Configuration,
+        deadline: Instant,
+    ) -> Result<Seen, OperationError> {
+        let call = Call::begin(self, caller, Action::Put, Subject::Secret(name), deadline).await?;
+        call.require(Right::Put, None).await?;
+        authorize_creation(&call, &configuration).await?;
+        self.wait_briefly_for_rules(FETCH, deadline).await?;
+        let place = call.keyring.place(name);
+        let answer = call.propose_steps(vec![creation(&call, name, place, configuration)?]);
+        let answer = answer.await?;
+        let applied = Applied::from(&answer);
+        outcome(answer.outcome)??;
+        let changed = Changed {
+            secret: None,
+            name: name.clone(),
+            version: None,
+            applied,
+        };
+        self.see_changed(caller, &changed, deadline).await
+    }
+}
+
+/// Creating a secret with rules needs the same permission as adding them later.
+async fn authorize_creation(call: &Call<'_>, wanted: &Configuration) -> Result<(), OperationError> {
+    if wanted.has_other_rules_than(&Configuration::default()) {
+        call.require(Right::Delete, None).await?;
+    }
+    Ok(())
+}
+
+/// Makes a secret of which something is said, and that has no version.
+fn creation(
+    call: &Call<'_>,
+    name: &FullName,
+    place: Place,
+    wanted: Configuration,
+) -> Result<Step, OperationError> {
+    check_new(name)?;
+    let secret = SecretId(random_bytes());
+    let metadata = match wanted.metadata.is_empty() {
+        true => None,
+        false => Some(wanted.metadata.seal(&call.keyring, secret)?),
+    };
+    Ok(call.step(Operation::Create {
+        place,
+        secret,
+        create: Create {
+            name: call.keyring.seal_name(secret, name),
+            metadata,
+            settings: wanted.settings,
+        },
+    }))
+}
+
+fn check_new(name: &FullName) -> Result<(), OperationError> {
+    name.check_new()
+        .map_err(|error| OperationError::Invalid(error.to_string()))
+}

@@ -1,0 +1,365 @@
+//! One version of a secret: its state, what is said of it, and its limits. Where the active one is hidden, the same command
+//! activates the highest below it that can be read: so all dialects' readers go back to the same version, and come back with
+//! it. A version above it that was only staged is never activated so: somebody has yet to decide that.
+
+use super::{
+    Changed, Changing,
+    going_back::{is_enabled_by, next_active},
+    versions::{detail, words},
+};
+use crate::operations::{
+    OperationError, VersionFacts,
+    call::{Applied, Call, at},
+    read::number,
+};
+use conclave_catalog::metadata::VersionMetadata;
+use conclave_cluster::{
+    apply::FETCH,
+    command::{Operation, Outcome, Precondition, SecretView, Step, VersionChange, VersionView, Which},
+    model::{Action, EndAction, Version, VersionState},
+};
+use conclave_types::grants::Action as Right;
+
+/// Makes a version's new configuration of what is there.
+pub type ConfigureVersion<'a> =
+    dyn Fn(&VersionFacts) -> Result<VersionConfiguration, OperationError> + Send + Sync + 'a;
+
+/// What is said of a version, and its limits.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct VersionConfiguration {
+    /// What callers say of it.
+    pub metadata: VersionMetadata,
+    /// State time in milliseconds at which its lifetime ends.
+    pub expires_ms: Option<u64>,
+    /// Disclosures left, where they are counted.
+    pub disclosures_left: Option<u32>,
+    /// What the end of either does.
+    pub on_end: EndAction,
+}
+
+impl VersionConfiguration {
+    /// The present one.
+    pub fn of(facts: &VersionFacts) -> Self {
+        Self {
+            metadata: facts.metadata.clone(),
+            expires_ms: facts.expires_ms,
+            disclosures_left: facts.disclosures_left,
+            on_end: facts.on_end,
+        }
+    }
+}
+
+/// A secret as it was found, and one of its versions.
+struct Present {
+    secret: SecretView,
+    version: VersionView,
+    applied: Applied,
+}
+
+impl Changing<'_> {
+    /// Changes the state of one version.
+    pub(super) async fn switch(
+        &self,
+        which: Which,
+        change: VersionChange,
+    ) -> Result<Changed, OperationError> {
+        let (action, verb) = words(change);
+        let mut call = self.call(action).await?;
+        let right = match change {
+            // What is served changes, and nothing is lost.
+            VersionChange::Enable | VersionChange::Disable => Right::Activate,
+            VersionChange::Delete { .. }
+            | VersionChange::Undelete
+            | VersionChange::UndeleteFor { .. }
+            | VersionChange::Destroy => Right::Delete,
+        };
+        call.require(right, number(which)).await?;
+        let present = self.present(&mut call, which).await?;
+        let Present { secret, version, .. } = &present;
+        let number = version.version;
+        let place = call.keyring.place(self.name());
+        let is_deleted = matches!(
+            version.state,
+            VersionState::Deleted { .. } | VersionState::DeletedDisabled { .. }
+        );
+        if is_deleted && change == VersionChange::Enable {
+            // Whoever wants it back restores it.
+            return Err(call.record_failure(place, OperationError::NotAvailable).await);
+        }
+        let metadata = present.metadata(&call, version).await?;
+        let next = next_active(secret, version, change, metadata.was_active);
+        if next.is_some() {
+            call.require(Right::Activate, next).await?;
+        }
+        let left = secret
+            .active
+            .filter(|&active| next.is_some_and(|next| next < active));
+        let mut steps = Vec::new();
+        if let Some(left) = secret
+            .versions
+            .iter()
+            .find(|version| Some(version.version) == left)
+            && left.state != VersionState::Destroyed
+            && left.version != number
+        {
+            let mut metadata = present.metadata(&call, left).await?;
+            metadata.was_active = true;
+            steps.push(self.saying(&call, secret, left.version, &metadata)?);
+        }
+        let then = VersionMetadata {
+            was_active: !is_enabled_by(change, version) && (metadata.was_active || left == Some(number)),
+            ..metadata.clone()
+        };
+        if present.needs_new_limits(change) {
+            if has_expired(version, present.applied.time_ms) {
+                // Reviving a version changes when it expires, which `activate` does not permit.
+                call.require(Right::Delete, Some(number)).await?;
+            }
+            steps.push(self.renewing(&call, &present, then).await?);
+        } else if then != metadata && change != VersionChange::Destroy {
+            steps.push(self.saying(&call, secret, number, &then)?);
+        }
+        call.detail = Some(detail(verb, &[number]));
+        steps.push(call.step(Operation::ChangeVersions {
+            at: at(place),
+            versions: vec![number],
+            change,
+            spare_active: false,
+            refuse_destroyed: true,
+        }));
+        steps.extend(next.map(|version| {
+            let at = at(place);
+            call.step_as(Action::Activate, Operation::Activate { at, version })
+        }));
+        let changed = self.done(&call, steps).await?;
+        Ok(Changed {
+            version: Some(number),
+            ..changed
+        })
+    }
+
+    /// Changes what is said of one version, and its limits.
+    pub(super) async fn configure_version(
+        &self,
+        which: Which,
+        configure: &ConfigureVersion<'_>,
+    ) -> Result<Changed, OperationError> {
+        let mut call = self.call(Action::Configure).await?;
+        call.require(Right::Put, number(which)).await?;
+        let present = self.present(&mut call, which).await?;
+        let place = call.keyring.place(self.name());
+        // All of it, whoever asks: what is not to change is written as it was.
+        let metadata = present.metadata(&call, &present.version).await?;
+        let facts = VersionFacts::new(&present.version, metadata, present.applied.time_ms);
+        let before = VersionConfiguration::of(&facts);
+        let sealed = configure(&facts).and_then(|mut wanted| {
+            if wanted != before {
+                wanted.metadata.changed_ms = present.applied.time_ms;
+            }
+            let metadata = match wanted.metadata == facts.metadata {
+                true => None,
+                false => Some(wanted.metadata.seal(&call.keyring, present.secret.secret)?),
+            };
+            Ok((wanted, metadata))
+        });
+        let (wanted, metadata) = match sealed {
+            Ok(sealed) => sealed,
+            Err(error) => return Err(call.record_failure(place, error).await),
+        };
+        let without_words = |configuration: &VersionConfiguration| VersionConfiguration {
+            metadata: VersionMetadata::default(),
+            ..configuration.clone()
+        };
+        if without_words(&wanted) != without_words(&before) {
+            call.require(Right::Delete, Some(facts.version)).await?;
+        }
+        let expiry = Some(wanted.expires_ms).filter(|expires_ms| *expires_ms != before.expires_ms);
+        if expiry.is_some() {
+            let store = self
+                .operations
+                .obeyed_settings(&call, &self.name().store_path())
+                .await?;
+            let latest_ms = store
+                .lifetime_ms
+                .map(|lifetime_ms| present.applied.time_ms.saturating_add(lifetime_ms));
+            let is_after = |limit_ms: Option<u64>| {
+                limit_ms.is_some_and(|limit_ms| wanted.expires_ms.is_none_or(|ms| ms > limit_ms))
+            };
+            if is_after(before.expires_ms) && is_after(latest_ms) {
+                let reason = "the version cannot expire later than the mount's delete_version_after allows";
+                let error = OperationError::PreconditionFailed(reason.to_owned());
+                return Err(call.record_failure(place, error).await);
+            }
+        }
+        let disclosures_left = Some(wanted.disclosures_left);
+        let mut steps = vec![call.step(Operation::ConfigureVersion {
+            at: at(place),
+            version: facts.version,
+            metadata,
+            lifetime_ms: (expiry == Some(None)).then_some(None),
+            disclosures_left: disclosures_left.filter(|left| *left != before.disclosures_left),
+            on_end: Some(wanted.on_end).filter(|on_end| *on_end != before.on_end),
+        })];
+        if let Some(Some(expires_ms)) = expiry {
+            steps.push(call.step(Operation::SetExpiry {
+                at: at(place),
+                which: Which::Number(facts.version),
+                expires_ms,
+            }));
+        }
+        let changed = self.done(&call, steps).await?;
+        Ok(Changed {
+            version: Some(facts.version),
+            ..changed
+        })
+    }
+
+    /// What lies there now, and which of its versions is meant. The call's steps are made of that.
+    async fn present(&self, call: &mut Call<'_>, which: Which) -> Result<Present, OperationError> {
+        self.operations
+            .wait_briefly_for_rules(FETCH, self.deadline)
+            .await?;
+        self.require_living(call).await?;
+        let (secret, applied) = self.look(call).await?;
+        let Some(version) = pick(&secret, which) else {
+            let place = call.keyring.place(self.name());
+            let missing = OperationError::VersionNotFound;
+            return Err(call.record_failure(place, missing).await);
+        };
+        Ok(Present {
+            version: version.clone(),
+            secret,
+            applied,
+        })
+    }
+
+    /// What lies there now. The call's steps are made of that, and nothing of it leaves but with their records.
+    pub(super) async fn look(&self, call: &mut Call<'_>) -> Result<(SecretView, Applied), OperationError> {
+        let cluster = &self.operations.cluster;
+        let freshness = cluster.read_barrier(self.deadline).await?;
+        let view = cluster.view();
+        let place = call.keyring.place(self.name());
+        let secret = match &call.found {
+            Some(found) if !found.stands(&view)? => return Err(OperationError::Changing),
+            Some(found) => Some(found.secret()),
+            None => view.place(&place)?.and_then(|place| place.secret),
+        };
+        let now_ms = view.time_ms().max(freshness.time_ms);
+        let seen = secret.map(|secret| view.secret_view_at(&secret, now_ms));
+        let Some(seen) = seen.transpose()?.flatten() else {
+            return Err(call.record_failure(place, OperationError::NotFound).await);
+        };
+        call.check_name(self.name(), seen.secret, &seen.name, freshness.index)
+            .await?;
+        call.made_of = Some(Precondition::Unchanged {
+            secret: seen.secret,
+            revision: seen.revision,
+        });
+        let applied = Applied {
+            index: freshness.index,
+            time_ms: now_ms,
+        };
+        Ok((seen, applied))
+    }
+
+    /// Says this of a version, and leaves its limits.
+    pub(super) fn saying(
+        &self,
+        call: &Call<'_>,
+        secret: &SecretView,
+        version: Version,
+        metadata: &VersionMetadata,
+    ) -> Result<Step, OperationError> {
+        let saying = Operation::ConfigureVersion {
+            at: at(call.keyring.place(self.name())),
+            version,
+            metadata: Some(metadata.seal(&call.keyring, secret.secret)?),
+            lifetime_ms: None,
+            disclosures_left: None,
+            on_end: None,
+        };
+        Ok(call.step_as(Action::Configure, saying))
+    }
+
+    /// Gives a version the limits that a new one would get. An end that somebody named is called off.
+    async fn renewing(
+        &self,
+        call: &Call<'_>,
+        present: &Present,
+        metadata: VersionMetadata,
+    ) -> Result<Step, OperationError> {
+        let Present { secret, version, .. } = present;
+        let place = call.keyring.place(self.name());
+        let metadata = VersionMetadata {
+            expires_at: String::new(),
+            ..metadata
+        };
+        let settings = &secret.settings;
+        let renewing = Operation::ConfigureVersion {
+            at: at(place),
+            version: version.version,
+            metadata: Some(metadata.seal(&call.keyring, secret.secret)?),
+            lifetime_ms: Some(self.new_lifetime_ms(call, &place).await?),
+            disclosures_left: Some(settings.default_disclosures),
+            on_end: Some(settings.default_on_end),
+        };
+        Ok(call.step_as(Action::Configure, renewing))
+    }
+
+    /// Does it, all or nothing.
+    pub(super) async fn done(&self, call: &Call<'_>, steps: Vec<Step>) -> Result<Changed, OperationError> {
+        let answer = call.propose_steps(steps).await?;
+        match answer.outcome {
+            Outcome::Done(_) => Ok(self.changed(Applied::from(&answer))),
+            Outcome::Refused { refusal, .. } => Err(refusal.into()),
+        }
+    }
+}
+
+impl Present {
+    /// All that is said of one of the secret's versions.
+    async fn metadata(
+        &self,
+        call: &Call<'_>,
+        version: &VersionView,
+    ) -> Result<VersionMetadata, OperationError> {
+        let sealed = version.metadata.as_ref();
+        let opened = call.open_version_metadata(self.secret.secret, sealed, self.applied.index);
+        Ok(opened.await??)
+    }
+
+    /// Whether a version that becomes readable again gets the secret's default limits. Limits that are still running stay,
+    /// so that disabling and enabling a version cannot lift or extend them.
+    fn needs_new_limits(&self, change: VersionChange) -> bool {
+        let version = &self.version;
+        let is_expired = has_expired(version, self.applied.time_ms);
+        let is_unlimited = version.expires_ms.is_none() && version.disclosures_left.is_none();
+        match change {
+            VersionChange::Enable => version.state == VersionState::Disabled && (is_expired || is_unlimited),
+            VersionChange::Undelete => is_expired && matches!(version.state, VersionState::Deleted { .. }),
+            _ => false,
+        }
+    }
+}
+
+/// Whether a version's lifetime is over or its reads are used up.
+pub(super) fn has_expired(version: &VersionView, now_ms: u64) -> bool {
+    version.disclosures_left == Some(0) || version.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
+}
+
+/// The version that is meant, if it is there.
+fn pick(secret: &SecretView, which: Which) -> Option<&VersionView> {
+    let versions = &secret.versions;
+    let numbered = |number: Version| versions.iter().find(|version| version.version == number);
+    match which {
+        Which::Number(number) => numbered(number),
+        Which::Active => numbered(secret.active?),
+        Which::Highest => numbered(secret.used.highest()?),
+        Which::Latest => versions
+            .iter()
+            .rfind(|version| version.state != VersionState::Destroyed),
+        Which::LatestEnabled => versions
+            .iter()
+            .rfind(|version| version.state == VersionState::Enabled),
+    }
+}

@@ -1,0 +1,234 @@
+//! The states of several versions, and which one is active.
+
+use super::{Changed, Changing, Versions, scheduled::Occupants};
+use crate::operations::{
+    Caller, OperationError, Operations,
+    call::{Applied, Call, at, outcome},
+};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    apply::{CHANGED_VERSIONS_MAX, CHECKED_RETENTION, FETCH},
+    command::{Operation, Precondition, VersionChange},
+    model::{Action, Place, Version},
+};
+use conclave_types::{grants::Action as Right, name::FullName};
+use tokio::time::Instant;
+
+/// A deletion that [can be told](super::super::answers::BY_HAND) from an end by time, and is never too old to be undone.
+pub(in crate::operations) const BY_HAND: VersionChange = VersionChange::Delete {
+    recoverable_ms: Some(u64::MAX),
+};
+
+/// What a deletion by hand is undone with: versions come back with the lifetime of new ones.
+pub const UNDELETE: VersionChange = VersionChange::UndeleteFor { lifetime_ms: None };
+
+/// What becomes of versions that are not there, or cannot be changed as asked.
+#[derive(Clone, Copy)]
+pub(super) enum Unfit {
+    /// The others are changed without them.
+    LeftOut,
+    /// None is changed.
+    Refused,
+}
+
+impl Changing<'_> {
+    /// Hides versions until somebody undoes it.
+    pub(super) async fn delete_versions(&self, versions: Versions) -> Result<Changed, OperationError> {
+        match versions {
+            Versions::Active => self.delete_active().await,
+            Versions::Numbered(versions) => self.change_versions(versions, BY_HAND, Unfit::LeftOut).await,
+        }
+    }
+
+    /// Changes these, where they are there and can be changed so.
+    pub(super) async fn change_versions(
+        &self,
+        versions: Vec<Version>,
+        change: VersionChange,
+        unfit: Unfit,
+    ) -> Result<Changed, OperationError> {
+        if versions.len() > CHANGED_VERSIONS_MAX {
+            return Err(OperationError::Invalid(format!(
+                "{} versions are named; at most {CHANGED_VERSIONS_MAX} are changed at once",
+                versions.len()
+            )));
+        }
+        let (action, verb) = words(change);
+        let mut call = self.call(action).await?;
+        // Of several versions the record's clear part names none.
+        call.detail = Some(detail(verb, &versions));
+        let one = versions.first().copied().filter(|_| versions.len() == 1);
+        call.require(Right::Delete, one).await?;
+        self.operations
+            .wait_briefly_for_rules(FETCH, self.deadline)
+            .await?;
+        self.require_living(&call).await?;
+        let place = call.keyring.place(self.name());
+        if change == VersionChange::Destroy && matches!(unfit, Unfit::LeftOut) {
+            return self.destroy_versions(&mut call, place, &versions).await;
+        }
+        let change = match change {
+            VersionChange::UndeleteFor { .. } => VersionChange::UndeleteFor {
+                lifetime_ms: self.new_lifetime_ms(&call, &place).await?,
+            },
+            change => change,
+        };
+        let at = at(place);
+        let operation = match unfit {
+            Unfit::LeftOut => Operation::ChangeKnownVersions { at, versions, change },
+            Unfit::Refused => Operation::ChangeVersions {
+                at,
+                versions,
+                change,
+                spare_active: false,
+                refuse_destroyed: false,
+            },
+        };
+        let answer = call.propose(operation).await?;
+        let applied = Applied::from(&answer);
+        outcome(answer.outcome)??;
+        Ok(self.changed(applied))
+    }
+
+    /// Destroys versions in whichever secret of this name has them.
+    async fn destroy_versions(
+        &self,
+        call: &mut Call<'_>,
+        place: Place,
+        versions: &[Version],
+    ) -> Result<Changed, OperationError> {
+        let occupants = Occupants::read(call, place).await?.with_any_of(versions);
+        if occupants.has_scheduled() {
+            self.operations
+                .wait_briefly_for_rules(CHECKED_RETENTION, self.deadline)
+                .await?;
+        }
+        let steps = occupants.steps(call, |at| Operation::ChangeKnownVersions {
+            at,
+            versions: versions.to_vec(),
+            change: VersionChange::Destroy,
+        });
+        self.done(call, steps).await
+    }
+
+    /// How long a version lives that comes back now: as long as a new one.
+    pub(super) async fn new_lifetime_ms(
+        &self,
+        call: &Call<'_>,
+        place: &Place,
+    ) -> Result<Option<u64>, OperationError> {
+        let store = self
+            .operations
+            .obeyed_settings(call, &self.name().store_path())
+            .await?;
+        let view = self.operations.cluster.view();
+        let secret = view.place(place)?.and_then(|place| place.secret);
+        let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
+        Ok(store.lifetime_ms(record.and_then(|record| record.settings.default_lifetime_ms)))
+    }
+
+    async fn delete_active(&self) -> Result<Changed, OperationError> {
+        let (action, verb) = words(BY_HAND);
+        let mut call = self.call(action).await?;
+        call.require(Right::Delete, None).await?;
+        self.operations
+            .wait_briefly_for_rules(FETCH, self.deadline)
+            .await?;
+        self.require_living(&call).await?;
+        let place = call.keyring.place(self.name());
+        self.operations.cluster.read_barrier(self.deadline).await?;
+        let view = self.operations.cluster.view();
+        let secret = view.place(&place)?.and_then(|place| place.secret);
+        let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
+        let record = secret.zip(record);
+        let active = record.as_ref().and_then(|(_, record)| record.active);
+        let versions: Vec<Version> = active.into_iter().collect();
+        call.detail = Some(detail(verb, &versions));
+        if let Some((secret, record)) = record.filter(|_| active.is_some()) {
+            call.made_of = Some(Precondition::Unchanged {
+                secret,
+                revision: record.revision,
+            });
+        }
+        // Where there is none, that is recorded, and refused, if there is no secret either.
+        let answer = call.propose(Operation::ChangeKnownVersions {
+            at: at(place),
+            versions,
+            change: BY_HAND,
+        });
+        let answer = answer.await?;
+        let applied = Applied::from(&answer);
+        outcome(answer.outcome)??;
+        Ok(self.changed(applied))
+    }
+}
+
+impl Operations {
+    /// Makes a version the active one. Needs `activate`.
+    pub async fn activate(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        version: Version,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let call = Call::begin(self, caller, Action::Activate, Subject::Secret(name), deadline).await?;
+        call.require(Right::Activate, Some(version)).await?;
+        let place = call.keyring.place(name);
+        let activated = call.carry_out(Operation::Activate {
+            at: at(place),
+            version,
+        });
+        let activated = activated.await.map(drop);
+        #[cfg(feature = "planted-faults")]
+        if conclave_raft::planted::is_planted("early-acknowledgement")
+            && let Err(OperationError::NoMajority | OperationError::OutcomeUnknown) = activated
+        {
+            return Ok(());
+        }
+        activated
+    }
+
+    /// Destroys one version, which must be there and not be the active one. Needs `delete`.
+    pub async fn delete_version(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        version: Version,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let call = Call::begin(
+            self,
+            caller,
+            Action::DeleteVersion,
+            Subject::Secret(name),
+            deadline,
+        )
+        .await?;
+        call.require(Right::Delete, Some(version)).await?;
+        let operation = Operation::ChangeVersions {
+            at: at(call.keyring.place(name)),
+            versions: vec![version],
+            change: VersionChange::Destroy,
+            spare_active: true,
+            refuse_destroyed: true,
+        };
+        call.carry_out(operation).await.map(drop)
+    }
+}
+
+/// What records call a change of versions, and what they say of it beside that.
+pub(in crate::operations) fn words(change: VersionChange) -> (Action, &'static str) {
+    match change {
+        VersionChange::Enable => (Action::Restore, "enabled"),
+        VersionChange::Undelete | VersionChange::UndeleteFor { .. } => (Action::Restore, "restored"),
+        VersionChange::Delete { .. } => (Action::DeleteVersion, "deleted, recoverably"),
+        VersionChange::Disable => (Action::Configure, "disabled"),
+        VersionChange::Destroy => (Action::DeleteVersion, "destroyed"),
+    }
+}
+
+pub(in crate::operations) fn detail(verb: &str, versions: &[Version]) -> String {
+    let numbers: Vec<String> = versions.iter().map(Version::to_string).collect();
+    format!("{verb}: version {}", numbers.join(", "))
+}

@@ -1,0 +1,168 @@
+//! Whole secrets: deleted, restored, destroyed.
+
+use super::{
+    Changed, Changing,
+    one_version::has_expired,
+    scheduled::Occupants,
+    versions::{detail, words},
+};
+use crate::operations::{
+    Caller, OperationError, Operations,
+    call::{Applied, Call, at},
+    tries::Tries,
+};
+use conclave_audit::{RECOVERABLY, Subject};
+use conclave_cluster::{
+    apply::{CHANGED_VERSIONS_MAX, FETCH},
+    command::{Operation, Outcome, Refusal, SecretView, Step, VersionChange, VersionView},
+    model::{Action, Version, VersionState},
+};
+use conclave_types::{grants::Action as Right, name::FullName};
+use tokio::time::Instant;
+
+/// How many of the highest restored versions are checked for having been active. Each can take a step of the command.
+const REACTIVATION_CANDIDATES_MAX: usize = 256;
+
+impl Changing<'_> {
+    /// Deletes the secret so that it can be restored for a while.
+    pub(super) async fn remove(&self, recoverable_ms: u64) -> Result<Changed, OperationError> {
+        let mut call = self.call(Action::Delete).await?;
+        call.require(Right::Delete, None).await?;
+        self.operations
+            .wait_briefly_for_rules(FETCH, self.deadline)
+            .await?;
+        self.require_living(&call).await?;
+        call.detail = Some(RECOVERABLY.to_owned());
+        let step = call.step(Operation::Delete {
+            at: at(call.keyring.place(self.name())),
+            recoverable_ms: Some(recoverable_ms),
+        });
+        self.done(&call, vec![step]).await
+    }
+
+    /// Puts a deleted secret back where it was, and restores its versions that are scheduled for deletion.
+    pub(super) async fn restore(&self) -> Result<Changed, OperationError> {
+        let mut call = self.call(Action::Restore).await?;
+        call.require(Right::Delete, None).await?;
+        let place = call.keyring.place(self.name());
+        if !call.is_about_a_deleted_one() {
+            return Err(call.record_failure(place, OperationError::NotDeleted).await);
+        }
+        let (secret, applied) = self.look(&mut call).await?;
+        let mut steps = vec![call.step(Operation::Restore {
+            secret: secret.secret,
+            place,
+        })];
+        steps.extend(self.restore_versions(&call, &secret, applied).await?);
+        self.done(&call, steps).await
+    }
+
+    /// The steps that restore the scheduled versions, and reactivate the highest one that was active when it was deleted.
+    async fn restore_versions(
+        &self,
+        call: &Call<'_>,
+        secret: &SecretView,
+        applied: Applied,
+    ) -> Result<Vec<Step>, OperationError> {
+        let at = at(call.keyring.place(self.name()));
+        let is_restored = |version: &&VersionView| is_scheduled(version, applied.time_ms);
+        let restored: Vec<&VersionView> = secret.versions.iter().filter(is_restored).collect();
+        let change = VersionChange::Undelete;
+        let (action, verb) = words(change);
+        let mut steps = Vec::new();
+        for batch in restored.chunks(CHANGED_VERSIONS_MAX) {
+            let versions: Vec<Version> = batch.iter().map(|version| version.version).collect();
+            let detail = Some(detail(verb, &versions));
+            steps.push(call.step_saying(
+                action,
+                detail,
+                Operation::ChangeKnownVersions { at, versions, change },
+            ));
+        }
+        let mut active = None;
+        for version in restored.iter().rev().take(REACTIVATION_CANDIDATES_MAX) {
+            // A version that was disabled before its deletion comes back disabled.
+            if !matches!(version.state, VersionState::Deleted { .. }) {
+                continue;
+            }
+            let sealed = version.metadata.as_ref();
+            let mut metadata = call
+                .open_version_metadata(secret.secret, sealed, applied.index)
+                .await??;
+            if metadata.was_active {
+                metadata.was_active = false;
+                steps.push(self.saying(call, secret, version.version, &metadata)?);
+                active = active.max(Some(version.version));
+            }
+        }
+        if let Some(version) = active.filter(|_| active > secret.active) {
+            call.require(Right::Activate, Some(version)).await?;
+            steps.push(call.step_as(Action::Activate, Operation::Activate { at, version }));
+        }
+        Ok(steps)
+    }
+}
+
+/// Whether a version is waiting for its destruction and can still be restored. A version that expired, or that was
+/// deleted without a deadline through another API, stays deleted.
+fn is_scheduled(version: &VersionView, now_ms: u64) -> bool {
+    let (VersionState::Deleted { until_ms } | VersionState::DeletedDisabled { until_ms }) = version.state
+    else {
+        return false;
+    };
+    until_ms.is_some_and(|until_ms| until_ms > now_ms && until_ms != u64::MAX)
+        && !has_expired(version, now_ms)
+}
+
+impl Operations {
+    /// Destroys a secret with all its versions, and every secret of that name that is scheduled for deletion. A missing
+    /// secret is no error; the attempt is audited all the same. Needs `delete`.
+    pub async fn delete(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        self.delete_if_exists(caller, name, deadline).await.map(drop)
+    }
+
+    /// As [`Self::delete`], and returns whether anything was destroyed.
+    pub async fn delete_if_exists(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        let mut tries = Tries::default();
+        loop {
+            match self.delete_once(caller, name, deadline).await {
+                Err(OperationError::Changing) => tries.again(deadline).await?,
+                deleted => return deleted,
+            }
+        }
+    }
+
+    async fn delete_once(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        let mut call = Call::begin(self, caller, Action::Delete, Subject::Secret(name), deadline).await?;
+        call.require(Right::Delete, None).await?;
+        let place = call.keyring.place(name);
+        let occupants = Occupants::read(&mut call, place).await?;
+        let steps = occupants.steps(&call, |at| Operation::Delete {
+            at,
+            recoverable_ms: None,
+        });
+        match call.propose_steps(steps).await?.outcome {
+            Outcome::Done(_) => Ok(true),
+            Outcome::Refused {
+                refusal: Refusal::NotFound,
+                ..
+            } => Ok(false),
+            Outcome::Refused { refusal, .. } => Err(refusal.into()),
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! How an operation fails. Dialects map each case to a status; none carries a name or a value.
+
+use conclave_catalog::{
+    index::IndexError,
+    metadata::MetadataError,
+    registry::{DamagedRecord, RegistryError},
+};
+use conclave_cluster::{command::Refusal, model::VersionState, node::ProposeError};
+use conclave_identity::Unjudged;
+use conclave_seal::SealedReason;
+use std::time::Duration;
+
+/// Why an operation was not done, or why that is not known.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum OperationError {
+    /// No such secret.
+    #[error("no such secret")]
+    NotFound,
+    /// The secret has no such version, or no active one.
+    #[error("no such version")]
+    VersionNotFound,
+    /// The version is there, but disabled, deleted, expired or used up.
+    #[error("the version is not available")]
+    NotAvailable,
+    /// The caller has no right to it.
+    #[error("access denied")]
+    Denied,
+    /// The request breaks a rule that the message names.
+    #[error("{0}")]
+    Invalid(String),
+    /// The value has more bytes than the configured limit.
+    #[error("the value has {size_bytes} bytes; at most {limit_bytes} are allowed")]
+    TooLarge { size_bytes: usize, limit_bytes: usize },
+    /// The active version alone cannot be deleted.
+    #[error("the active version cannot be deleted")]
+    ActiveVersion,
+    /// The version's number had a value before.
+    #[error("the version's number was already used")]
+    VersionUsed,
+    /// No number is left above the highest.
+    #[error("no version number is left")]
+    NumbersExhausted,
+    /// The caller takes another version for the active one.
+    #[error("check-and-set: another version is active")]
+    CheckAndSet,
+    /// The secret, or its store, wants every write to say which version it follows.
+    #[error("check-and-set is required: a write has to say which version it follows")]
+    CheckAndSetRequired,
+    /// What is said of the secret has more bytes than that may have.
+    #[error("the metadata has {size_bytes} bytes; at most {limit_bytes} are allowed")]
+    MetadataTooLarge { size_bytes: usize, limit_bytes: usize },
+    /// Some node still runs an earlier build.
+    #[error("the cluster can do this once every node runs this version")]
+    NeedsUpgrade,
+    /// A condition that the request named does not hold.
+    #[error("{0}")]
+    PreconditionFailed(String),
+    /// What the caller may do is being changed, again and again: it could not be told in time.
+    #[error("the caller's rights are being changed; try again")]
+    JudgedAnew,
+    /// The secret is protected.
+    #[error("the secret is protected")]
+    Protected,
+    /// Something is there already.
+    #[error("it already exists")]
+    AlreadyExists,
+    /// A secret cannot come to lie where another one used some of its versions' numbers: whoever polls there would take one
+    /// value for the other.
+    #[error("another secret had versions of the same numbers under that name")]
+    NumbersOverlap,
+    /// The secret is deleted, and can be restored.
+    #[error("the secret is deleted; it can still be restored")]
+    Deleted,
+    /// What was to be restored is not deleted.
+    #[error("the secret is not deleted")]
+    NotDeleted,
+    /// It is too late to restore it.
+    #[error("the secret can no longer be restored")]
+    NotRestorable,
+    /// Others change the same secret, again and again.
+    #[error("the secret is being changed by others; try again")]
+    Changing,
+    /// Disclosures are refused while the audit log is at its limit.
+    #[error("the audit log is full; `conclave audit limit` raises its limit")]
+    AuditFull,
+    /// This node has no keys now.
+    #[error("the node is sealed: {reason}; ask an unsealed node")]
+    Sealed { reason: SealedReason },
+    /// No leader was found in time; nothing was done.
+    #[error("no majority of nodes answers; nothing was done")]
+    NoMajority,
+    /// No majority answered in time; it may or may not have been done.
+    #[error("no majority of nodes answered in time; the outcome is unknown")]
+    OutcomeUnknown,
+    /// The leader's disk, or those of most voters, are below their reserve.
+    #[error("no space is left on the leader's disk, or on those of most voters")]
+    NoSpace,
+    /// Too much is waiting.
+    #[error("too many requests are waiting")]
+    Overloaded,
+    /// The caller is over its limit.
+    #[error("too many requests from this caller; try again in {} s", retry_after.as_secs().max(1))]
+    RateLimited { retry_after: Duration },
+    /// The caller has brought about as many audit records as it may for now.
+    #[error(
+        "this caller makes more audit records a day than it may on this node \
+         (limits.audit_records_per_day_per_principal); try again in {} s",
+        retry_after.as_secs().max(1)
+    )]
+    TooManyRecords { retry_after: Duration },
+    /// The node is stopping.
+    #[error("the node is stopping")]
+    Stopping,
+    /// Local damage, or bytes that our keys do not open. The message names no secret.
+    #[error("damaged: {0}")]
+    Damaged(String),
+}
+
+impl From<ProposeError> for OperationError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::OutcomeUnknown => Self::OutcomeUnknown,
+            ProposeError::NoLeader => Self::NoMajority,
+            ProposeError::Overloaded => Self::Overloaded,
+            ProposeError::NoSpace => Self::NoSpace,
+            ProposeError::TooLarge {
+                size_bytes,
+                limit_bytes,
+            } => Self::TooLarge {
+                size_bytes,
+                limit_bytes,
+            },
+            ProposeError::Stopping => Self::Stopping,
+        }
+    }
+}
+
+impl From<Refusal> for OperationError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            // What was presented or named is as good as none.
+            Refusal::NotFound | Refusal::LeaseEnded { .. } => Self::NotFound,
+            Refusal::VersionNotFound => Self::VersionNotFound,
+            // What is destroyed never comes back: to a caller it is as if it never was.
+            Refusal::NotAvailable {
+                state: VersionState::Destroyed,
+                ..
+            } => Self::VersionNotFound,
+            Refusal::NotAvailable { .. } => Self::NotAvailable,
+            Refusal::NumberUsed { .. } => Self::VersionUsed,
+            Refusal::NumbersExhausted => Self::NumbersExhausted,
+            Refusal::ActiveVersion { .. } => Self::ActiveVersion,
+            Refusal::Protected => Self::Protected,
+            Refusal::CheckAndSet { .. } => Self::CheckAndSet,
+            Refusal::CheckAndSetRequired => Self::CheckAndSetRequired,
+            Refusal::AuditFull => Self::AuditFull,
+            Refusal::TooLate => Self::OutcomeUnknown,
+            Refusal::TooManyVersions { .. } | Refusal::AnswerTooLarge => Self::Invalid(refusal.to_string()),
+            Refusal::Malformed(reason) => Self::Damaged(format!("the cluster refused our command: {reason}")),
+            Refusal::AlreadyExists => Self::AlreadyExists,
+            Refusal::NumbersOverlap => Self::NumbersOverlap,
+            Refusal::NotRestorable => Self::NotRestorable,
+            Refusal::OtherSecret { .. } | Refusal::Precondition { .. } => {
+                Self::PreconditionFailed(refusal.to_string())
+            }
+            Refusal::Changed => Self::JudgedAnew,
+        }
+    }
+}
+
+impl From<SealedReason> for OperationError {
+    fn from(reason: SealedReason) -> Self {
+        Self::Sealed { reason }
+    }
+}
+
+impl From<std::io::Error> for OperationError {
+    fn from(error: std::io::Error) -> Self {
+        Self::Damaged(error.to_string())
+    }
+}
+
+impl From<IndexError> for OperationError {
+    fn from(error: IndexError) -> Self {
+        match error {
+            IndexError::Sealed(reason) => reason.into(),
+            IndexError::State(error) => error.into(),
+        }
+    }
+}
+
+impl From<Unjudged> for OperationError {
+    fn from(error: Unjudged) -> Self {
+        match error {
+            Unjudged::Sealed(reason) => reason.into(),
+            Unjudged::Propose(error) => error.into(),
+            Unjudged::Changed => Self::JudgedAnew,
+            Unjudged::Damaged(what) => Self::Damaged(what),
+        }
+    }
+}
+
+impl From<RegistryError> for OperationError {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::Sealed(reason) => reason.into(),
+            RegistryError::State(error) => error.into(),
+            RegistryError::Damaged(error) => error.into(),
+            RegistryError::Late => Self::Overloaded,
+            RegistryError::TooMany => Self::Invalid(error.to_string()),
+        }
+    }
+}
+
+impl From<DamagedRecord> for OperationError {
+    fn from(error: DamagedRecord) -> Self {
+        Self::Damaged(error.to_string())
+    }
+}
+
+impl From<MetadataError> for OperationError {
+    fn from(error: MetadataError) -> Self {
+        match error {
+            MetadataError::TooLarge {
+                size_bytes,
+                limit_bytes,
+            } => Self::MetadataTooLarge {
+                size_bytes,
+                limit_bytes,
+            },
+            MetadataError::Malformed | MetadataError::Later(_) => Self::Damaged(error.to_string()),
+        }
+    }
+}

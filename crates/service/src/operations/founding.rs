@@ -1,0 +1,50 @@
+//! The record of how this cluster was founded on the state of another. The command that did it had no keys, and left a
+//! note in the data directory.
+
+use super::{Caller, OperationError, Operations, call::Call};
+use conclave_audit::Subject;
+use conclave_cluster::{command::Look, model::Action};
+use std::{sync::Weak, time::Duration};
+use tokio::time::{Instant, sleep};
+
+const LOG_TARGET: &str = "conclave::operations::founding";
+
+/// Between two tries, and for one.
+const PAUSE: Duration = Duration::from_secs(1);
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Tries until it is written, or the last handle is dropped.
+pub(super) async fn record(operations: Weak<Operations>) {
+    loop {
+        let Some(operations) = operations.upgrade() else {
+            return;
+        };
+        match operations.record_founding().await {
+            Ok(()) => return,
+            Err(error) => {
+                tracing::debug!(target: LOG_TARGET, %error, "how this cluster was founded is not recorded yet")
+            }
+        }
+        drop(operations);
+        sleep(PAUSE).await;
+    }
+}
+
+impl Operations {
+    async fn record_founding(&self) -> Result<(), OperationError> {
+        let Some(note) = self.cluster.founding_to_record()? else {
+            return Ok(());
+        };
+        // Whoever ran the command is not known: only that it was on this node's machine.
+        let caller = Caller::node_itself(self.cluster.name(), &self.node_name);
+        let deadline = Instant::now() + PATIENCE;
+        let call = Call::begin(self, &caller, Action::Operate, Subject::Other(&note), deadline).await?;
+        call.record_look(Look::Other).await?;
+        tracing::warn!(
+            target: LOG_TARGET,
+            note,
+            "this cluster was founded on the state of another, which is recorded now"
+        );
+        Ok(self.cluster.founding_is_recorded()?)
+    }
+}

@@ -1,0 +1,289 @@
+//! Calls whose caller was judged by what lies in the cluster: each command is done only while that is unchanged, and what
+//! leaves no record is answered only where it is.
+
+use super::{
+    Caller, OperationError, Operations,
+    call::{Call, outcome, unexpected_answer},
+    known_rules::propose,
+};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    command::{Command, Done, Operation, Outcome, Precondition, Refusal, Step},
+    model::{Action, LeaseId},
+    node::{Answer, Freshness, ProposeError},
+    state::StateView,
+};
+use conclave_identity::{By, Unjudged};
+#[cfg(feature = "planted-faults")]
+use conclave_raft::planted::is_planted;
+use conclave_types::grants::Action as Right;
+use std::io;
+#[cfg(feature = "planted-faults")]
+use std::sync::Arc;
+use std::sync::{MutexGuard, PoisonError};
+use tokio::time::Instant;
+
+/// How often a call is judged because of changes meanwhile.
+const TRIES: usize = 8;
+/// From then on by the very records that decide about it.
+const TRIES_BY_NAMESPACES: usize = 2;
+
+impl Operations {
+    /// Spends the use that a call is to spend of what its caller presented, for what a dialect answers without an operation.
+    /// Answers how many are left.
+    pub async fn spend_use(
+        &self,
+        caller: &Caller,
+        subject: Subject<'_>,
+        deadline: Instant,
+    ) -> Result<Option<u32>, OperationError> {
+        let call = Call::begin(self, caller, Action::Redeem, subject, deadline).await?;
+        call.spend_use().await
+    }
+
+    /// Whether all that a caller was judged by is as it was, as far as this node has applied: for what goes on after its call.
+    pub fn still_stands(&self, caller: &Caller) -> bool {
+        let view = self.cluster.view();
+        stands(caller, &view, view.time_ms()).unwrap_or(false)
+    }
+
+    /// Records that a dialect denied a call, by all that was committed before it said so: alone, or with others.
+    pub async fn deny(
+        &self,
+        caller: &Caller,
+        action: Action,
+        subject: Subject<'_>,
+        deadline: Instant,
+    ) -> OperationError {
+        let denied = async {
+            let call = Call::begin(self, caller, action, subject, deadline).await?;
+            call.refuse(None).await
+        };
+        denied.await.err().unwrap_or(OperationError::Denied)
+    }
+}
+
+/// Whether all that a caller was judged by is as it was.
+fn stands(caller: &Caller, view: &StateView, now_ms: u64) -> io::Result<bool> {
+    if caller.basis.is_empty() {
+        return Ok(true);
+    }
+    for precondition in &*caller.basis.by() {
+        let holds = match *precondition {
+            Precondition::Living { lease } => view.lease(lease, now_ms)?.is_some_and(|lease| lease.is_living),
+            Precondition::Unchanged { secret, revision } => view
+                .secret(&secret)?
+                .is_some_and(|record| record.revision == revision),
+            Precondition::StillThere { place, secret } => {
+                view.place(&place)?.and_then(|place| place.secret) == secret
+            }
+            // Nobody is judged by others.
+            _ => false,
+        };
+        if !holds {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Why a call could not be judged, where that took operations.
+impl From<OperationError> for Unjudged {
+    fn from(error: OperationError) -> Self {
+        match error {
+            OperationError::Sealed { reason } => reason.into(),
+            OperationError::Damaged(what) => Self::Damaged(what),
+            OperationError::JudgedAnew => Self::Changed,
+            _ => ProposeError::NoLeader.into(),
+        }
+    }
+}
+
+/// Whether the command's guard was done: then the outcome is that of its steps alone.
+fn is_guard_done(outcome: &mut Outcome) -> bool {
+    match outcome {
+        Outcome::Done(answers) => {
+            answers.remove(0);
+            true
+        }
+        Outcome::Refused { step: 0, .. } => false,
+        Outcome::Refused { step, .. } => {
+            *step -= 1;
+            true
+        }
+    }
+}
+
+impl Call<'_> {
+    /// Proposes steps on the condition that the call would still be judged as it was. Where that is not sure, it is judged
+    /// again. Where the call is to spend a use of what its caller presented, that is done before, in the same command: it
+    /// stays spent, whatever becomes of the steps.
+    pub(super) async fn propose_as_judged(&self, steps: Vec<Step>) -> Result<Answer, OperationError> {
+        let basis = &self.caller.basis;
+        for tried in 1..=TRIES {
+            let (by, to_spend) = (basis.by(), basis.to_spend());
+            #[cfg(feature = "planted-faults")]
+            let (by, to_spend) = self.planted(by, to_spend);
+            let mut command = Command {
+                guards: Vec::new(),
+                steps: steps.clone(),
+            };
+            let spending = to_spend.map(|lease| self.redeeming(lease));
+            if self.spends_last {
+                command.steps.extend(spending);
+            } else {
+                command.guards.extend(spending);
+            }
+            let first = command.guards.iter_mut().chain(&mut command.steps).next();
+            if let Some(first) = first {
+                first.preconditions.splice(0..0, by.iter().copied());
+            }
+            let mut answer = propose(&self.operations.cluster, command, self.deadline).await?;
+            let is_spent = match &mut answer.outcome {
+                _ if to_spend.is_none() => false,
+                Outcome::Done(answers) if self.spends_last => answers.pop().is_some(),
+                outcome => !self.spends_last && is_guard_done(outcome),
+            };
+            if is_spent {
+                basis.note_use_spent();
+                return Ok(answer);
+            }
+            if let Outcome::Refused {
+                step: 0,
+                refusal: Refusal::Precondition { number },
+            } = &mut answer.outcome
+            {
+                // The operation knows only conditions of its own, which come behind.
+                *number = number.saturating_sub(u16::try_from(by.len()).unwrap_or(u16::MAX));
+            }
+            if !self.is_outdated(&answer, &by).await? {
+                return Ok(answer);
+            }
+            self.judge_again(tried).await?;
+        }
+        Err(OperationError::JudgedAnew)
+    }
+
+    /// Spends the use that the call is to spend, for what is answered without another command. Answers how many are left.
+    async fn spend_use(&self) -> Result<Option<u32>, OperationError> {
+        let basis = &self.caller.basis;
+        for tried in 1..=TRIES {
+            let Some(lease) = basis.to_spend() else {
+                return Ok(None);
+            };
+            let (by, mut step) = (basis.by(), self.redeeming(lease));
+            step.preconditions = by.to_vec();
+            let answer = self.propose_as_it_is(vec![step]).await?;
+            if self.is_outdated(&answer, &by).await? {
+                self.judge_again(tried).await?;
+                continue;
+            }
+            return match outcome(answer.outcome)?? {
+                Done::Redeemed { uses_left } => {
+                    basis.note_use_spent();
+                    Ok(uses_left)
+                }
+                _ => Err(unexpected_answer()),
+            };
+        }
+        Err(OperationError::JudgedAnew)
+    }
+
+    /// What the command is told of the token that the caller presented.
+    #[cfg(feature = "planted-faults")]
+    fn planted(
+        &self,
+        by: Arc<[Precondition]>,
+        to_spend: Option<LeaseId>,
+    ) -> (Arc<[Precondition]>, Option<LeaseId>) {
+        let is_counted = !is_planted("uncounted-uses") || self.operations.believes_to_lead();
+        let is_looked_at = !is_planted("remembered-tokens");
+        let by = if is_looked_at { by } else { Arc::default() };
+        (by, to_spend.filter(|_| is_counted))
+    }
+
+    fn redeeming(&self, lease: LeaseId) -> Step {
+        let disclose = false;
+        self.step_as(Action::Redeem, Operation::Redeem { lease, disclose })
+    }
+
+    /// Whether a command was refused because the call was judged by what is no longer so.
+    async fn is_outdated(&self, answer: &Answer, by: &[Precondition]) -> Result<bool, OperationError> {
+        let Outcome::Refused { refusal, .. } = &answer.outcome else {
+            return Ok(false);
+        };
+        Ok(match refusal {
+            Refusal::LeaseEnded { lease } => by.contains(&Precondition::Living { lease: *lease }),
+            // So is refused as well what was sealed for something else than what is there.
+            Refusal::Changed => {
+                self.wait_applied(answer.index).await?;
+                !self.stands(&self.operations.cluster.view(), answer.time_ms)?
+            }
+            _ => false,
+        })
+    }
+
+    /// Waits until this node has applied all that was committed before this, for what is answered without a record.
+    pub async fn read_barrier(&self) -> Result<Freshness, OperationError> {
+        if self.caller.basis.to_spend().is_some() {
+            // On the heap: few uses are counted.
+            Box::pin(self.spend_use()).await?;
+        }
+        for tried in 1..=TRIES {
+            let freshness = self.operations.cluster.read_barrier(self.deadline).await?;
+            if self.stands(&self.operations.cluster.view(), freshness.now_ms())? {
+                return Ok(freshness);
+            }
+            self.judge_again(tried).await?;
+        }
+        Err(OperationError::JudgedAnew)
+    }
+
+    /// To be done before a caller is told that it lacks a right: another node may have given it just now.
+    pub(super) async fn look_at_rights_again(&self) -> Result<(), OperationError> {
+        if self.caller.basis.is_empty() {
+            return Ok(());
+        }
+        let freshness = self.operations.cluster.read_barrier(self.deadline).await?;
+        if !self.stands(&self.operations.cluster.view(), freshness.now_ms())? {
+            let judging = self.caller.basis.judge_again(By::Records, self.deadline);
+            judging.await?;
+        }
+        Ok(())
+    }
+
+    /// Whether all that the call was judged by is as it was, in this state at this time in milliseconds.
+    pub fn stands(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
+        stands(self.caller, view, now_ms)
+    }
+
+    /// Remembers what the call rests on, where that is not in the caller's grants for good.
+    pub(super) fn note_required(&self, right: Right) {
+        if !self.caller.basis.is_empty() {
+            self.required().push(right);
+        }
+    }
+
+    fn has_all_required(&self) -> bool {
+        self.required().iter().all(|right| self.has(*right))
+    }
+
+    fn required(&self) -> MutexGuard<'_, Vec<Right>> {
+        self.required.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn judge_again(&self, tried: usize) -> Result<(), OperationError> {
+        let by = if tried < TRIES_BY_NAMESPACES {
+            By::Namespaces
+        } else {
+            By::Records
+        };
+        let is_allowed = self.caller.basis.judge_again(by, self.deadline).await?;
+        if is_allowed && self.has_all_required() {
+            Ok(())
+        } else {
+            // On the heap: a refusal is proposed as well.
+            Box::pin(self.refuse(None)).await
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! The one small set of operations that every dialect maps to.
+//!
+//! The edge admits a caller within its limits ([`Operations::admit`]) before it reads what is asked.
+//! Each operation then checks the caller's rights, turns the name into tokens, proposes one command
+//! that carries the sealed record of who asks, and opens the answer. Nothing leaves in
+//! plaintext before the cluster has recorded the disclosure. A refusal for want of rights is recorded
+//! too; a malformed request is not.
+
+mod answers;
+mod backup;
+mod call;
+mod change;
+mod daily_records;
+mod error;
+mod founding;
+mod judged;
+mod known_rules;
+mod limits;
+mod list;
+mod opening;
+mod operate;
+mod presence;
+mod prove;
+mod read;
+mod records;
+mod rules;
+mod shared;
+mod store_settings;
+mod stream;
+pub mod sweep;
+mod target;
+mod tries;
+mod turns;
+mod write;
+
+pub use answers::{
+    Fetched, Polled, PutVersion, SecretFacts, SecretInfo, SecretValue, Seen, Unavailable, VersionFacts,
+    Written,
+};
+pub use backup::Backup;
+pub(crate) use call::{Call, outcome};
+pub use change::{
+    Change, Configuration, Configure, ConfigureVersion, UNDELETE, VersionConfiguration, Versions,
+};
+pub use conclave_catalog::{
+    index::{
+        Depth, HeldVersions, Kind, Level, ListedSecret, OrderBy, Part, Search, Section, Selected,
+        SelectedSecret, Selection,
+    },
+    metadata::{Removal, SecretMetadata, VersionMetadata},
+};
+pub use conclave_identity::{Basis, By, Caller, Dialect, Judge, Judgement, Unjudged};
+pub use error::OperationError;
+pub use limits::Admission;
+pub use limits::{OperationLimits, Permit};
+pub use list::{Listing, Page};
+pub use operate::Recording;
+pub use prove::NewCheckpoint;
+pub use records::ChangeRecord;
+pub use rules::{AboutSecret, Follows, New, NewVersion, Rules};
+pub use store_settings::StoreSettings;
+pub use stream::Streamed;
+pub use target::Target;
+
+use conclave_audit::{Commitments, SharedLooks, SharedRecords};
+use conclave_catalog::{index::NameIndex, registry::Registry};
+use conclave_cluster::{model::Action, node::Cluster};
+use conclave_raft::identity::RaftId;
+use conclave_seal::{KeepsOpened, Sealer};
+use daily_records::DailyRecords;
+use shared::Shared;
+use std::{
+    num::NonZeroU32,
+    sync::{Arc, Weak},
+};
+use tokio::{sync::Semaphore, time::Instant};
+use tries::PlaceTurns;
+pub use turns::{Turn, Turns};
+pub use write::{Imported, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, Transfer};
+
+const LOG_TARGET: &str = "conclave::operations";
+
+/// The operations of one node's edge. Shared by all its listeners.
+pub struct Operations {
+    cluster: Cluster,
+    sealer: Arc<Sealer>,
+    index: Arc<NameIndex>,
+    registry: Registry,
+    node_name: String,
+    limits: OperationLimits,
+    admission: Arc<Admission>,
+    /// `None`: as many as they like.
+    daily_records: Option<DailyRecords>,
+    shared: Shared,
+    listings: Turns,
+    /// Changes that are made of what is there.
+    changes: PlaceTurns,
+    /// Changes that depend on all records of a namespace. Always taken after `changes`.
+    namespace_changes: PlaceTurns,
+    /// They use threads that the core uses as well.
+    audit_readings: Turns,
+    commitments: Commitments,
+    background_records: Arc<Semaphore>,
+    backups: Arc<Semaphore>,
+}
+
+impl Operations {
+    /// Listings that are made, or written into answers, at once: each may hold every name. One caller has half of
+    /// them at most.
+    const LISTINGS: usize = 4;
+    /// Queries of the audit log at once, likewise; more wait.
+    const AUDIT_READINGS: usize = 4;
+    /// Records of looks at the status that may wait in the background; more share one.
+    const BACKGROUND_RECORDS: usize = 64;
+    /// Backups at once: each reads all of the disk.
+    const BACKUPS: usize = 1;
+
+    /// Starts the index of names and the writing of shared records, both until the last handle is
+    /// dropped.
+    pub fn start(
+        cluster: Cluster,
+        sealer: Arc<Sealer>,
+        node_name: String,
+        limits: OperationLimits,
+    ) -> Arc<Self> {
+        let operations = Arc::new(Self {
+            index: NameIndex::start(cluster.clone(), sealer.clone()),
+            registry: Registry::new(cluster.clone(), sealer.clone()),
+            admission: Admission::new(&limits),
+            daily_records: NonZeroU32::new(limits.records_per_day_per_principal).map(DailyRecords::new),
+            shared: Shared::new(limits.refusal_records_per_ten_seconds),
+            listings: Turns::new(Self::LISTINGS),
+            changes: PlaceTurns::default(),
+            namespace_changes: PlaceTurns::default(),
+            audit_readings: Turns::new(Self::AUDIT_READINGS),
+            commitments: Commitments::default(),
+            background_records: Arc::new(Semaphore::new(Self::BACKGROUND_RECORDS)),
+            backups: Arc::new(Semaphore::new(Self::BACKUPS)),
+            cluster,
+            sealer,
+            node_name,
+            limits,
+        });
+        let keeper: Weak<Self> = Arc::downgrade(&operations);
+        operations.sealer.forget_with(keeper);
+        tokio::spawn(shared::keep_writing(Arc::downgrade(&operations)));
+        tokio::spawn(founding::record(Arc::downgrade(&operations)));
+        tokio::spawn(sweep::sweep(Arc::downgrade(&operations)));
+        operations
+    }
+
+    /// Admits one request of a caller within its limits, until the permit is dropped: once the
+    /// answer was sent, or nobody wants it any more. What is over the limits is counted, and shares a
+    /// record by caller and action.
+    pub fn admit(&self, caller: &Caller, action: Action) -> Result<Permit, OperationError> {
+        let admitted = self.admission.admit(caller.account(), Instant::now());
+        admitted.inspect_err(|_| self.shared.share_over_rate(caller, action, "over the rate"))
+    }
+
+    /// Under which id the log knows this node.
+    fn raft_id(&self) -> Option<RaftId> {
+        self.cluster.raft_id()
+    }
+
+    /// Counts a record that a caller brings about. What is over its limit shares one, as what is over its rate.
+    fn take_record(&self, caller: &Caller, action: Action) -> Result<(), OperationError> {
+        let Some(daily_records) = &self.daily_records else {
+            return Ok(());
+        };
+        let taken = daily_records.take(caller.account(), Instant::now());
+        taken.map_err(|retry_after| {
+            self.shared
+                .share_over_rate(caller, action, "over the records of a day");
+            OperationError::TooManyRecords { retry_after }
+        })
+    }
+
+    /// The record that was counted last was never made.
+    fn give_record_back(&self, caller: &Caller) {
+        if let Some(daily_records) = &self.daily_records {
+            daily_records.give_back(caller.account(), Instant::now());
+        }
+    }
+
+    /// Writes what is still counted of refusals and looks, and says how much of it could not be
+    /// written: that ends with the process. To be called once no more requests come.
+    pub async fn shutdown(&self, deadline: Instant) {
+        self.write_shared(deadline, SharedRecords::take_all).await;
+        self.write_equal_looks(deadline, SharedLooks::take_all).await;
+        let dropped = self.shared.attempts();
+        if dropped > 0 {
+            tracing::error!(
+                target: LOG_TARGET,
+                attempts = dropped,
+                "this node stops before these refusals and looks at the status were recorded"
+            );
+        }
+    }
+}
+
+impl KeepsOpened for Operations {
+    fn forget_opened(&self) {
+        self.index.forget();
+        self.registry.forget();
+    }
+}

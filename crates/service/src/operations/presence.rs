@@ -1,0 +1,89 @@
+//! What is known of a secret before a call about it is judged: nothing of it goes to the caller, so nobody's rights are asked,
+//! and no record is left.
+
+use super::{OperationError, Operations, SecretMetadata};
+use conclave_cluster::{
+    command::Precondition,
+    model::{Place, SecretId, Version, VersionState},
+    state::StateView,
+};
+use conclave_seal::Keyring;
+use conclave_types::name::FullName;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// The numbers of a secret's versions.
+#[derive(Default)]
+pub struct Numbers {
+    /// Those that have a value, whoever may read it now.
+    pub with_value: Vec<Version>,
+    /// The active one, also where it is deleted.
+    pub active: Option<Version>,
+}
+
+impl Operations {
+    /// Whether a secret lies there now, for dialects whose rights tell making one from changing one.
+    pub async fn is_there(&self, name: &FullName, deadline: Instant) -> Result<bool, OperationError> {
+        self.cluster.read_barrier(deadline).await?;
+        let (_, _, secret) = self.lying_there(name, deadline).await?;
+        Ok(secret.is_some())
+    }
+
+    /// What callers say of the secret that lies there now, for whoever decides about a call by whose it is. `None`: there is
+    /// none.
+    pub async fn said_of(
+        &self,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<Option<SecretMetadata>, OperationError> {
+        let index = self.cluster.read_barrier(deadline).await?.index;
+        let (_, view, Some(secret)) = self.lying_there(name, deadline).await? else {
+            return Ok(None);
+        };
+        let Some(record) = view.secret(&secret)? else {
+            return Ok(None);
+        };
+        let Some(sealed) = &record.metadata else {
+            return Ok(Some(SecretMetadata::default()));
+        };
+        let keyring = self.sealer.keyring_by(deadline).await?;
+        let open = |keyring: &Keyring| SecretMetadata::open(keyring, secret, sealed);
+        let opened = self.open_by(&keyring, index, deadline, open).await?;
+        Ok(Some(SecretMetadata::read(&opened)?))
+    }
+
+    /// That the secret which lies there now, or none, still does: for whoever decides about a call by what is said of it.
+    pub async fn standing(&self, name: &FullName, deadline: Instant) -> Result<Precondition, OperationError> {
+        self.cluster.read_barrier(deadline).await?;
+        let (place, _, secret) = self.lying_there(name, deadline).await?;
+        Ok(Precondition::StillThere { place, secret })
+    }
+
+    /// The versions of the secret that lies there now, for writes that depend on which there are. None, where there is none.
+    pub async fn versions_of(&self, name: &FullName, deadline: Instant) -> Result<Numbers, OperationError> {
+        self.cluster.read_barrier(deadline).await?;
+        let (_, view, secret) = self.lying_there(name, deadline).await?;
+        let seen = secret.map(|secret| view.secret_view_at(&secret, view.time_ms()));
+        let numbers = seen.transpose()?.flatten().map(|seen| Numbers {
+            with_value: seen
+                .versions
+                .iter()
+                .filter(|version| version.state != VersionState::Destroyed)
+                .map(|version| version.version)
+                .collect(),
+            active: seen.active,
+        });
+        Ok(numbers.unwrap_or_default())
+    }
+
+    async fn lying_there(
+        &self,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<(Place, Arc<StateView>, Option<SecretId>), OperationError> {
+        let place = self.sealer.keyring_by(deadline).await?.place(name);
+        let view = self.cluster.view();
+        let secret = view.place(&place)?.and_then(|place| place.secret);
+        Ok((place, view, secret))
+    }
+}

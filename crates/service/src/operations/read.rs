@@ -1,0 +1,360 @@
+//! Fetching, polling and looking at secrets.
+
+use super::{
+    Caller, Fetched, OperationError, Operations, Polled, SecretFacts, SecretInfo, SecretValue, Seen, Target,
+    call::{Applied, Call, Looked, at, outcome, unexpected_answer},
+    target::{Aim, Aiming},
+};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    command::{Disclosed, Done, Look, Operation, Refusal, SecretView, Which},
+    model::{Action, Place, Version},
+    node::Freshness,
+};
+use conclave_seal::Keyring;
+use conclave_types::{grants::Action as Right, name::FullName};
+use tokio::time::Instant;
+
+impl Operations {
+    /// Fetches a value: the active version's, or another.
+    ///
+    /// # Errors
+    /// Denied without `get`; not found; not available when disabled, expired or used up.
+    pub async fn get(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        which: Which,
+        deadline: Instant,
+    ) -> Result<SecretValue, OperationError> {
+        let call = Call::begin(self, caller, Action::Get, Subject::Secret(name), deadline).await?;
+        call.require(Right::Get, number(which)).await?;
+        #[cfg(feature = "planted-faults")]
+        if conclave_raft::planted::is_planted("old-leader-gets") && self.believes_to_lead() {
+            let (disclosed, index) = self.value_here(&call, name, which)?;
+            return secret_value(&call, name, &disclosed, index).await;
+        }
+        let operation = Operation::Disclose {
+            at: at(call.keyring.place(name)),
+            which,
+            unless_active_is: None,
+        };
+        match call.carry_out(operation).await? {
+            (Done::Disclosed(disclosed), index) => secret_value(&call, name, &disclosed, index).await,
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    /// Fetches a version with all that is said of it and of its secret, also where its value may not be had any more.
+    /// Needs `get`, and `info` to see what callers say of it.
+    ///
+    /// # Errors
+    /// Denied without `get`; no such secret, or one that is deleted and asked for by id; no such version, which includes
+    /// that none was ever active.
+    pub async fn fetch<'t>(
+        &self,
+        caller: &Caller,
+        target: impl Into<Target<'t>>,
+        which: Which,
+        deadline: Instant,
+    ) -> Result<Fetched, OperationError> {
+        let mut aiming = Aiming::at(self, caller, target.into(), deadline);
+        loop {
+            let aim = aiming.next().await?;
+            let fetched = self.fetch_once(caller, &aim, which, deadline).await;
+            if !Aiming::missed(&fetched) {
+                return fetched;
+            }
+        }
+    }
+
+    async fn fetch_once(
+        &self,
+        caller: &Caller,
+        aim: &Aim<'_>,
+        which: Which,
+        deadline: Instant,
+    ) -> Result<Fetched, OperationError> {
+        let name = &*aim.name;
+        let call = Call::about(self, caller, Action::Get, aim, deadline).await?;
+        call.require(Right::Get, number(which)).await?;
+        let operation = Operation::Fetch {
+            at: call.expected(name),
+            which,
+        };
+        #[cfg(feature = "planted-faults")]
+        let read_before = self.value_before_it_is_counted(&call, name, which);
+        let answer = call.propose(operation).await?;
+        let applied = Applied::from(&answer);
+        let fetched = match outcome(answer.outcome)? {
+            Ok(Done::Fetched(fetched)) => fetched,
+            Ok(_) => return Err(unexpected_answer()),
+            Err(Refusal::NotFound) if call.is_about_a_deleted_one() => return Err(OperationError::Deleted),
+            Err(refusal) => return Err(refusal.into()),
+        };
+        #[cfg(feature = "planted-faults")]
+        let fetched = Box::new(conclave_cluster::command::Fetched {
+            value: fetched.value.clone().or(read_before),
+            ..*fetched
+        });
+        let secret = fetched.secret;
+        call.check_name(name, secret, &fetched.name, applied.index)
+            .await?;
+        let value = match &fetched.value {
+            None => None,
+            Some(value) => {
+                let open = |keyring: &Keyring| keyring.open_value(secret, &value.sealed, &value.digest);
+                Some(call.with_keys(applied.index, open).await?)
+            }
+        };
+        let metadata = fetched.metadata.as_ref();
+        let metadata = call.shown_metadata(name, secret, metadata, applied.index).await?;
+        Ok(Fetched {
+            secret: SecretFacts {
+                secret,
+                name: name.clone(),
+                active: fetched.active,
+                highest: fetched.highest,
+                made_ms: fetched.made_ms,
+                changed_ms: fetched.changed_ms,
+                revision: fetched.revision,
+                deletion: None,
+                settings: fetched.settings,
+                metadata,
+            },
+            version: call
+                .version_facts(name, secret, &fetched.version, applied)
+                .await?,
+            value,
+        })
+    }
+
+    /// Fetches the active version's value unless that is `have`. Unchanged polls write no record, and
+    /// may be answered from a state that is as old as the staleness bound.
+    pub async fn poll(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        have: Version,
+        deadline: Instant,
+    ) -> Result<Polled, OperationError> {
+        let call = Call::begin(self, caller, Action::Get, Subject::Secret(name), deadline).await?;
+        call.require(Right::Get, None).await?;
+        if self.is_unchanged(&call, name, have).await? {
+            return Ok(Polled::NotModified);
+        }
+        let operation = Operation::Disclose {
+            at: at(call.keyring.place(name)),
+            which: Which::Active,
+            unless_active_is: Some(have),
+        };
+        match call.carry_out(operation).await? {
+            (Done::NotModified { .. }, _) => Ok(Polled::NotModified),
+            (Done::Disclosed(disclosed), index) => Ok(Polled::Changed(
+                secret_value(&call, name, &disclosed, index).await?,
+            )),
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    /// Reads a secret's metadata. Needs `info`.
+    pub async fn info(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<SecretInfo, OperationError> {
+        let call = Call::begin(self, caller, Action::Info, Subject::Secret(name), deadline).await?;
+        call.require(Right::Info, None).await?;
+        #[cfg(feature = "planted-faults")]
+        if conclave_raft::planted::is_planted("local-looks") {
+            return self.look_locally(&call, name);
+        }
+        let (view, _) = self.look_at_secret(&call, name).await?;
+        Ok(SecretInfo::new(name.clone(), view))
+    }
+
+    /// Reads all that is said of a secret and its versions. Needs `info`.
+    pub async fn look<'t>(
+        &self,
+        caller: &Caller,
+        target: impl Into<Target<'t>>,
+        deadline: Instant,
+    ) -> Result<Seen, OperationError> {
+        let mut aiming = Aiming::at(self, caller, target.into(), deadline);
+        loop {
+            let aim = aiming.next().await?;
+            let seen = self.look_once(caller, &aim, deadline).await;
+            if !Aiming::missed(&seen) {
+                return seen;
+            }
+        }
+    }
+
+    async fn look_once(
+        &self,
+        caller: &Caller,
+        aim: &Aim<'_>,
+        deadline: Instant,
+    ) -> Result<Seen, OperationError> {
+        let call = Call::about(self, caller, Action::Info, aim, deadline).await?;
+        call.require(Right::Info, None).await?;
+        let (view, applied) = self.look_at_secret(&call, &aim.name).await?;
+        call.seen(&aim.name, &view, applied).await
+    }
+
+    /// What lies where the call's secret does, once the look at it is recorded, and from where that is.
+    async fn look_at_secret(
+        &self,
+        call: &Call<'_>,
+        name: &FullName,
+    ) -> Result<(SecretView, Applied), OperationError> {
+        let place = call.keyring.place(name);
+        let look = Look::Secret(call.expected(name));
+        let (view, applied) = match call.look_at(place, look).await? {
+            Looked::Recorded(Done::Secret(view), applied) => (*view, applied),
+            Looked::Recorded(..) => return Err(unexpected_answer()),
+            Looked::Again(freshness) => self.seen_now(call, place, freshness)?,
+        };
+        if view.place.is_none() && !call.is_about_a_deleted_one() {
+            // It was there when the look was recorded, and had left when the answer was given again.
+            return Err(OperationError::NotFound);
+        }
+        call.check_name(name, view.secret, &view.name, applied.index)
+            .await?;
+        Ok((view, applied))
+    }
+
+    /// The same, once this node has applied everything up to now.
+    fn seen_now(
+        &self,
+        call: &Call<'_>,
+        place: Place,
+        freshness: Freshness,
+    ) -> Result<(SecretView, Applied), OperationError> {
+        let view = self.cluster.view();
+        let now_ms = view.time_ms().max(freshness.time_ms);
+        let secret = match &call.found {
+            Some(found) if found.stands(&view)? => Some(found.secret()),
+            Some(_) => return Err(OperationError::Changing),
+            None => view.place(&place)?.and_then(|place| place.secret),
+        };
+        let secret = secret.ok_or(OperationError::NotFound)?;
+        let seen = view.secret_view_at(&secret, now_ms)?;
+        let applied = Applied {
+            index: view.applied_index().unwrap_or(0),
+            time_ms: now_ms,
+        };
+        Ok((seen.ok_or(OperationError::NotFound)?, applied))
+    }
+
+    /// Whether this node led when it last looked.
+    #[cfg(feature = "planted-faults")]
+    pub(super) fn believes_to_lead(&self) -> bool {
+        self.cluster.status().borrow().raft.role == conclave_raft::node::Role::Leader
+    }
+
+    /// A value as this node happens to have it, without asking anybody and without a record.
+    #[cfg(feature = "planted-faults")]
+    fn value_here(
+        &self,
+        call: &Call<'_>,
+        name: &FullName,
+        which: Which,
+    ) -> Result<(Disclosed, u64), OperationError> {
+        let view = self.cluster.view();
+        let missing = || OperationError::NotFound;
+        let place = view.place(&call.keyring.place(name))?.ok_or_else(missing)?;
+        let secret = place.secret.ok_or_else(missing)?;
+        let record = view.secret(&secret)?.ok_or_else(missing)?;
+        let number = number(which).or(record.active).ok_or_else(missing)?;
+        let version = view.version(&secret, number)?.ok_or_else(missing)?;
+        let value = view.sealed_value(&secret, number)?.ok_or_else(missing)?;
+        let disclosed = Disclosed {
+            secret,
+            name: record.name,
+            version: number,
+            active: record.active == Some(number),
+            made_ms: version.made_ms,
+            expires_ms: version.expires_ms,
+            disclosures_left: version.disclosures_left,
+            value,
+            digest: version.digest.ok_or_else(missing)?,
+            metadata: version.metadata,
+            sealed_revision: version.sealed_revision,
+        };
+        Ok((disclosed, view.applied_index().unwrap_or(0)))
+    }
+
+    /// The value of a version that can still be disclosed, as far as this node happens to know.
+    #[cfg(feature = "planted-faults")]
+    fn value_before_it_is_counted(
+        &self,
+        call: &Call<'_>,
+        name: &FullName,
+        which: Which,
+    ) -> Option<conclave_cluster::command::FetchedValue> {
+        let is_planted = conclave_raft::planted::is_planted("accesses-counted-afterwards");
+        let (disclosed, _) = is_planted.then(|| self.value_here(call, name, which).ok())??;
+        let is_left = disclosed.disclosures_left != Some(0);
+        is_left.then_some(conclave_cluster::command::FetchedValue {
+            sealed: disclosed.value,
+            digest: disclosed.digest,
+            sealed_revision: disclosed.sealed_revision,
+        })
+    }
+
+    /// Metadata as this node happens to have it, without a record.
+    #[cfg(feature = "planted-faults")]
+    fn look_locally(&self, call: &Call<'_>, name: &FullName) -> Result<SecretInfo, OperationError> {
+        let view = self.cluster.view();
+        let place = view.place(&call.keyring.place(name))?;
+        let secret = place
+            .and_then(|place| place.secret)
+            .ok_or(OperationError::NotFound)?;
+        let seen = view.secret_view(&secret)?.ok_or(OperationError::NotFound)?;
+        Ok(SecretInfo::new(name.clone(), seen))
+    }
+
+    /// Whether the caller's version is active and available, as of a state that a quorum confirmed
+    /// within the staleness bound.
+    async fn is_unchanged(
+        &self,
+        call: &Call<'_>,
+        name: &FullName,
+        have: Version,
+    ) -> Result<bool, OperationError> {
+        let freshness = self.cluster.poll_barrier(call.deadline).await?;
+        let view = self.cluster.view();
+        let now_ms = view.time_ms().max(freshness.time_ms);
+        // Where the caller is to be judged again, a command decides.
+        if !call.stands(&view, now_ms.max(freshness.now_ms()))? {
+            return Ok(false);
+        }
+        let active = view.active_version(&call.keyring.place(name), now_ms)?;
+        Ok(active == Some(have))
+    }
+}
+
+async fn secret_value(
+    call: &Call<'_>,
+    name: &FullName,
+    disclosed: &Disclosed,
+    index: u64,
+) -> Result<SecretValue, OperationError> {
+    Ok(SecretValue {
+        version: disclosed.version,
+        active: disclosed.active,
+        made_ms: disclosed.made_ms,
+        expires_ms: disclosed.expires_ms,
+        value: call.open(name, disclosed, index).await?,
+    })
+}
+
+/// The number that is meant, where it is said.
+pub(super) fn number(which: Which) -> Option<Version> {
+    match which {
+        Which::Number(version) => Some(version),
+        Which::Active | Which::Latest | Which::LatestEnabled | Which::Highest => None,
+    }
+}

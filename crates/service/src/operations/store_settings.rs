@@ -1,0 +1,383 @@
+//! What a store sets for its secrets that set nothing themselves. It lies in the clear, as what a secret sets does, with a
+//! secret without versions in the system's namespace, so that no API can name it.
+
+use super::{
+    Caller, OperationError, Operations, Rules, SecretMetadata,
+    call::{Applied, Call, outcome},
+    tries::Tries,
+};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    apply::{CHECKED_RETENTION, FETCH},
+    command::{Create, Expected, Operation, Precondition, Refusal},
+    model::{Action, Place, Sealed, SecretId, SecretRecord, SecretSettings, Token},
+    state::StateView,
+};
+use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
+use conclave_types::{
+    grants::{Action as Right, Grants, Reach},
+    name::StorePath,
+    random::random_bytes,
+};
+use std::io;
+use tokio::time::Instant;
+
+/// What a store sets for its secrets. Every write obeys it, except that setec's do so only with
+/// [`Self::applies_to_setec`] and that an import copies versions as they are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct StoreSettings {
+    /// The most versions kept with a value; older ones are destroyed by a write. Where the secret sets a number too, the
+    /// greater counts.
+    pub keep_versions: Option<u32>,
+    /// Whether a write must name the version that it follows, also where the secret does not want it.
+    pub check_and_set_required: bool,
+    /// After so many milliseconds a version is deleted, recoverably. Where the secret sets a time too, the shorter counts.
+    pub lifetime_ms: Option<u64>,
+    /// Whether writes without [`super::Rules::obeys_store`] obey these settings too. Opt-in, because setec's clients
+    /// cannot send check-and-set and do not expect versions to expire.
+    pub applies_to_setec: bool,
+}
+
+impl Operations {
+    /// What a store sets. Needs any right at all, and leaves no record: it says nothing of anybody's secret.
+    pub async fn store_settings(
+        &self,
+        caller: &Caller,
+        store: &StorePath,
+        deadline: Instant,
+    ) -> Result<StoreSettings, OperationError> {
+        let call = Call::begin(self, caller, Action::Info, Subject::Store(store), deadline).await?;
+        call.require_any().await?;
+        call.read_barrier().await?;
+        Ok(Stored::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
+    }
+
+    /// Changes what a store sets: `change` is given that, and asked again where somebody else changed it meanwhile. Needs
+    /// `operate`. The settings make later writes destroy values, so a caller who is not an administrator also needs `put`
+    /// and `delete` on every secret of the store.
+    pub async fn configure_store(
+        &self,
+        caller: &Caller,
+        store: &StorePath,
+        change: &(dyn Fn(StoreSettings) -> Result<StoreSettings, OperationError> + Send + Sync),
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let call = Call::begin(self, caller, Action::Configure, Subject::Store(store), deadline).await?;
+        call.require(Right::Operate, None).await?;
+        if !may_set_rules(&caller.rights(), store) {
+            call.look_at_rights_again().await?;
+            if !may_set_rules(&caller.rights(), store) {
+                return call.refuse(None).await;
+            }
+        }
+        let place = place(&call.keyring, store);
+        let mut tries = Tries::default();
+        loop {
+            self.cluster.read_barrier(deadline).await?;
+            let stored = Stored::read(&self.cluster.view(), &place)?;
+            let settings = change(stored.settings())?;
+            if settings.applies_to_setec {
+                // A node of an earlier release would ignore the option.
+                self.wait_briefly_for_rules(CHECKED_RETENTION, deadline).await?;
+            }
+            let settings = SecretSettings::from(settings);
+            let mut step = call.step(match stored {
+                Stored::Nothing => Operation::Create {
+                    place,
+                    secret: SecretId(random_bytes()),
+                    create: Create {
+                        // The place says all: there is no name to hide.
+                        name: Sealed::nothing(),
+                        metadata: None,
+                        settings,
+                    },
+                },
+                Stored::Settings { .. } => Operation::Configure {
+                    at: Expected::At(place),
+                    metadata: None,
+                    settings: Some(settings),
+                },
+            });
+            if let Stored::Settings { secret, revision, .. } = stored {
+                step.preconditions = vec![Precondition::AtRevision { secret, revision }];
+            }
+            let answer = call.propose_steps(vec![step]).await?;
+            let applied = Applied::from(&answer);
+            match outcome(answer.outcome)? {
+                // Whoever writes here next obeys it.
+                Ok(_) => {
+                    return call
+                        .wait_applied(applied.index)
+                        .await
+                        .map_err(|_| OperationError::OutcomeUnknown);
+                }
+                Err(Refusal::AlreadyExists | Refusal::Precondition { .. } | Refusal::NotFound) => {}
+                Err(refusal) => return Err(refusal.into()),
+            }
+            tries.again(deadline).await?;
+        }
+    }
+
+    /// What a store sets, for a write in it: by a number from before it was raised, values would be destroyed.
+    pub(super) async fn obeyed_settings(
+        &self,
+        call: &Call<'_>,
+        store: &StorePath,
+    ) -> Result<StoreSettings, OperationError> {
+        self.cluster.read_barrier(call.deadline).await?;
+        Ok(Stored::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
+    }
+
+    /// The settings that a setec write obeys, if the store opted in.
+    ///
+    /// Without the opt-in this reads only local state, so that a put takes one quorum round trip. The returned
+    /// precondition fails the put if that state was stale.
+    pub(super) async fn opted_in_settings(
+        &self,
+        call: &Call<'_>,
+        store: &StorePath,
+    ) -> Result<(Option<StoreSettings>, Option<Precondition>), OperationError> {
+        let place = place(&call.keyring, store);
+        let stored = Stored::read(&self.cluster.view(), &place)?;
+        if stored.settings().applies_to_setec {
+            let settings = self.obeyed_settings(call, store).await?;
+            return Ok((settings.applies_to_setec.then_some(settings), None));
+        }
+        let unchanged = match stored {
+            Stored::Nothing => Precondition::StillThere { place, secret: None },
+            Stored::Settings { secret, revision, .. } => Precondition::Unchanged { secret, revision },
+        };
+        Ok((
+            None,
+            (self.cluster.rules_in_force() >= FETCH).then_some(unchanged),
+        ))
+    }
+}
+
+/// Whether a caller who has `operate` may set the rules for all secrets of a store.
+fn may_set_rules(grants: &Grants, store: &StorePath) -> bool {
+    let covers_store = |right| grants.reach(right, store) == Reach::All;
+    grants.allows_every_secret() || (covers_store(Right::Put) && covers_store(Right::Delete))
+}
+
+/// What is stored for a store.
+enum Stored {
+    Nothing,
+    Settings {
+        secret: SecretId,
+        revision: u64,
+        settings: StoreSettings,
+    },
+}
+
+impl Stored {
+    fn read(view: &StateView, place: &Place) -> io::Result<Self> {
+        let Some(secret) = view.place(place)?.and_then(|place| place.secret) else {
+            return Ok(Self::Nothing);
+        };
+        let record = view.secret(&secret)?;
+        Ok(record.map_or(Self::Nothing, |record| Self::Settings {
+            secret,
+            revision: record.revision,
+            settings: (&record.settings).into(),
+        }))
+    }
+
+    fn settings(&self) -> StoreSettings {
+        match self {
+            Self::Nothing => StoreSettings::default(),
+            Self::Settings { settings, .. } => *settings,
+        }
+    }
+}
+
+fn place(keyring: &Keyring, store: &StorePath) -> Place {
+    Place {
+        namespace: SYSTEM_NAMESPACE,
+        store: Token(*b"store settings.."),
+        name: keyring.store_place(store).store,
+    }
+}
+
+impl From<StoreSettings> for SecretSettings {
+    fn from(settings: StoreSettings) -> Self {
+        Self {
+            keep_versions: settings.keep_versions,
+            check_and_set_required: settings.check_and_set_required,
+            default_lifetime_ms: settings.lifetime_ms,
+            // The stored format cannot gain a field, and this one is otherwise unused: the record is never deleted.
+            protected: settings.applies_to_setec,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<&SecretSettings> for StoreSettings {
+    fn from(settings: &SecretSettings) -> Self {
+        Self {
+            keep_versions: settings.keep_versions,
+            check_and_set_required: settings.check_and_set_required,
+            lifetime_ms: settings.default_lifetime_ms,
+            applies_to_setec: settings.protected,
+        }
+    }
+}
+
+/// What a write does because of what its store and its secret set.
+#[derive(Default)]
+pub(super) struct Obeyed {
+    /// A lifetime that is shorter than the secret's own.
+    pub(super) lifetime_ms: Option<u64>,
+    /// What the secret's settings have to be, where they are others; and the revision at which they are.
+    pub(super) settings: Option<(SecretSettings, u64)>,
+}
+
+impl Obeyed {
+    /// Of a write to a secret that is there, about which a caller said this.
+    ///
+    /// A secret that has versions and keeps all of them goes on doing so until somebody says how many: no write of an API
+    /// with a default destroys what others stored.
+    pub(super) fn new(
+        store: &StoreSettings,
+        rules: &Rules,
+        present: &SecretRecord,
+        metadata: &SecretMetadata,
+    ) -> Self {
+        let own = &present.settings;
+        let is_shorter = |ms: &u64| own.default_lifetime_ms.is_none_or(|own_ms| *ms < own_ms);
+        let is_limited = own.keep_versions.is_some() || present.used.is_empty();
+        let by_default = || rules.keep_versions.filter(|_| is_limited);
+        let keep_versions = store.keep(metadata.keep_versions).or_else(by_default);
+        let settings = SecretSettings {
+            keep_versions,
+            ..own.clone()
+        };
+        Self {
+            lifetime_ms: store.lifetime_ms.filter(is_shorter),
+            settings: (settings != *own).then_some((settings, present.revision)),
+        }
+    }
+
+    /// Of a write that sets nothing, where so many versions are kept by now: only a smaller number makes way for that.
+    pub(super) fn raising(kept: Option<u32>, present: &SecretRecord) -> Self {
+        let own = &present.settings;
+        let settings = SecretSettings {
+            keep_versions: kept,
+            ..own.clone()
+        };
+        let is_raised = own.keep_versions.is_some() && kept > own.keep_versions;
+        Self {
+            lifetime_ms: None,
+            settings: is_raised.then_some((settings, present.revision)),
+        }
+    }
+}
+
+impl StoreSettings {
+    /// Whether a rule is set that setec's writes do not obey.
+    pub fn exempts_setec(&self) -> bool {
+        !self.applies_to_setec && *self != Self::default()
+    }
+
+    /// How many versions are kept of a secret that itself sets this. The greater number counts.
+    pub(super) fn keep(&self, own: Option<u32>) -> Option<u32> {
+        own.max(self.keep_versions)
+    }
+
+    /// After how long versions of a secret are deleted that itself sets this.
+    pub(super) fn lifetime_ms(&self, own_ms: Option<u64>) -> Option<u64> {
+        own_ms.into_iter().chain(self.lifetime_ms).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_cluster::model::{NumberRanges, Version};
+
+    fn keeping(keep_versions: Option<u32>) -> SecretRecord {
+        let mut used = NumberRanges::default();
+        used.insert(Version::FIRST);
+        SecretRecord {
+            place: None,
+            name: Sealed::nothing(),
+            metadata: None,
+            settings: SecretSettings {
+                keep_versions,
+                ..SecretSettings::default()
+            },
+            made_ms: 0,
+            changed_ms: 0,
+            active: None,
+            used,
+            revision: 7,
+            sealed_revision: 1,
+            deleted: None,
+        }
+    }
+
+    #[test]
+    fn so_many_versions_are_kept_as_somebody_said() {
+        let rules = Rules::activating(Some(10));
+        for (own, store, in_force, then) in [
+            (None, None, Some(10), Some(10)),
+            (None, None, Some(20), Some(10)),
+            (None, None, None, None),
+            (None, Some(5), None, Some(5)),
+            (None, Some(5), Some(10), Some(5)),
+            (Some(3), Some(5), Some(3), Some(5)),
+            (Some(3), None, Some(10), Some(3)),
+        ] {
+            let store = StoreSettings {
+                keep_versions: store,
+                ..StoreSettings::default()
+            };
+            let metadata = SecretMetadata {
+                keep_versions: own,
+                ..SecretMetadata::default()
+            };
+            let obeyed = Obeyed::new(&store, &rules, &keeping(in_force), &metadata);
+            let changed = obeyed
+                .settings
+                .map(|(settings, revision)| (settings.keep_versions, revision));
+            assert_eq!(changed, (then != in_force).then_some((then, 7)));
+        }
+    }
+
+    #[test]
+    fn a_write_that_sets_nothing_only_raises_the_number() {
+        for (in_force, kept, then) in [
+            (Some(3), Some(10), Some(10)),
+            (Some(10), Some(3), None),
+            (Some(3), None, None),
+            (None, Some(10), None),
+        ] {
+            let settings = Obeyed::raising(kept, &keeping(in_force)).settings;
+            assert_eq!(settings.and_then(|(settings, _)| settings.keep_versions), then);
+        }
+    }
+
+    #[test]
+    fn what_never_had_a_version_has_the_default() {
+        let mut present = keeping(None);
+        present.used = NumberRanges::default();
+        let (store, rules) = (StoreSettings::default(), Rules::activating(Some(10)));
+        let obeyed = Obeyed::new(&store, &rules, &present, &SecretMetadata::default());
+        assert_eq!(
+            obeyed.settings.and_then(|(settings, _)| settings.keep_versions),
+            Some(10)
+        );
+    }
+
+    #[test]
+    fn of_two_lifetimes_the_shorter_counts() {
+        let store = StoreSettings {
+            lifetime_ms: Some(5),
+            ..StoreSettings::default()
+        };
+        assert_eq!(store.lifetime_ms(None), Some(5));
+        assert_eq!(store.lifetime_ms(Some(9)), Some(5));
+        assert_eq!(store.lifetime_ms(Some(3)), Some(3));
+        assert_eq!(StoreSettings::default().lifetime_ms(Some(3)), Some(3));
+    }
+}

@@ -1,0 +1,201 @@
+//! Destroying what was deleted recoverably and can no longer be restored: whole secrets, and single versions. It is never in
+//! a hurry: the leader looks through all secrets now and then, destroys a little, and lets others go first. Where it has no
+//! keys, other nodes do it a day later. Two that do it at once do no harm: each command is done only to what is as it was
+//! found.
+
+use super::{Caller, OperationError, Operations, call::Call};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    apply::CHANGED_VERSIONS_MAX,
+    command::{Expected, Operation, Precondition, VersionChange},
+    model::{Action, SecretId, Version, VersionState},
+    node::Cluster,
+    state::StateView,
+};
+use conclave_raft::node::Role;
+use conclave_types::name::FullName;
+use std::{io, sync::Weak, time::Duration};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+
+const LOG_TARGET: &str = "conclave::operations::sweep";
+
+/// Between two looks whether something is due.
+pub const PAUSE: Duration = Duration::from_secs(600);
+/// After what was destroyed together.
+pub const BREATH: Duration = Duration::from_millis(100);
+/// After secrets that were only looked at: there may be a hundred thousand, with many versions each.
+const GLANCE: Duration = Duration::from_millis(10);
+/// How long one command may take.
+pub const PATIENCE: Duration = Duration::from_secs(10);
+/// So much longer others than the leader wait: it may be without keys for as long as it leads.
+const OTHERS_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
+/// Secrets that are looked at together, and those that are destroyed without a pause.
+const LOOKED_AT: usize = 512;
+const AT_ONCE: usize = 32;
+/// As audit records say why.
+const OVERDUE: &str = "it could no longer be restored";
+
+/// How much longer than others this node waits until it destroys what is due.
+pub fn patience(cluster: &Cluster) -> Duration {
+    match cluster.status().borrow().raft.role {
+        Role::Leader => Duration::ZERO,
+        _ => OTHERS_WAIT,
+    }
+}
+
+/// Destroys what is due while this node has keys, until the last handle is dropped.
+pub async fn sweep(operations: Weak<Operations>) {
+    loop {
+        sleep(PAUSE).await;
+        let Some(operations) = operations.upgrade() else {
+            return;
+        };
+        if operations.sealer.keyring().is_err() {
+            continue;
+        }
+        let patience = patience(&operations.cluster);
+        if let Err(error) = operations.destroy_overdue(patience).await {
+            tracing::warn!(target: LOG_TARGET, %error, "what can no longer be restored is destroyed later");
+        }
+    }
+}
+
+/// What can no longer be restored of one secret.
+struct Overdue {
+    secret: SecretId,
+    revision: u64,
+    at: Expected,
+    /// `None`: all of it.
+    versions: Option<Vec<Version>>,
+}
+
+impl Operations {
+    /// Destroys all that could no longer be restored so long ago, and answers of how many secrets that was something.
+    pub async fn destroy_overdue(&self, patience: Duration) -> Result<usize, OperationError> {
+        let caller = Caller::node_itself(self.cluster.name(), &self.node_name);
+        let now_ms = self
+            .cluster
+            .read_barrier(Instant::now() + PATIENCE)
+            .await?
+            .now_ms();
+        let patience_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
+        let due_ms = now_ms.saturating_sub(patience_ms);
+        let (mut after, mut destroyed, mut failed) = (None, 0, None);
+        loop {
+            let view = self.cluster.view();
+            let looking = spawn_blocking(move || overdue(&view, after, due_ms));
+            let looked = looking.await.map_err(|_| OperationError::Stopping)?;
+            let (page, last) = looked?;
+            for overdue in page {
+                match self.destroy_one(&caller, &overdue).await {
+                    Ok(()) => destroyed += 1,
+                    // Somebody restored it, or destroyed it.
+                    Err(OperationError::Changing | OperationError::NotFound) => {}
+                    // That one keeps nothing else.
+                    Err(error @ (OperationError::Damaged(_) | OperationError::Protected)) => {
+                        failed = Some(error)
+                    }
+                    // Nor would the others be destroyed now.
+                    Err(error) => return Err(error),
+                }
+                if destroyed % AT_ONCE == 0 {
+                    sleep(BREATH).await;
+                }
+            }
+            match last {
+                Some(_) => after = last,
+                None => return failed.map_or(Ok(destroyed), Err),
+            }
+            sleep(GLANCE).await;
+        }
+    }
+
+    async fn destroy_one(&self, caller: &Caller, overdue: &Overdue) -> Result<(), OperationError> {
+        let Overdue {
+            secret, revision, at, ..
+        } = *overdue;
+        let deadline = Instant::now() + PATIENCE;
+        let Some(name) = self.name_of(secret, deadline).await? else {
+            return Err(OperationError::NotFound);
+        };
+        let action = match overdue.versions {
+            Some(_) => Action::DeleteVersion,
+            None => Action::Delete,
+        };
+        let mut call = Call::begin(self, caller, action, Subject::Secret(&name), deadline).await?;
+        call.detail = Some(OVERDUE.to_owned());
+        call.made_of = Some(Precondition::Unchanged { secret, revision });
+        let operation = match &overdue.versions {
+            None => Operation::Delete {
+                at,
+                recoverable_ms: None,
+            },
+            Some(versions) => Operation::ChangeKnownVersions {
+                at,
+                versions: versions.clone(),
+                change: VersionChange::Destroy,
+            },
+        };
+        call.carry_out(operation).await.map(drop)
+    }
+
+    async fn name_of(&self, secret: SecretId, deadline: Instant) -> Result<Option<FullName>, OperationError> {
+        let keyring = self.sealer.keyring_by(deadline).await?;
+        let Some(record) = self.cluster.view().secret(&secret)? else {
+            return Ok(None);
+        };
+        let opened = keyring.open_name(secret, &record.name);
+        Ok(Some(
+            opened.map_err(|error| OperationError::Damaged(error.to_string()))?,
+        ))
+    }
+}
+
+/// What is due of some secrets after this one, and which was the last of them; `None`: no others follow.
+fn overdue(
+    view: &StateView,
+    after: Option<SecretId>,
+    due_ms: u64,
+) -> io::Result<(Vec<Overdue>, Option<SecretId>)> {
+    let secrets = view.secrets(after, LOOKED_AT)?;
+    let last = secrets.last().map(|(secret, _)| *secret);
+    let mut all = Vec::new();
+    for (secret, record) in secrets {
+        let at = record.place.map_or(Expected::Id(secret), Expected::At);
+        let versions = match record.deleted {
+            Some(deletion) if deletion.until_ms <= due_ms => None,
+            Some(_) => continue,
+            None => {
+                let versions = view.versions_at(&secret, due_ms)?.into_iter();
+                let due = versions.filter(|version| is_overdue(version.state, due_ms));
+                let due: Vec<Version> = due.map(|version| version.version).collect();
+                if due.is_empty() {
+                    continue;
+                }
+                Some(due.into_iter().take(CHANGED_VERSIONS_MAX).collect())
+            }
+        };
+        let Some(record) = view.secret(&secret)? else {
+            continue;
+        };
+        all.push(Overdue {
+            secret,
+            revision: record.revision,
+            at,
+            versions,
+        });
+    }
+    Ok((all, last))
+}
+
+fn is_overdue(state: VersionState, due_ms: u64) -> bool {
+    match state {
+        VersionState::Deleted { until_ms } | VersionState::DeletedDisabled { until_ms } => {
+            until_ms.is_some_and(|until_ms| until_ms <= due_ms)
+        }
+        VersionState::Enabled | VersionState::Disabled | VersionState::Destroyed => false,
+    }
+}

@@ -1,0 +1,85 @@
+//! Changes that are made of what is there, and tried again when somebody else was faster. On one node they take turns at
+//! a place, for each try in vain leaves a record; those of several nodes wait a random while.
+
+use super::OperationError;
+use conclave_cluster::model::Place;
+use conclave_types::random::random_bytes;
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    time::Duration,
+};
+use tokio::{
+    sync::{Mutex, MutexGuard},
+    time::{Instant, sleep, timeout_at},
+};
+
+/// Turns at places. A few places share one.
+pub(super) struct PlaceTurns([Mutex<()>; 64]);
+
+impl Default for PlaceTurns {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Mutex::default()))
+    }
+}
+
+impl PlaceTurns {
+    /// Waits for one.
+    pub(super) async fn take(
+        &self,
+        place: &Place,
+        deadline: Instant,
+    ) -> Result<MutexGuard<'_, ()>, OperationError> {
+        // Tokens are as good as random.
+        self.take_one(usize::from(place.name.0[0]), deadline).await
+    }
+
+    /// The same for whatever else is changed.
+    pub(super) async fn take_for(
+        &self,
+        what: &str,
+        deadline: Instant,
+    ) -> Result<MutexGuard<'_, ()>, OperationError> {
+        self.take_one(Self::number_for(what), deadline).await
+    }
+
+    /// Like [`Self::take_for`], but returns `None` instead of waiting.
+    pub(super) fn try_take_for(&self, what: &str) -> Option<MutexGuard<'_, ()>> {
+        self.0[Self::number_for(what) % self.0.len()].try_lock().ok()
+    }
+
+    fn number_for(what: &str) -> usize {
+        let mut hasher = DefaultHasher::new();
+        what.hash(&mut hasher);
+        hasher.finish() as usize
+    }
+
+    async fn take_one(&self, number: usize, deadline: Instant) -> Result<MutexGuard<'_, ()>, OperationError> {
+        let turn = &self.0[number % self.0.len()];
+        let taken = timeout_at(deadline, turn.lock()).await;
+        taken.map_err(|_| OperationError::Overloaded)
+    }
+}
+
+/// Tries of one change.
+#[derive(Default)]
+pub(super) struct Tries(u32);
+
+impl Tries {
+    /// The longest pause, in milliseconds, is two to the power of this.
+    const PAUSE_EXPONENT_MAX: u32 = 6;
+
+    /// Waits before the next one.
+    ///
+    /// # Errors
+    /// There is no time left for it. Nothing was done.
+    pub(super) async fn again(&mut self, deadline: Instant) -> Result<(), OperationError> {
+        let most_ms = 1 << self.0.min(Self::PAUSE_EXPONENT_MAX);
+        self.0 += 1;
+        let pause = Duration::from_millis(u64::from_be_bytes(random_bytes()) % most_ms);
+        if Instant::now() + pause >= deadline {
+            return Err(OperationError::Overloaded);
+        }
+        sleep(pause).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,683 @@
+//! A secret here beside the same on another server.
+//!
+//! What nobody changed here since it was copied follows what happened there: new versions, deleted ones, other rules. What
+//! somebody changed here is a difference, and so is what was never copied from there and is not the same.
+//!
+//! Invariant: no value is destroyed here for being destroyed there. What was since it was copied can be undeleted here: who
+//! empties the old server after everything moved would else lose the last copy.
+
+use super::{ImportedSecret, ImportedState, ImportedVersion, ImportedVersions};
+use crate::operations::change::BY_HAND;
+use conclave_catalog::metadata::{SecretMetadata, VersionMetadata};
+use conclave_cluster::{
+    command::VersionChange,
+    model::{NumberRanges, SecretId, SecretSettings, ValueDigest, Version, VersionState},
+};
+use conclave_types::plaintext::{self, Plaintext};
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+
+/// What lies here.
+pub(super) struct Present {
+    pub(super) secret: SecretId,
+    pub(super) revision: u64,
+    pub(super) metadata: SecretMetadata,
+    pub(super) settings: SecretSettings,
+    pub(super) active: Option<Version>,
+    /// All numbers that it ever had.
+    pub(super) used: NumberRanges,
+    /// Destroyed ones may be missing.
+    pub(super) versions: BTreeMap<Version, PresentVersion>,
+}
+
+/// One of its versions.
+pub(super) struct PresentVersion {
+    pub(super) state: VersionState,
+    pub(super) expires_ms: Option<u64>,
+    pub(super) metadata: VersionMetadata,
+    pub(super) digest: Option<ValueDigest>,
+}
+
+/// What tells both apart.
+#[derive(Default, PartialEq, Debug)]
+pub(super) struct Comparison {
+    /// Not here. The active one comes last: until then a copy is recognised as unfinished.
+    pub(super) missing: Vec<Version>,
+    /// The one value of a server without numbers is another there by now, or is not here yet.
+    pub(super) is_another: bool,
+    /// Here; whether with the same value shows when that is sent.
+    pub(super) unsure: Vec<Version>,
+    /// The same by their values, which nobody has to send again once that is noted; or described anew there.
+    pub(super) to_note: Vec<Version>,
+    /// Hidden there since they were copied, or brought back since they were hidden. Those that are active come last.
+    pub(super) to_follow: Vec<(Version, VersionChange)>,
+    /// Active there since the one that is active here was hidden, or it was brought back.
+    pub(super) to_activate: Option<Version>,
+    /// Their numbers are used here, and their values can be had there alone, once somebody brings them back.
+    pub(super) only_numbers: Vec<Version>,
+    /// What is said of the secret, and the rules for its versions, are to be what they are there.
+    pub(super) is_told_anew: bool,
+    /// In sentences.
+    pub(super) differences: Vec<String>,
+}
+
+impl Comparison {
+    /// `buried`: the numbers of secrets that lay here before and were deleted. `has_value` tells whether a digest is of this
+    /// value. The state time is in milliseconds.
+    pub(super) fn new(
+        there: &ImportedSecret,
+        here: Option<&Present>,
+        buried: &NumberRanges,
+        now_ms: u64,
+        has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
+    ) -> Self {
+        let mut compared = Self::default();
+        match (&there.versions, here) {
+            (ImportedVersions::Only(_), None) if buried.is_empty() => compared.is_another = true,
+            (ImportedVersions::Only(_), None) => compared.differs("it was deleted here"),
+            (ImportedVersions::Only(version), Some(here)) => compared.only(version, here, has_value),
+            (ImportedVersions::Numbered(versions), None) => {
+                compared.missing = versions.keys().copied().collect();
+            }
+            (ImportedVersions::Numbered(versions), Some(here)) => {
+                for (number, version) in versions {
+                    compared.version(*number, version, here, now_ms, &has_value);
+                }
+                compared.only_here(&there.source, versions, here);
+                compared.active(there.active, versions, here);
+            }
+        }
+        compared.deleted_with_their_secret(buried);
+        compared
+            .missing
+            .sort_by_key(|number| (Some(*number) == there.active, *number));
+        match here {
+            None => compared.is_told_anew = true,
+            // A server without versions says nothing of a secret: what another one said stays.
+            Some(here) if matches!(&there.versions, ImportedVersions::Only(only) if here.is_copy_of_another(only)) =>
+                {}
+            Some(here) => {
+                let is_active = |version: Version| [here.active, there.active].contains(&Some(version));
+                compared.to_follow.sort_by_key(|(version, _)| is_active(*version));
+                compared.told(there, here);
+            }
+        }
+        compared
+    }
+
+    fn differs(&mut self, reason: impl Into<String>) {
+        self.differences.push(reason.into());
+    }
+
+    fn only(
+        &mut self,
+        there: &ImportedVersion,
+        here: &Present,
+        has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
+    ) {
+        let Some(active) = here.active.and_then(|active| here.versions.get(&active)) else {
+            return match here.used.is_empty() {
+                true => self.is_another = true,
+                false => self.differs("its value was deleted here"),
+            };
+        };
+        let is_same = there.value.as_ref().zip(active.digest.as_ref());
+        let is_same = is_same.is_some_and(|(value, digest)| has_value(value, digest));
+        if is_hidden(active.state) {
+            // Whatever there is there by now: somebody took it away.
+            self.differs("its value is deleted here");
+        } else if is_same {
+            // Whoever wrote it.
+        } else if active.metadata.imported.is_empty() {
+            self.differs("it has another value here");
+        } else if here.is_copy_of_another(there) {
+            self.differs("it has another value here, which was copied from elsewhere");
+        } else {
+            self.is_another = true;
+        }
+    }
+
+    fn version(
+        &mut self,
+        number: Version,
+        there: &ImportedVersion,
+        here: &Present,
+        now_ms: u64,
+        has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
+    ) {
+        if !here.used.contains(number) {
+            self.missing.push(number);
+            return;
+        }
+        let present = here.versions.get(&number);
+        let present = present.filter(|present| present.state != VersionState::Destroyed);
+        let is_readable = there.state == ImportedState::Enabled;
+        let Some(present) = present else {
+            if is_readable {
+                self.differs(format!(
+                    "version {number} has no value here, and can be read there"
+                ));
+            } else if there.state != ImportedState::Destroyed {
+                self.only_numbers.push(number);
+            }
+            return;
+        };
+        let is_copy = !there.written.is_empty() && present.metadata.imported == there.written;
+        if !is_readable {
+            self.hidden_there(number, there.state, present, is_copy);
+            return;
+        }
+        match (&there.value, &present.digest) {
+            _ if is_copy => {}
+            (None, _) => self.unsure.push(number),
+            (Some(value), Some(digest)) if has_value(value, digest) => self.to_note.push(number),
+            (Some(_), _) => {
+                self.differs(format!("version {number} has another value here"));
+                return;
+            }
+        }
+        let has_ended = present.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms);
+        if is_copy && present.expires_ms != there.expires_ms {
+            self.differs(format!("version {number} ends at another time here"));
+        } else if is_copy && present.metadata.hidden_there {
+            self.to_follow.push((number, VersionChange::Enable));
+        } else if is_hidden(present.state) && !has_ended {
+            self.differs(format!(
+                "version {number} is deleted or disabled here, and not there"
+            ));
+        }
+        if present.metadata.description != there.description {
+            self.described_otherwise(number, &present.metadata, is_copy);
+        }
+    }
+
+    /// One that can be read there takes its description over whenever it is noted or followed.
+    fn described_otherwise(&mut self, number: Version, here: &VersionMetadata, is_copy: bool) {
+        let is_said_here = match is_copy {
+            true => here.changed_ms > 0,
+            false => !here.description.is_empty(),
+        };
+        if is_said_here {
+            self.differs(format!("version {number} has another description here"));
+        } else if is_copy && !here.hidden_there {
+            self.to_note.push(number);
+        }
+    }
+
+    /// One that has a value here and cannot be read there.
+    fn hidden_there(&mut self, number: Version, there: ImportedState, here: &PresentVersion, is_copy: bool) {
+        match hiding(there, here.state) {
+            _ if !is_copy => self.differs(format!(
+                "version {number} has a value here, and cannot be read there"
+            )),
+            Some(_) if here.metadata.hidden_there && !is_hidden(here.state) => {
+                self.differs(format!("version {number} was brought back here, and not there"));
+            }
+            Some(change) => self.to_follow.push((number, change)),
+            None => {}
+        }
+    }
+
+    /// No number stands for two values, and whoever deleted a secret here does not want it back.
+    fn deleted_with_their_secret(&mut self, buried: &NumberRanges) {
+        let deleted = self.missing.iter().filter(|number| buried.contains(**number));
+        let deleted: Vec<String> = deleted.map(Version::to_string).collect();
+        if !deleted.is_empty() {
+            let versions = deleted.join(", ");
+            self.differs(format!("it was deleted here, and version {versions} with it"));
+        }
+    }
+
+    /// What was copied from there and is there no more is what that server keeps no longer.
+    fn only_here(&mut self, source: &str, there: &BTreeMap<Version, ImportedVersion>, here: &Present) {
+        let only_here = here.versions.iter().filter(|(number, version)| {
+            version.state != VersionState::Destroyed
+                && !version.metadata.imported.starts_with(source)
+                && !there.contains_key(number)
+        });
+        let only_here: Vec<String> = only_here.map(|(number, _)| number.to_string()).collect();
+        if !only_here.is_empty() {
+            self.differs(format!("only here: version {}", only_here.join(", ")));
+        }
+    }
+
+    fn active(
+        &mut self,
+        there: Option<Version>,
+        versions: &BTreeMap<Version, ImportedVersion>,
+        here: &Present,
+    ) {
+        let Some(active) = there.filter(|active| here.active != Some(*active)) else {
+            return;
+        };
+        let follows = |version: Version, comes_back: bool| {
+            let is_it = |(following, change): &(Version, VersionChange)| {
+                *following == version && (*change == VersionChange::Enable) == comes_back
+            };
+            self.to_follow.iter().any(is_it)
+        };
+        let is_hidden_there = |number: Version| {
+            let version = versions.get(&number);
+            version.is_some_and(|version| version.state != ImportedState::Enabled)
+        };
+        if self.missing.contains(&active) {
+            // It becomes active once it is made.
+        } else if is_hidden_there(active) && here.active.is_some_and(is_hidden_there) {
+            // Readers get nothing on either side, and what is hidden cannot be activated.
+        } else if here.active.is_some_and(|here| follows(here, false)) || follows(active, true) {
+            self.to_activate = Some(active);
+        } else {
+            let pair = here.versions.get(&active).zip(versions.get(&active));
+            let is_copy = pair.is_some_and(|(here, there)| {
+                !there.written.is_empty() && here.metadata.imported == there.written
+            });
+            let is_same_value = is_copy || self.to_note.contains(&active);
+            let here = match here.active {
+                None => "no version".to_owned(),
+                Some(version) => format!("version {version}"),
+            };
+            // If the secret was deleted and created again there, this number has an old value here.
+            let advice = match is_same_value {
+                true => "see `conclave activate`",
+                false => {
+                    "do not activate it before comparing the values: the secret may have been created again there"
+                }
+            };
+            self.differs(format!(
+                "{here} is active here, version {active} there ({advice})"
+            ));
+        }
+    }
+
+    fn told(&mut self, there: &ImportedSecret, here: &Present) {
+        let (wanted, present) = (
+            Told::new(&there.metadata, &there.settings),
+            Told::new(&here.metadata, &here.settings),
+        );
+        let is_unfinished = here.metadata.imported == UNFINISHED;
+        if wanted == present && !is_unfinished {
+            return;
+        }
+        if is_unfinished || here.metadata.imported == present.fingerprint() || here.says_nothing() {
+            self.is_told_anew = true;
+        } else if wanted.said == present.said {
+            self.differs("it has other rules for its versions here");
+        } else {
+            self.differs("its metadata is not the same here");
+        }
+    }
+}
+
+impl Present {
+    /// Whether its active version was copied, and not from where this value without a number lies.
+    fn is_copy_of_another(&self, only: &ImportedVersion) -> bool {
+        let active = self.active.and_then(|active| self.versions.get(&active));
+        let imported = active.map_or("", |active| active.metadata.imported.as_str());
+        !imported.is_empty() && imported != only.written
+    }
+
+    /// Whether nobody ever said anything of it. How many versions it keeps its first write has decided.
+    fn says_nothing(&self) -> bool {
+        let settings = SecretSettings {
+            keep_versions: None,
+            ..self.settings.clone()
+        };
+        self.metadata.is_empty() && settings == SecretSettings::default()
+    }
+}
+
+/// What is noted of a secret that is not whole yet.
+pub(super) const UNFINISHED: &str = "unfinished";
+
+/// What is said of a secret, and the rules for its versions.
+#[derive(PartialEq, Serialize)]
+pub(super) struct Told<'a> {
+    said: Said<'a>,
+    settings: &'a SecretSettings,
+}
+
+#[derive(PartialEq, Serialize)]
+struct Said<'a> {
+    description: &'a str,
+    tags: &'a [String],
+    kind: &'a str,
+    custom: &'a BTreeMap<String, String>,
+    keep_versions: Option<u32>,
+    check_and_set_required: bool,
+}
+
+impl<'a> Told<'a> {
+    pub(super) fn new(metadata: &'a SecretMetadata, settings: &'a SecretSettings) -> Self {
+        Self {
+            said: Said {
+                description: &metadata.description,
+                tags: &metadata.tags,
+                kind: &metadata.kind,
+                custom: &metadata.custom,
+                keep_versions: metadata.keep_versions,
+                check_and_set_required: metadata.check_and_set_required,
+            },
+            settings,
+        }
+    }
+
+    /// By which it is known again.
+    pub(super) fn fingerprint(&self) -> String {
+        let hash = Sha256::digest(&*plaintext::json(self));
+        hash[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+fn is_hidden(state: VersionState) -> bool {
+    state != VersionState::Enabled
+}
+
+/// What makes a version that has a value as unreadable as it is there, until somebody undoes it.
+fn hiding(there: ImportedState, here: VersionState) -> Option<VersionChange> {
+    match (there, here) {
+        (
+            ImportedState::Destroyed | ImportedState::Deleted | ImportedState::Recoverable,
+            VersionState::Enabled | VersionState::Disabled,
+        ) => Some(BY_HAND),
+        (ImportedState::Disabled, VersionState::Enabled) => Some(VersionChange::Disable),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_cluster::model::EndAction;
+
+    fn number(number: u32) -> Version {
+        Version::new(number).unwrap()
+    }
+
+    fn there(active: u32, versions: &[(u32, ImportedState, Option<&str>)]) -> ImportedSecret {
+        let versions = versions.iter().map(|&(version, state, value)| {
+            let version_there = ImportedVersion {
+                written: format!("at {version}"),
+                state,
+                value: value.map(|value| Plaintext::new(value.into())),
+                description: String::new(),
+                expires_ms: None,
+                on_end: EndAction::Delete,
+            };
+            (number(version), version_there)
+        });
+        ImportedSecret {
+            source: "at ".to_owned(),
+            active: Version::new(active),
+            metadata: SecretMetadata::default(),
+            settings: SecretSettings::default(),
+            versions: ImportedVersions::Numbered(versions.collect()),
+        }
+    }
+
+    /// Each with its state, when it was written on the other server, and the first byte of its value.
+    fn here(active: u32, versions: &[(u32, VersionState, &str, u8)]) -> Present {
+        let mut used = NumberRanges::default();
+        let versions = versions.iter().map(|&(version, state, imported, value)| {
+            used.insert(number(version));
+            let present = PresentVersion {
+                state,
+                expires_ms: None,
+                metadata: VersionMetadata {
+                    imported: imported.to_owned(),
+                    ..VersionMetadata::default()
+                },
+                digest: Some(ValueDigest {
+                    key: 1,
+                    mac: [value; 32],
+                }),
+            };
+            (number(version), present)
+        });
+        let versions = versions.collect();
+        Present {
+            secret: SecretId([1; 16]),
+            revision: 1,
+            metadata: SecretMetadata::default(),
+            settings: SecretSettings::default(),
+            active: Version::new(active),
+            used,
+            versions,
+        }
+    }
+
+    fn compare(there: &ImportedSecret, here: Option<&Present>) -> Comparison {
+        compare_after(&[], there, here)
+    }
+
+    /// Where secrets with these numbers were deleted before.
+    fn compare_after(buried: &[u32], there: &ImportedSecret, here: Option<&Present>) -> Comparison {
+        let mut ranges = NumberRanges::default();
+        buried.iter().for_each(|one| ranges.insert(number(*one)));
+        Comparison::new(there, here, &ranges, 9, |value, digest| {
+            value.as_bytes().first() == Some(&digest.mac[0])
+        })
+    }
+
+    /// One of a server that counts no versions.
+    fn unnumbered(value: &str) -> ImportedSecret {
+        ImportedSecret {
+            versions: ImportedVersions::Only(ImportedVersion {
+                written: "kv1".to_owned(),
+                state: Enabled,
+                value: Some(Plaintext::new(value.into())),
+                description: String::new(),
+                expires_ms: None,
+                on_end: EndAction::Delete,
+            }),
+            ..there(0, &[])
+        }
+    }
+
+    const ENABLED: VersionState = VersionState::Enabled;
+    use ImportedState::{Deleted, Destroyed, Enabled};
+
+    #[test]
+    fn the_active_version_is_wanted_last() {
+        let there = there(2, &[(1, Enabled, None), (2, Enabled, None), (5, Deleted, None)]);
+        let new = compare(&there, None);
+        assert_eq!(new.missing, [1, 5, 2].map(number));
+        // One that was broken off.
+        let begun = here(0, &[(1, ENABLED, "at 1", 0), (5, VersionState::Destroyed, "", 0)]);
+        let more = compare(&there, Some(&begun));
+        assert_eq!((more.missing, more.differences), (vec![number(2)], vec![]));
+    }
+
+    #[test]
+    fn what_was_copied_follows_what_happened_there() {
+        let copied = here(3, &[(2, ENABLED, "at 2", 2), (3, ENABLED, "at 3", 3)]);
+        // A new version, one that was deleted, and the first is kept no longer.
+        let later = there(4, &[(3, Deleted, None), (4, Enabled, None), (5, Destroyed, None)]);
+        let compared = compare(&later, Some(&copied));
+        assert_eq!(compared.missing, [5, 4].map(number));
+        assert_eq!(compared.to_follow, [(number(3), BY_HAND)]);
+        assert_eq!(compared.differences, Vec::<String>::new());
+        // Whoever hides the active one has its readers go back, until it is brought back.
+        let back = there(2, &[(2, Enabled, None), (3, ImportedState::Disabled, None)]);
+        let compared = compare(&back, Some(&copied));
+        assert_eq!(compared.to_activate, Some(number(2)));
+        assert_eq!(compared.differences, Vec::<String>::new());
+        let mut hidden = here(
+            2,
+            &[(2, ENABLED, "at 2", 2), (3, VersionState::Disabled, "at 3", 3)],
+        );
+        let of_three = hidden.versions.get_mut(&number(3));
+        of_three.expect("it is there").metadata.hidden_there = true;
+        let forth = there(3, &[(2, Enabled, None), (3, Enabled, None)]);
+        let compared = compare(&forth, Some(&hidden));
+        assert_eq!(compared.to_follow, [(number(3), VersionChange::Enable)]);
+        assert_eq!(compared.to_activate, Some(number(3)));
+        assert_eq!(compared.differences, Vec::<String>::new());
+    }
+
+    #[test]
+    fn no_hidden_version_is_to_become_active() {
+        for state in [
+            ImportedState::Disabled,
+            Deleted,
+            ImportedState::Recoverable,
+            Destroyed,
+        ] {
+            let hidden = there(2, &[(1, state, None), (2, state, None)]);
+            for first in [ENABLED, BY_HAND_STATE] {
+                let copied = here(1, &[(1, first, "at 1", 1), (2, VersionState::Destroyed, "", 0)]);
+                let compared = compare(&hidden, Some(&copied));
+                assert_eq!(compared.to_follow.len(), usize::from(first == ENABLED));
+                assert_eq!((compared.to_activate, compared.differences), (None, vec![]));
+            }
+        }
+    }
+
+    #[test]
+    fn nothing_that_was_copied_is_destroyed() {
+        let copied = here(2, &[(1, ENABLED, "at 1", 1), (2, ENABLED, "at 2", 2)]);
+        let emptied = there(2, &[(1, Destroyed, None), (2, Destroyed, None)]);
+        let compared = compare(&emptied, Some(&copied));
+        assert_eq!(
+            compared.to_follow,
+            [1, 2].map(|version| (number(version), BY_HAND))
+        );
+        let hidden = here(2, &[(1, BY_HAND_STATE, "at 1", 1), (2, BY_HAND_STATE, "at 2", 2)]);
+        let again = compare(&emptied, Some(&hidden));
+        assert_eq!((again.to_follow, again.differences), (vec![], vec![]));
+        // Nor hidden again once somebody brought it back here.
+        let mut back = copied;
+        back.versions
+            .values_mut()
+            .for_each(|version| version.metadata.hidden_there = true);
+        let again = compare(&emptied, Some(&back));
+        assert_eq!((again.to_follow, again.differences.len()), (vec![], 2));
+    }
+
+    #[test]
+    fn what_was_deleted_here_does_not_come_back() {
+        let numbered = there(3, &[(1, Enabled, None), (2, Enabled, None), (3, Enabled, None)]);
+        let compared = compare_after(&[1, 2], &numbered, None);
+        assert_eq!(
+            compared.differences,
+            ["it was deleted here, and version 1, 2 with it"]
+        );
+        let compared = compare_after(&[1, 2], &numbered, Some(&here(3, &[(3, ENABLED, "at 3", 3)])));
+        assert_eq!(compared.differences.len(), 1, "{compared:?}");
+        let later = there(3, &[(3, Enabled, None)]);
+        assert_eq!(
+            compare_after(&[1, 2], &later, None).differences,
+            Vec::<String>::new()
+        );
+
+        let only = unnumbered("b");
+        assert_eq!(
+            compare_after(&[1], &only, None).differences,
+            ["it was deleted here"]
+        );
+        let hidden = here(4, &[(4, BY_HAND_STATE, "kv1", b'a')]);
+        let compared = compare(&only, Some(&hidden));
+        assert_eq!(compared.differences, ["its value is deleted here"]);
+        assert!(!compared.is_another);
+    }
+
+    #[test]
+    fn values_tell_where_nobody_copied() {
+        let by_hand = here(1, &[(1, ENABLED, "", b'a')]);
+        assert_eq!(
+            compare(&there(1, &[(1, Enabled, None)]), Some(&by_hand)).unsure,
+            [number(1)]
+        );
+        let same = compare(&there(1, &[(1, Enabled, Some("a"))]), Some(&by_hand));
+        assert_eq!((same.to_note, same.differences), (vec![number(1)], vec![]));
+        let other = compare(&there(1, &[(1, Enabled, Some("b"))]), Some(&by_hand));
+        assert_eq!(other.differences, ["version 1 has another value here"]);
+    }
+
+    #[test]
+    fn activation_is_advised_only_for_a_copy() {
+        for (written, is_advised) in [("at 1", true), ("before it was deleted there", false)] {
+            let present = here(2, &[(1, ENABLED, written, 1), (2, ENABLED, "at 2", 2)]);
+            let compared = compare(&there(1, &[(1, Enabled, None)]), Some(&present));
+            let differences = compared.differences.join("; ");
+            assert!(differences.contains("version 2 is active here"), "{differences}");
+            assert_eq!(
+                differences.contains("`conclave activate`"),
+                is_advised,
+                "{differences}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_was_changed_here_is_a_difference() {
+        let both = &[(1, Enabled, None), (2, Enabled, None)];
+        let (one, two) = ((1, ENABLED, "at 1", 1), (2, ENABLED, "at 2", 2));
+        for (active, versions, said) in [
+            (2, vec![one, two, (3, ENABLED, "", 3)], "only here: version 3"),
+            (1, vec![one, two], "version 1 is active here, version 2 there"),
+            (
+                2,
+                vec![(1, BY_HAND_STATE, "at 1", 1), two],
+                "version 1 is deleted",
+            ),
+            (
+                2,
+                vec![(1, VersionState::Destroyed, "", 1), two],
+                "has no value here",
+            ),
+        ] {
+            let compared = compare(&there(2, both), Some(&here(active, &versions)));
+            assert_eq!(compared.differences.len(), 1, "{said}: {compared:?}");
+            assert!(compared.differences[0].contains(said), "{compared:?}");
+        }
+    }
+
+    const BY_HAND_STATE: VersionState = VersionState::Deleted {
+        until_ms: Some(u64::MAX),
+    };
+
+    #[test]
+    fn metadata_follows_unless_somebody_changed_it_here() {
+        let mut there = there(1, &[(1, Enabled, None)]);
+        there.metadata.custom.insert("team".to_owned(), "a".to_owned());
+        let mut copied = here(1, &[(1, ENABLED, "at 1", 1)]);
+        assert!(compare(&there, Some(&copied)).is_told_anew);
+        copied.metadata.custom.insert("team".to_owned(), "b".to_owned());
+        let touched = compare(&there, Some(&copied));
+        assert_eq!(touched.differences, ["its metadata is not the same here"]);
+        copied.metadata.imported = Told::new(&copied.metadata, &copied.settings).fingerprint();
+        assert!(compare(&there, Some(&copied)).is_told_anew);
+        copied.settings.check_and_set_required = true;
+        assert_eq!(compare(&there, Some(&copied)).differences.len(), 1);
+    }
+
+    #[test]
+    fn what_was_copied_from_elsewhere_stays() {
+        let mut copied = here(1, &[(1, ENABLED, "elsewhere", b'a')]);
+        copied.metadata.custom.insert("team".to_owned(), "a".to_owned());
+        copied.metadata.imported = Told::new(&copied.metadata, &copied.settings).fingerprint();
+        let other = compare(&unnumbered("b"), Some(&copied));
+        assert!(!other.is_another);
+        assert_eq!(
+            other.differences,
+            ["it has another value here, which was copied from elsewhere"]
+        );
+        assert_eq!(compare(&unnumbered("a"), Some(&copied)), Comparison::default());
+        // Also where no number is on both sides.
+        let later = compare(&there(12, &[(12, Enabled, None)]), Some(&copied));
+        assert_eq!(later.differences, ["only here: version 1"]);
+    }
+
+    #[test]
+    fn a_value_without_a_number_is_replaced_where_it_was_copied() {
+        let there = unnumbered;
+        let copied = here(4, &[(4, ENABLED, "kv1", b'a')]);
+        assert!(compare(&there("a"), None).is_another);
+        assert!(!compare(&there("a"), Some(&copied)).is_another);
+        assert!(compare(&there("b"), Some(&copied)).is_another);
+        let written_here = here(5, &[(5, ENABLED, "", b'c')]);
+        let compared = compare(&there("b"), Some(&written_here));
+        assert_eq!(compared.differences, ["it has another value here"]);
+    }
+}

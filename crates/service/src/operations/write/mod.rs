@@ -1,0 +1,271 @@
+//! Adding values.
+
+mod import;
+mod present;
+mod storing;
+mod transfer;
+
+pub use import::{Imported, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions};
+pub use transfer::Transfer;
+
+use super::{
+    Caller, Follows, New, NewVersion, OperationError, Operations, PutVersion, Rules, Target, Written,
+    call::Call,
+    target::{Aim, Aiming},
+    tries::Tries,
+};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    apply::FETCH,
+    command::{Activation, Precondition, Refusal},
+    model::{Action, Place, Version},
+};
+use conclave_types::{grants::Action as Right, name::FullName, plaintext::Plaintext};
+use storing::Terms;
+use tokio::time::Instant;
+
+impl Operations {
+    /// Adds a value as setec does: the first is activated, later ones are not; a value that the
+    /// active or else the latest version has already is not stored again. Needs `put`.
+    pub async fn put(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        value: Plaintext,
+        deadline: Instant,
+    ) -> Result<PutVersion, OperationError> {
+        self.check_size(&value)?;
+        let call = Call::begin(self, caller, Action::Put, Subject::Secret(name), deadline).await?;
+        call.require(Right::Put, None).await?;
+        self.put_by(&call, name, &value, &Rules::setec()).await
+    }
+
+    /// Adds a value by a dialect's rules, and answers with all that is said of it then. Needs `put`, and `activate` too
+    /// where each write activates.
+    ///
+    /// # Errors
+    /// [`OperationError::CheckAndSet`] where another version is active than the one that the rules name.
+    /// [`OperationError::Deleted`] where the secret is, and was asked for by its id.
+    pub async fn write<'t, 'n>(
+        &self,
+        caller: &Caller,
+        target: impl Into<Target<'t>>,
+        new: impl Into<NewVersion<'n>>,
+        rules: &Rules,
+        deadline: Instant,
+    ) -> Result<Written, OperationError> {
+        let new = new.into();
+        if let New::Value(value) = &new.value {
+            self.check_size(value)?;
+        }
+        let mut aiming = Aiming::at(self, caller, target.into(), deadline);
+        loop {
+            let aim = aiming.next().await?;
+            let written = self.write_once(caller, &aim, &new, rules, deadline).await;
+            if !Aiming::missed(&written) {
+                return written;
+            }
+        }
+    }
+
+    async fn write_once(
+        &self,
+        caller: &Caller,
+        aim: &Aim<'_>,
+        new: &NewVersion<'_>,
+        rules: &Rules,
+        deadline: Instant,
+    ) -> Result<Written, OperationError> {
+        let name = &*aim.name;
+        let call = Call::about(self, caller, Action::Put, aim, deadline).await?;
+        call.require(Right::Put, None).await?;
+        if rules.activation == Activation::Always {
+            call.require(Right::Activate, None).await?;
+        }
+        self.wait_briefly_for_rules(FETCH, deadline).await?;
+        let place = call.keyring.place(name);
+        if call.is_about_a_deleted_one() {
+            return Err(call.record_failure(place, OperationError::Deleted).await);
+        }
+        let follows = rules.follows.precondition(place);
+        #[cfg(feature = "planted-faults")]
+        let follows = if conclave_raft::planted::is_planted("check-then-set") {
+            self.check_here(&place, rules.follows)?;
+            None
+        } else {
+            follows
+        };
+        let mut tries = Tries::default();
+        loop {
+            let mut terms = Terms {
+                preconditions: follows.into_iter().collect(),
+                metadata: Some(&new.metadata).filter(|metadata| !metadata.is_empty()),
+                about: new.about,
+                on_creation: new.on_creation,
+                ..Terms::default()
+            };
+            if rules.obeys_store {
+                terms.store = self.obeyed_settings(&call, &name.store_path()).await?;
+            }
+            let is_made_of_it = matches!(new.value, New::Of(_));
+            let takes_turns = is_made_of_it || rules.disable_previous || new.about.is_some();
+            let _turn = match takes_turns {
+                true => Some(self.changes.take(&place, deadline).await?),
+                false => None,
+            };
+            let made;
+            let value = match &new.value {
+                New::Value(value) => value,
+                New::Of(make) => {
+                    let by_store = terms.store.check_and_set_required;
+                    let check = |active, by_secret| rules.follows.check(active, by_store || by_secret);
+                    let present = self.present(&call, name, place, check).await?;
+                    // Its end is another matter: whoever changes the rules for versions may leave one behind.
+                    let limits = present.check_limits(true, false);
+                    let changed = limits.and_then(|()| make(present.value)).and_then(|value| {
+                        self.check_size(&value)?;
+                        Ok(value)
+                    });
+                    made = match changed {
+                        Ok(value) => value,
+                        Err(error) => return Err(call.record_failure(place, error).await),
+                    };
+                    let (secret, version) = (present.secret, present.version);
+                    let is_active = Follows::Version(version).precondition(place);
+                    terms.preconditions.extend(is_active);
+                    terms
+                        .preconditions
+                        .push(Precondition::Available { secret, version });
+                    &made
+                }
+            };
+            match self.try_put(&call, name, value, rules, &terms).await? {
+                Ok(stored) => return self.written(&call, name, stored).await,
+                Err(Refusal::Precondition { number: 0 }) if follows.is_some() => {
+                    return Err(OperationError::CheckAndSet);
+                }
+                Err(Refusal::Changed) => {}
+                // What the new value was made of is not active any more.
+                Err(Refusal::Precondition { .. }) if is_made_of_it => {}
+                Err(refusal) => return Err(refusal.into()),
+            }
+            tries.again(deadline).await?;
+        }
+    }
+
+    /// Compares with what this node happens to have: until the write is done another may be.
+    #[cfg(feature = "planted-faults")]
+    fn check_here(&self, place: &Place, follows: Follows) -> Result<(), OperationError> {
+        let view = self.cluster.view();
+        let secret = view.place(place)?.and_then(|place| place.secret);
+        let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
+        follows.check(record.and_then(|record| record.active), false)
+    }
+
+    /// Makes and activates exactly this version. Needs `create-version`.
+    ///
+    /// # Errors
+    /// [`OperationError::VersionUsed`] when that number ever had a value.
+    pub async fn create_version(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        version: Version,
+        value: Plaintext,
+        deadline: Instant,
+    ) -> Result<PutVersion, OperationError> {
+        let call = self.creation(caller, name, version, &value, deadline).await?;
+        let rules = Rules::of_creation(version, Activation::Always);
+        self.put_by(&call, name, &value, &rules).await
+    }
+
+    /// Makes exactly this version, and leaves active what is unless it is told to activate it. Needs `create-version`,
+    /// and `activate` too where it activates: without that, nothing is made.
+    ///
+    /// # Errors
+    /// [`OperationError::VersionUsed`] when that number ever had a value.
+    pub async fn add_version(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        version: Version,
+        value: Plaintext,
+        activate: bool,
+        deadline: Instant,
+    ) -> Result<PutVersion, OperationError> {
+        let call = self.creation(caller, name, version, &value, deadline).await?;
+        let activation = if activate {
+            call.require(Right::Activate, Some(version)).await?;
+            Activation::Always
+        } else {
+            Activation::Never
+        };
+        let rules = Rules::of_creation(version, activation);
+        self.put_by(&call, name, &value, &rules).await
+    }
+
+    /// Begins to make a version of a chosen number.
+    async fn creation<'a>(
+        &'a self,
+        caller: &'a Caller,
+        name: &'a FullName,
+        version: Version,
+        value: &Plaintext,
+        deadline: Instant,
+    ) -> Result<Call<'a>, OperationError> {
+        self.check_size(value)?;
+        let subject = Subject::Secret(name);
+        let call = Call::begin(self, caller, Action::CreateVersion, subject, deadline).await?;
+        call.require(Right::CreateVersion, Some(version)).await?;
+        Ok(call)
+    }
+
+    /// As [`Self::try_put`], with nothing that has to hold.
+    async fn put_by(
+        &self,
+        call: &Call<'_>,
+        name: &FullName,
+        value: &Plaintext,
+        rules: &Rules,
+    ) -> Result<PutVersion, OperationError> {
+        match self.try_put(call, name, value, rules, &Terms::default()).await? {
+            Ok(stored) => Ok(stored.put),
+            Err(Refusal::Changed) => Err(OperationError::Overloaded),
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+
+    fn check_size(&self, value: &Plaintext) -> Result<(), OperationError> {
+        let limit_bytes = self.limits.value_bytes;
+        if value.len() > limit_bytes {
+            return Err(OperationError::TooLarge {
+                size_bytes: value.len(),
+                limit_bytes,
+            });
+        }
+        Ok(())
+    }
+}
+
+impl Follows {
+    /// That the caller is right about it.
+    fn precondition(self, place: Place) -> Option<Precondition> {
+        let version = match self {
+            Self::Anything => return None,
+            Self::Nothing => None,
+            Self::Version(version) => Some(version),
+        };
+        Some(Precondition::ActiveIs { place, version })
+    }
+
+    /// The same of a secret whose active version is known.
+    fn check(self, active: Option<Version>, is_required: bool) -> Result<(), OperationError> {
+        match self {
+            Self::Anything if is_required => Err(OperationError::CheckAndSetRequired),
+            Self::Anything => Ok(()),
+            Self::Nothing if active.is_none() => Ok(()),
+            Self::Version(version) if active == Some(version) => Ok(()),
+            Self::Nothing | Self::Version(_) => Err(OperationError::CheckAndSet),
+        }
+    }
+}

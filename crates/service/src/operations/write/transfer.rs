@@ -1,0 +1,184 @@
+//! Copying and moving values from one secret to another. Nobody is given the value, yet whoever reads the other secret gets
+//! it: so it counts as disclosed, and is recorded at both.
+
+use super::{Follows, Rules, Terms};
+use crate::operations::{
+    AboutSecret, Caller, OperationError, Operations, Written,
+    call::{Call, at},
+    change::BY_HAND,
+    target::told,
+    tries::Tries,
+};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    apply::FETCH,
+    command::{Operation, Precondition, Step, Which},
+    model::{Action, Version},
+};
+use conclave_types::{grants::Action as Right, name::FullName};
+use tokio::time::Instant;
+
+/// What becomes of the secret whose value is transferred.
+#[derive(Clone, Copy)]
+pub enum Transfer<'a> {
+    /// It stays as it is.
+    Copy,
+    /// Its active version is deleted, recoverably, by this caller: the one who reads it, as judged for that.
+    Move { deleter: &'a Caller },
+}
+
+/// What a transfer does to the destination's metadata.
+#[derive(Clone, Copy)]
+struct MetadataHooks<'a> {
+    about: Option<&'a AboutSecret<'a>>,
+    on_creation: Option<&'a AboutSecret<'a>>,
+}
+
+impl Operations {
+    /// Writes the active version of one secret as a new one of another, which is made where there is none. All of it is one
+    /// command: a value that may be disclosed once is used up only if it arrives. Needs `get` for the source, `delete` too if
+    /// it is moved, and `put` and `activate` for the destination. Each comes with the caller as it was judged for it. `about`
+    /// looks at what is said of the destination, as for any write ([`crate::operations::NewVersion::about`]).
+    ///
+    /// # Errors
+    /// [`OperationError::NotFound`], [`OperationError::VersionNotFound`] and [`OperationError::NotAvailable`] are about the
+    /// source.
+    pub async fn transfer(
+        &self,
+        source: (&Caller, &FullName),
+        destination: (&Caller, &FullName),
+        transfer: Transfer<'_>,
+        about: Option<&AboutSecret<'_>>,
+        deadline: Instant,
+    ) -> Result<Written, OperationError> {
+        let hooks = MetadataHooks {
+            about,
+            on_creation: None,
+        };
+        self.transfer_with(source, destination, transfer, hooks, deadline)
+            .await
+    }
+
+    /// As [`Self::transfer`], and sets the destination's metadata only if the transfer creates it
+    /// ([`crate::operations::NewVersion::on_creation`]).
+    pub async fn transfer_with_initial_metadata(
+        &self,
+        source: (&Caller, &FullName),
+        destination: (&Caller, &FullName),
+        transfer: Transfer<'_>,
+        on_creation: &AboutSecret<'_>,
+        deadline: Instant,
+    ) -> Result<Written, OperationError> {
+        let hooks = MetadataHooks {
+            about: None,
+            on_creation: Some(on_creation),
+        };
+        self.transfer_with(source, destination, transfer, hooks, deadline)
+            .await
+    }
+
+    async fn transfer_with(
+        &self,
+        source: (&Caller, &FullName),
+        destination: (&Caller, &FullName),
+        transfer: Transfer<'_>,
+        hooks: MetadataHooks<'_>,
+        deadline: Instant,
+    ) -> Result<Written, OperationError> {
+        if source.1 == destination.1 {
+            let same = "the source and the destination are the same secret";
+            return Err(OperationError::Invalid(same.to_owned()));
+        }
+        let mut tries = Tries::default();
+        loop {
+            match self
+                .transfer_once(source, destination, transfer, hooks, deadline)
+                .await
+            {
+                // Somebody else changed the source meanwhile.
+                Err(OperationError::Changing) => tries.again(deadline).await?,
+                written => return written,
+            }
+        }
+    }
+
+    async fn transfer_once(
+        &self,
+        (reader, from): (&Caller, &FullName),
+        (writer, to): (&Caller, &FullName),
+        transfer: Transfer<'_>,
+        hooks: MetadataHooks<'_>,
+        deadline: Instant,
+    ) -> Result<Written, OperationError> {
+        let mut reading = Call::begin(self, reader, Action::Get, Subject::Secret(from), deadline).await?;
+        reading.require(Right::Get, None).await?;
+        let mut deleting = match transfer {
+            Transfer::Copy => None,
+            Transfer::Move { deleter } => {
+                let (action, subject) = (Action::DeleteVersion, Subject::Secret(from));
+                let deleting = Call::begin(self, deleter, action, subject, deadline).await?;
+                deleting.require(Right::Delete, None).await?;
+                Some(deleting)
+            }
+        };
+        let mut writing = Call::begin(self, writer, Action::Put, Subject::Secret(to), deadline).await?;
+        writing.require(Right::Put, None).await?;
+        writing.require(Right::Activate, None).await?;
+        self.wait_briefly_for_rules(FETCH, deadline).await?;
+        let place = writing.keyring.place(to);
+        let store = self.obeyed_settings(&writing, &to.store_path()).await?;
+        if store.check_and_set_required {
+            let required = OperationError::CheckAndSetRequired;
+            return Err(writing.record_failure(place, required).await);
+        }
+        let _turn = self.changes.take(&place, deadline).await?;
+        // Whatever is active: the command names it.
+        let any = |_, _| Ok(());
+        let source_place = reading.keyring.place(from);
+        let present = self.present(&reading, from, source_place, any).await?;
+        self.check_size(&present.value)?;
+        // That it is read here counts.
+        if let Err(error) = present.check_limits(store.lifetime_ms.is_some(), true) {
+            return Err(writing.record_failure(place, error).await);
+        }
+        reading.detail = Some(format!("to {}", told(to)));
+        if let Some(deleting) = &mut deleting {
+            deleting.detail.clone_from(&reading.detail);
+        }
+        writing.detail = Some(format!("from {}", told(from)));
+        writing.made_of = Some(Precondition::Unchanged {
+            secret: present.secret,
+            revision: present.revision,
+        });
+        let terms = Terms {
+            store,
+            about: hooks.about,
+            on_creation: hooks.on_creation,
+            before: leaving(&reading, deleting.as_ref(), from, present.version),
+            ..Terms::default()
+        };
+        let rules = Rules::activating(Some(Rules::KEEP_VERSIONS)).following(Follows::Anything);
+        match self.try_put(&writing, to, &present.value, &rules, &terms).await? {
+            Ok(stored) => self.written(&writing, to, stored).await,
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+}
+
+/// What is done to the source.
+fn leaving(reading: &Call<'_>, deleting: Option<&Call<'_>>, from: &FullName, version: Version) -> Vec<Step> {
+    let at = at(reading.keyring.place(from));
+    let mut steps = vec![reading.step(Operation::Disclose {
+        at,
+        which: Which::Number(version),
+        unless_active_is: None,
+    })];
+    steps.extend(deleting.map(|deleting| {
+        deleting.step(Operation::ChangeKnownVersions {
+            at,
+            versions: vec![version],
+            change: BY_HAND,
+        })
+    }));
+    steps
+}

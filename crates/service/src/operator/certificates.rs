@@ -1,0 +1,99 @@
+//! Certificates: which are revoked, which callers and nodes showed, and revoking one.
+
+use super::{Operator, OperatorError};
+use crate::operations::{Caller, OperationError, Recording};
+use conclave_identity::{RevokeError, Revoked};
+use conclave_raft::transport::certificates::{Fingerprint, ShownBy, ShownCertificate};
+use rustls_pki_types::CertificateDer;
+use std::collections::BTreeMap;
+
+/// Filters of the log know these lines by this name.
+const LOG_TARGET: &str = "conclave::api::conclave::certificates";
+
+/// Those that this node knows.
+pub struct KnownCertificates {
+    pub revoked: Vec<Revoked>,
+    pub shown: BTreeMap<Fingerprint, ShownCertificate>,
+}
+
+/// A certificate that is to be revoked.
+pub struct Revoking<'a> {
+    pub fingerprint: Fingerprint,
+    /// Whom it names, where that is known.
+    pub name: Option<String>,
+    /// The certificate and its issuers, where they were given.
+    pub chain: Vec<CertificateDer<'static>>,
+    /// The one that the caller calls with.
+    pub own: Option<&'a Fingerprint>,
+    /// Also if it is used now by a node, or by the caller.
+    pub although_in_use: bool,
+}
+
+impl Operator {
+    /// Which certificates are revoked, and which were shown.
+    pub async fn certificates(&self, caller: &Caller) -> Result<KnownCertificates, OperationError> {
+        self.record(caller, "certificates list", Recording::WhenPossible)
+            .await?;
+        let revocations = self.revocations.clone();
+        let reading = tokio::task::spawn_blocking(move || revocations.all()).await;
+        let revoked =
+            reading.map_err(|_| OperationError::Damaged("the reading was interrupted".to_owned()))?;
+        Ok(KnownCertificates {
+            revoked: revoked?,
+            shown: self.revocations.certificates().all_shown(),
+        })
+    }
+
+    /// Revokes a certificate. Answers whom it names, and whether it was revoked before.
+    pub async fn revoke(
+        &self,
+        caller: &Caller,
+        revoking: Revoking<'_>,
+    ) -> Result<(Option<String>, bool), OperatorError> {
+        let Revoking {
+            fingerprint,
+            name,
+            chain,
+            own,
+            although_in_use,
+        } = revoking;
+        let certificates = self.revocations.certificates();
+        let shown = certificates.find_shown(&fingerprint);
+        let is_own = own == Some(&fingerprint);
+        let held_back = in_use(is_own, shown.as_ref())
+            .filter(|_| !although_in_use && !certificates.is_revoked(&fingerprint));
+        let name = name.or_else(|| shown.map(|shown| shown.name));
+        let named = name
+            .as_ref()
+            .map_or_else(String::new, |name| format!(" of {name}"));
+        let what = format!("certificate revoke {fingerprint}{named}");
+        if let Some(reason) = held_back {
+            // Whether it is in use is not for everybody either.
+            self.record(caller, &format!("{what}, held back"), Recording::Required)
+                .await?;
+            return Err(OperatorError::Conflict(format!(
+                "{reason}. Nothing was done; repeat it with --yes if it shall be so"
+            )));
+        }
+        self.record(caller, &what, Recording::Required).await?;
+        let revoked = self.revocations.revoke(fingerprint, &chain, self.deadline());
+        let newly = revoked.await.map_err(|error| match error {
+            RevokeError::Propose(error) => OperationError::from(error).into(),
+            RevokeError::Refused(refusal) => OperationError::from(refusal).into(),
+            RevokeError::TooMany | RevokeError::TooManyStrange => OperatorError::Conflict(error.to_string()),
+        })?;
+        tracing::warn!(target: LOG_TARGET, %fingerprint, "a certificate is revoked");
+        Ok((name, !newly))
+    }
+}
+
+/// Why it had better not be revoked yet.
+fn in_use(is_own: bool, shown: Option<&ShownCertificate>) -> Option<&'static str> {
+    if is_own {
+        return Some("this is the certificate that you call with: you will be refused from then on");
+    }
+    let is_nodes = shown.is_some_and(|shown| shown.open > 0 && !matches!(shown.by, ShownBy::Client(_)));
+    is_nodes.then_some(
+        "a node uses this certificate now: give it a new one first, or it will be cut off from the others",
+    )
+}

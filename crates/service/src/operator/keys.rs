@@ -1,0 +1,276 @@
+//! Keys of APIs: making, listing and deleting them.
+
+use super::Operator;
+use crate::{
+    leases::{Allowed, ApiKey, By, Granted, Lease, Names, NewLease, ProjectRights, Reminder},
+    operations::{Caller, OperationError, Recording},
+};
+use conclave_audit::Subject;
+use conclave_cluster::model::{Action, LeaseId};
+use conclave_proto::Permission;
+use conclave_types::{
+    grants::MountPath,
+    name::{Folder, NamespacePath, StoreName, StorePath, Uuid},
+};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The operation's name in the audit log.
+const CREATE_SCALEWAY: &str = "keys create-scaleway";
+
+/// A key for Scaleway's API that is to be.
+pub struct NewScalewayKey {
+    /// `None`: the default one.
+    pub project: Option<Uuid>,
+    /// What may be done.
+    pub permission: Permission,
+    /// With the secrets in this folder and below it.
+    pub folder: Folder,
+    /// `None`: it has no end.
+    pub lifetime: Option<Duration>,
+}
+
+/// A key of Tailscale's API that is to be.
+pub struct NewTailnetKey {
+    /// What people say of it.
+    pub description: String,
+    /// To enrol machines, or to call APIs.
+    pub allows: Allowed,
+    /// `None`: as long as one may live.
+    pub lifetime: Option<Duration>,
+}
+
+/// Some of the keys.
+pub struct ApiKeys {
+    /// In an order that says nothing.
+    pub keys: Vec<Lease<ApiKey>>,
+    /// Whether there are more.
+    pub has_more: bool,
+}
+
+impl Operator {
+    /// So many keys are listed.
+    pub const API_KEYS_LISTED: usize = 10_000;
+
+    /// Creates a key for Scaleway's API and returns it with its project. The caller is an administrator, or has `operate`
+    /// and the key's permissions in the project's mounts.
+    pub async fn make_scaleway_key(
+        &self,
+        caller: &Caller,
+        new: NewScalewayKey,
+    ) -> Result<(Granted<ApiKey>, Uuid), OperationError> {
+        self.record(caller, CREATE_SCALEWAY, Recording::Required).await?;
+        let deadline = self.deadline();
+        let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
+        if new.folder.pattern().is_none() {
+            return Err(invalid("path: a key cannot be limited to a path with a `*`"));
+        }
+        let project = new.project.unwrap_or(self.scaleway.default_project);
+        let namespace = self.scaleway.namespace_of(project);
+        let namespace = namespace.ok_or_else(|| {
+            invalid(
+                "project: no namespace is configured for it (scaleway.projects in the node's configuration)",
+            )
+        })?;
+        let found = self.mounts.find(namespace.as_str(), "", deadline).await?;
+        let found = found.filter(|found| found.namespace.path == namespace);
+        let found =
+            found.ok_or_else(|| invalid("project: there is no such namespace as is configured for it"))?;
+        let only_mounts = self.mounts_of_key(caller, &namespace, new.permission, deadline);
+        let only_mounts = only_mounts.await?;
+        let (root, names) = (NamespacePath::root(), ApiKey::scaleway_names());
+        // It dies with its namespace.
+        let mut parent = found.namespace.anchor;
+        if let Some(lifetime) = new.lifetime {
+            let reminder = ending(parent, Some(lifetime + Reminder::OUTLIVES), Reminder {});
+            let its_names = Names {
+                bearer: Reminder::bearer(&names.bearer),
+                handle: names.handle.clone(),
+            };
+            let granted = self
+                .leases
+                .grant_as(caller, Action::Grant, &root, its_names, reminder, deadline)
+                .await?;
+            parent = Some(granted.lease.id);
+        }
+        let key = ending(
+            parent,
+            new.lifetime,
+            ApiKey {
+                owner: Some(caller.principal.to_string()),
+                description: String::new(),
+                allows: Allowed::Project(ProjectRights {
+                    project,
+                    namespace,
+                    permission: new.permission,
+                    folder: new.folder,
+                    only_mounts,
+                }),
+            },
+        );
+        let granted = self
+            .leases
+            .grant_as(caller, Action::Grant, &root, names, key, deadline);
+        Ok((granted.await?, project))
+    }
+
+    /// The region mounts to which a Scaleway key of this caller is limited. `None`: no limit, for an administrator.
+    ///
+    /// # Errors
+    /// Denied: the project has a mount in which the caller lacks the key's permissions, or they hold them in no region.
+    async fn mounts_of_key(
+        &self,
+        caller: &Caller,
+        namespace: &NamespacePath,
+        permission: Permission,
+        deadline: Instant,
+    ) -> Result<Option<Vec<StoreName>>, OperationError> {
+        let (grants, actions) = (caller.rights(), permission.actions());
+        if grants.is_administrator() {
+            return Ok(None);
+        }
+        self.cluster.read_barrier(deadline).await?;
+        let (mut held, mut lacks_one) = (Vec::new(), false);
+        for region in self.scaleway.regions.values() {
+            let mount = MountPath {
+                namespace: namespace.clone(),
+                path: format!("{}/", region.as_str()),
+            };
+            // Scaleway's API reaches the default store under this name even after it was moved.
+            let setec = StorePath::setec();
+            let store = if *namespace == setec.namespace && *region == setec.store {
+                Some(setec)
+            } else {
+                self.mounts.store_at(&mount, deadline).await?
+            };
+            let is_held = match &store {
+                Some(store) => grants.allow_on_whole_store(actions, store),
+                None => grants.allow_on_whole_mount(actions, &mount),
+            };
+            if is_held {
+                held.push(region.clone());
+            } else {
+                lacks_one |= store.is_some();
+            }
+        }
+        if lacks_one || held.is_empty() {
+            let subject = Subject::Other(CREATE_SCALEWAY);
+            return Err(self
+                .operations
+                .deny(caller, Action::Operate, subject, deadline)
+                .await);
+        }
+        Ok(Some(held))
+    }
+
+    /// Makes a key of Tailscale's API, which belongs to the caller. Beside the right `operate` it needs all others on all
+    /// secrets, where the key can be used to read some: what is granted to tags is not for everybody who operates.
+    pub async fn make_tailnet_key(
+        &self,
+        caller: &Caller,
+        new: NewTailnetKey,
+    ) -> Result<Granted<ApiKey>, OperationError> {
+        const WHAT: &str = "keys create";
+        self.record(caller, WHAT, Recording::Required).await?;
+        if new.allows.may_open_secrets() {
+            self.require_every_secret(caller, WHAT).await?;
+        }
+        let invalid = |reason: String| Err(OperationError::Invalid(reason));
+        let lifetime = new.lifetime.unwrap_or(ApiKey::TAILNET_LIFETIME_MAX);
+        if lifetime > ApiKey::TAILNET_LIFETIME_MAX || lifetime.as_secs() == 0 {
+            return invalid("ttl_ms: a key lives for a second at least, and for 90 days at most".to_owned());
+        }
+        if let Err(reason) = ApiKey::check_description(&new.description) {
+            return invalid(format!("description: {reason}"));
+        }
+        let key = ApiKey {
+            owner: Some(caller.principal.to_string()),
+            description: new.description,
+            allows: new.allows,
+        };
+        self.leases.make_key(caller, key, lifetime, self.deadline()).await
+    }
+
+    /// The keys that live.
+    pub async fn api_keys(&self, caller: &Caller) -> Result<ApiKeys, OperationError> {
+        self.record(caller, "keys list", Recording::Required).await?;
+        let (root, deadline) = (NamespacePath::root(), self.deadline());
+        let (keys, has_more) = self
+            .leases
+            .some::<ApiKey>(&root, None, Self::API_KEYS_LISTED, deadline)
+            .await?;
+        Ok(ApiKeys { keys, has_more })
+    }
+
+    /// Deletes a key by its id. From the answer on no node lets its holder do anything. `with_devices`: nor the machines that
+    /// joined with it, also where the key itself has ended already; how many these were is answered.
+    ///
+    /// # Errors
+    /// Not found: there is no such key, or no longer.
+    pub async fn delete_api_key(
+        &self,
+        caller: &Caller,
+        id: &str,
+        with_devices: bool,
+    ) -> Result<usize, OperationError> {
+        self.record(caller, "keys delete", Recording::Required).await?;
+        let deadline = self.deadline();
+        let Some(known) = self.leases.known_key(id, deadline).await? else {
+            return match self.delete_scaleway_key(caller, id, deadline).await {
+                // Machines outlive what is known of the key that let them in.
+                Err(missing @ OperationError::NotFound) if with_devices => {
+                    let devices = self.devices.delete_of_key(caller, id, self.deadline());
+                    let deleted = devices.await?;
+                    (deleted > 0).then_some(deleted).ok_or(missing)
+                }
+                deleted => deleted.map(|()| 0),
+            };
+        };
+        if known.deleted_ms.is_none() {
+            self.leases.delete_key(caller, &known, deadline).await?;
+        } else if !with_devices {
+            return Err(OperationError::NotFound);
+        }
+        // No machine can join with it any more.
+        if with_devices {
+            self.devices.delete_of_key(caller, id, self.deadline()).await
+        } else {
+            Ok(0)
+        }
+    }
+
+    async fn delete_scaleway_key(
+        &self,
+        caller: &Caller,
+        id: &str,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let root = NamespacePath::root();
+        let found = self.leases.find::<ApiKey>(&root, By::Handle(id), 0, deadline);
+        let key = found.await?.ok_or(OperationError::NotFound)?;
+        // What it hangs on is told apart from its namespace by what is kept of it.
+        let reminder = match key.parent {
+            Some(parent) => {
+                let found = self.leases.find::<Reminder>(&root, By::Id(parent), 0, deadline);
+                found.await?
+            }
+            None => None,
+        };
+        match reminder {
+            Some(reminder) => self.leases.revoke(caller, &reminder, false, deadline).await,
+            None => self.leases.revoke(caller, &key, false, deadline).await,
+        }
+    }
+}
+
+/// A lease that ends after so long, if it does.
+fn ending<T>(parent: Option<LeaseId>, lifetime: Option<Duration>, content: T) -> NewLease<T> {
+    let lifetime_ms = lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX));
+    NewLease {
+        parent,
+        lifetime_ms,
+        last_ms: lifetime_ms,
+        uses: None,
+        content,
+    }
+}

@@ -1,0 +1,277 @@
+//! What people do with their shares of the seal key: make the cluster's first keys, open a node, replace the seal key, and get
+//! another root token.
+//!
+//! Whoever brings enough shares needs no other right, for they open everything. Only what begins or ends something for others
+//! needs `operate`. Whatever is done while there are no keys is recorded once there are.
+
+use super::{Operator, root_token};
+use crate::{
+    leases::{Kept, Names, Token, random_characters},
+    operations::{Caller, OperationError, Recording},
+};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    apply::FETCH,
+    command::{Look, Operation},
+    model::Action,
+};
+use conclave_seal::{
+    Dealing, Encrypted, Gathering, Given, Keyring, NewRekey, NewRootToken, PgpKey, Rekeyed, Rekeying, Share,
+    ShareError, SharedSeal, Verified,
+};
+use conclave_types::name::NamespacePath;
+use zeroize::Zeroizing;
+
+/// A root token has so many characters at least, of which nobody guesses any but the first two.
+const CHARACTERS_MIN: usize = 26;
+const CHARACTERS_MAX: usize = 256;
+const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz";
+
+/// A cluster that has keys now.
+pub struct Initialised {
+    /// The shares of its seal key, which are kept nowhere.
+    pub shares: Vec<Given<Share>>,
+    /// The first token of Vault's API. It may do everything, and has no end.
+    pub root_token: Given<Zeroizing<String>>,
+}
+
+/// What entering a share for a new root token came to.
+pub enum RootToken {
+    /// More are needed.
+    Progress(Gathering),
+    /// Here it is, for whoever knows this one-time password of the same length.
+    HiddenBy {
+        token: Zeroizing<String>,
+        password: Zeroizing<String>,
+    },
+    /// Here it is, for the holder of a PGP key.
+    Encrypted(Encrypted),
+}
+
+/// Why something was not done by shares.
+#[derive(Debug, thiserror::Error)]
+pub enum SharesError {
+    /// The share, or what it was for.
+    #[error(transparent)]
+    Share(#[from] ShareError),
+    /// The caller may not do it, or it could not be recorded.
+    #[error(transparent)]
+    Operation(#[from] OperationError),
+}
+
+impl Operator {
+    /// How the node stands with the shares; `None`: a key file opens it.
+    pub fn shared_seal(&self) -> Option<SharedSeal> {
+        self.sealer.shared_seal()
+    }
+
+    /// Makes the cluster's first keys, which so many shares open, and its first root token, all or nothing. Every node stays
+    /// sealed until enough shares were entered there. The token is encrypted for a PGP key, if one is given.
+    pub async fn initialise(
+        &self,
+        caller: &Caller,
+        dealing: &Dealing,
+        token_for: Option<&PgpKey>,
+    ) -> Result<Initialised, SharesError> {
+        if self.shared_seal().is_none() {
+            return Err(ShareError::NotShared.into());
+        }
+        let deadline = self.deadline();
+        // A new cluster knows tokens within seconds.
+        self.operations.wait_briefly_for_rules(FETCH, deadline).await?;
+        let (what, names) = (
+            format!("seal init, {} shares", dealing.sharing()),
+            Names::random(Token::PREFIX),
+        );
+        let root_token = match token_for {
+            None => Given::InClear(names.bearer.clone()),
+            Some(key) => Given::Encrypted(key.encrypt(&names.bearer).map_err(ShareError::from)?),
+        };
+        let about = format!("{} {}", Token::KIND, names.handle.as_str());
+        let and_a_root_token = |keyring: &Keyring| {
+            let root = NamespacePath::root();
+            let (_, grant) = self
+                .leases
+                .granting(keyring, &root, &names, &root_token::unending());
+            let looked = Operation::Look(Look::Other);
+            let step = |action, what: &str, operation| {
+                self.operations
+                    .step_under(keyring, (caller, action), Subject::Other(what), operation)
+            };
+            vec![
+                step(Action::Operate, &what, looked),
+                step(Action::Grant, &about, grant),
+            ]
+        };
+        let shares = self
+            .sealer
+            .initialise(dealing, and_a_root_token, deadline)
+            .await?;
+        Ok(Initialised { shares, root_token })
+    }
+
+    /// Takes a share to open this node.
+    pub async fn enter_share(&self, caller: &Caller, share: Share) -> Result<SharedSeal, SharesError> {
+        let was_open = matches!(self.shared_seal(), Some(SharedSeal::Open(_)));
+        let entered = self.sealer.enter_share(share, caller.remote.ip()).await;
+        let entered = entered.inspect_err(|error| self.note_guess(caller, error))?;
+        if !was_open {
+            self.operations.record_own(caller, "seal unseal, a share");
+        }
+        Ok(entered)
+    }
+
+    /// Forgets the shares that came from the caller's address to open this node.
+    pub fn forget_shares(&self, caller: &Caller) {
+        self.sealer.forget_shares(caller.remote.ip());
+    }
+
+    /// Has the seal key replaced, once enough shares of the present one came in.
+    pub async fn begin_rekey(&self, caller: &Caller, new: NewRekey) -> Result<Rekeying, SharesError> {
+        let what = format!("seal rekey to {} shares", new.dealing.sharing());
+        self.record(caller, &what, Recording::Required).await?;
+        Ok(self.sealer.begin_rekey(new, self.deadline()).await?)
+    }
+
+    /// How far that is, if it was begun at this node.
+    pub fn rekeying(&self) -> Option<Rekeying> {
+        self.sealer.rekeying()
+    }
+
+    /// Takes a share of the present seal key to replace it.
+    pub async fn rekey_with(
+        &self,
+        caller: &Caller,
+        nonce: &str,
+        share: Share,
+    ) -> Result<Rekeyed, SharesError> {
+        let (from, deadline) = (caller.remote.ip(), self.deadline());
+        let rekeyed = self.sealer.rekey_with(nonce, share, from, deadline).await;
+        let rekeyed = rekeyed.inspect_err(|error| self.note_guess(caller, error))?;
+        self.operations.record_own(
+            caller,
+            match &rekeyed {
+                Rekeyed::Progress(_) => "seal rekey, a share",
+                Rekeyed::Dealt {
+                    verification_nonce: Some(_),
+                    ..
+                } => "seal rekey, the last share: new ones are given out, and to be verified",
+                Rekeyed::Dealt { .. } => "seal rekey, the last share: new ones are in force",
+            },
+        );
+        Ok(rekeyed)
+    }
+
+    /// Takes a share of the new seal key, which counts once enough of them came back.
+    pub async fn verify_rekey(
+        &self,
+        caller: &Caller,
+        nonce: &str,
+        share: Share,
+    ) -> Result<Verified, SharesError> {
+        let (from, deadline) = (caller.remote.ip(), self.deadline());
+        let verified = self.sealer.verify_rekey(nonce, share, from, deadline).await;
+        let verified = verified.inspect_err(|error| self.note_guess(caller, error))?;
+        self.operations.record_own(
+            caller,
+            match &verified {
+                Verified::Progress(_) => "seal rekey, a new share",
+                Verified::InForce => "seal rekey, the last new share: they are in force",
+            },
+        );
+        Ok(verified)
+    }
+
+    /// Has the new shares come back from the first on.
+    pub async fn restart_verification(&self, caller: &Caller) -> Result<Gathering, SharesError> {
+        self.record(caller, "seal rekey, verified anew", Recording::Required)
+            .await?;
+        Ok(self.sealer.restart_verification()?)
+    }
+
+    /// Leaves the seal key as it is.
+    pub async fn cancel_rekey(&self, caller: &Caller) -> Result<(), SharesError> {
+        self.record(caller, "seal rekey, cancelled", Recording::Required)
+            .await?;
+        Ok(self.sealer.cancel_rekey(self.deadline()).await?)
+    }
+
+    /// Has a root token made, once enough shares came in.
+    pub async fn begin_root_token(
+        &self,
+        caller: &Caller,
+        new: NewRootToken,
+    ) -> Result<Gathering, SharesError> {
+        if let NewRootToken::HiddenBy(password) = &new
+            && !(CHARACTERS_MIN..=CHARACTERS_MAX).contains(&password.len())
+        {
+            let reason = format!("a root token has {CHARACTERS_MIN} to {CHARACTERS_MAX} characters");
+            return Err(OperationError::Invalid(reason).into());
+        }
+        self.record(caller, "vault root-token by shares", Recording::Required)
+            .await?;
+        Ok(self.sealer.begin_proof(new, self.deadline()).await?)
+    }
+
+    /// How far that is, if it was begun at this node.
+    pub fn making_root_token(&self) -> Option<(Gathering, NewRootToken)> {
+        self.sealer.proof()
+    }
+
+    /// Takes a share for it.
+    pub async fn root_token_with(
+        &self,
+        caller: &Caller,
+        nonce: &str,
+        share: Share,
+    ) -> Result<RootToken, SharesError> {
+        let (from, deadline) = (caller.remote.ip(), self.deadline());
+        let proven = self.sealer.prove_with(nonce, share, from, deadline).await;
+        let Some(new) = proven.inspect_err(|error| self.note_guess(caller, error))? else {
+            self.operations
+                .record_own(caller, "vault root-token by shares, a share");
+            let (gathering, _) = self.sealer.proof().ok_or(ShareError::NotBegun)?;
+            return Ok(RootToken::Progress(gathering));
+        };
+        // Nobody would ever have a token that was made and could not be given out.
+        let (names, made) = match new {
+            NewRootToken::HiddenBy(password) => {
+                let longer = random_characters(LETTERS, password.len() - CHARACTERS_MIN);
+                let names = Names::random_within(Token::PREFIX, &longer);
+                let token = names.bearer.clone();
+                (names, RootToken::HiddenBy { token, password })
+            }
+            NewRootToken::EncryptedFor(key) => {
+                let names = Names::random(Token::PREFIX);
+                let encrypted = key.encrypt(&names.bearer).map_err(ShareError::from)?;
+                (names, RootToken::Encrypted(encrypted))
+            }
+        };
+        let (root, token) = (NamespacePath::root(), root_token::unending());
+        self.leases
+            .grant_as(caller, Action::Grant, &root, names, token, deadline)
+            .await?;
+        self.sealer.end_proof();
+        Ok(made)
+    }
+
+    /// Has none made.
+    pub async fn cancel_root_token(&self, caller: &Caller) -> Result<(), SharesError> {
+        self.record(
+            caller,
+            "vault root-token by shares, cancelled",
+            Recording::Required,
+        )
+        .await?;
+        self.sealer.end_proof();
+        Ok(())
+    }
+
+    /// Who brings wrong shares is found in the audit.
+    fn note_guess(&self, caller: &Caller, error: &ShareError) {
+        if matches!(error, ShareError::WrongShare) {
+            self.operations
+                .note_refused(caller, "a wrong share of the seal key");
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Archives the audit, on the node on duty: whatever the nodes signed is in the archive soon after.
+//!
+//! The node that leads is on duty. Where that does not archive, because it is sealed or cannot write the folder,
+//! another one goes on after a while. Two at once do no harm.
+
+use crate::operations::OperationError;
+use conclave_audit::{
+    ARCHIVED, Archive, ArchiveSource, Archived, AuditExport, Checkpoint, Cosigned, Log, PlainRecord,
+    SignedCheckpoint, Subject, VerifierKeys,
+};
+use conclave_cluster::{
+    command::{Command, Operation, Outcome},
+    model::{Action, AuditRecord},
+    node::Cluster,
+    state::{AuditFilter, StateView},
+    time::{Clocks, SystemClocks},
+};
+use conclave_config::Config;
+use conclave_identity::Caller;
+use conclave_proto::bundle::{Hash, ProvenRecord};
+use conclave_raft::node::Role;
+use conclave_seal::{Keyring, Sealer};
+use std::{io, sync::Arc, time::Duration};
+use tokio::{
+    runtime::Handle,
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+
+const LOG_TARGET: &str = "conclave::proofs::archiver";
+
+/// One node's part in archiving.
+pub struct Archiver {
+    cluster: Cluster,
+    sealer: Arc<Sealer>,
+    archive: Archive,
+    node_name: String,
+    itself: Caller,
+    /// After so long without progress another node than the leader goes on.
+    patience: Duration,
+}
+
+/// The audit as this node has it.
+struct OwnAudit {
+    archiver: Arc<Archiver>,
+    keyring: Arc<Keyring>,
+    runtime: Handle,
+}
+
+/// So many records may tell of archiving and pruning alone: each node may note the same.
+const RESTING_RECORDS: usize = 16;
+/// How long the cluster may take for one step.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+impl Archiver {
+    /// The archiver of the node that is configured so, if it has an archive.
+    pub fn new(cluster: Cluster, sealer: Arc<Sealer>, config: &Config) -> Option<Arc<Self>> {
+        let folder = config.audit.archive.clone()?;
+        Some(Arc::new(Self {
+            cluster,
+            sealer,
+            archive: Archive::new(folder, false),
+            node_name: config.node_name.clone(),
+            itself: Caller::node_itself(&config.cluster_name, &config.node_name),
+            patience: 2 * Duration::from_millis(config.audit.checkpoint_every_ms),
+        }))
+    }
+
+    /// Archives for as long as the node runs.
+    pub async fn run(self: Arc<Self>) {
+        let mut kept = self.cluster.roots_kept();
+        // How much is archived, and since when that has been all although there was more.
+        let mut waiting: Option<(u64, Instant)> = None;
+        loop {
+            kept.mark_unchanged();
+            // A sealed node cannot read what it would archive.
+            if let Ok(keyring) = self.sealer.keyring() {
+                match self.unarchived_after(&keyring) {
+                    Ok(Some(archived)) => {
+                        let since = waiting.filter(|(before, _)| *before == archived);
+                        let since = since.map_or_else(Instant::now, |(_, since)| since);
+                        waiting = Some((archived, since));
+                        if self.leads() || since.elapsed() >= self.patience {
+                            self.archive(keyring).await;
+                        }
+                    }
+                    Ok(None) => waiting = None,
+                    Err(error) => {
+                        tracing::error!(target: LOG_TARGET, %error, "it cannot be read how much of the audit is archived")
+                    }
+                }
+            }
+            tokio::select! {
+                changed = kept.changed() => if changed.is_err() { return },
+                () = sleep(self.patience) => {}
+            }
+        }
+    }
+
+    /// How much is archived, if the nodes signed more that is worth a bundle.
+    fn unarchived_after(&self, keyring: &Keyring) -> io::Result<Option<u64>> {
+        let view = self.cluster.view();
+        let archived = view.audit_keeping()?.unwrap_or_default().archived;
+        let signed = view.newest_roots(1)?.pop().map_or(0, |(_, roots)| roots.size);
+        let has_more = signed > archived && !self.is_at_rest(&view, keyring, archived)?;
+        Ok(has_more.then_some(archived))
+    }
+
+    /// Whether what is not archived only tells of archiving and pruning: for that alone nothing is written, or it would
+    /// never end. It is before it would be pruned for its age.
+    fn is_at_rest(&self, view: &StateView, keyring: &Keyring, archived: u64) -> io::Result<bool> {
+        let keep_ms = view.audit_keeping()?.unwrap_or_default().keep_ms;
+        let wall_ms = SystemClocks::default().wall_ms();
+        let is_young = |record: &AuditRecord| {
+            keep_ms.is_none_or(|keep_ms| record.time_ms.saturating_add(keep_ms / 2) > wall_ms)
+        };
+        let is_own = |record: &AuditRecord| {
+            let opened = || PlainRecord::open(keyring, &record.sealed, &record.commitment).ok();
+            let detail = |plain: PlainRecord| plain.detail.unwrap_or_default();
+            record.action == Action::Prune
+                || record.action == Action::AuditRead
+                    && opened().is_some_and(|plain| detail(plain).starts_with(ARCHIVED))
+        };
+        let Some(first) = view.audit_tree()?.record_of(archived)? else {
+            return Ok(false);
+        };
+        let left = view.audit(&AuditFilter::default(), Some(first), RESTING_RECORDS + 1, false)?;
+        let left = left.records;
+        Ok(
+            left.len() <= RESTING_RECORDS
+                && left.iter().all(|(_, record)| is_own(record) && is_young(record)),
+        )
+    }
+
+    fn leads(&self) -> bool {
+        self.cluster.status().borrow().raft.role == Role::Leader
+    }
+
+    /// Archives all that is signed.
+    async fn archive(self: &Arc<Self>, keyring: Arc<Keyring>) {
+        let own = OwnAudit {
+            archiver: self.clone(),
+            keyring,
+            runtime: Handle::current(),
+        };
+        let archive = self.archive.clone();
+        match spawn_blocking(move || archive.catch_up(&own)).await {
+            Ok(Ok(Archived {
+                missing: Some(missing),
+                ..
+            })) => {
+                tracing::error!(target: LOG_TARGET, ?missing, "audit records were pruned before they were archived")
+            }
+            Ok(Ok(archived)) => {
+                tracing::debug!(target: LOG_TARGET, records = archived.records, "the audit is archived")
+            }
+            Ok(Err(error)) => {
+                tracing::error!(target: LOG_TARGET, %error, "the audit is not archived; it is tried again")
+            }
+            Err(error) => {
+                tracing::error!(target: LOG_TARGET, %error, "archiving was interrupted; it is tried again")
+            }
+        }
+    }
+}
+
+impl ArchiveSource for OwnAudit {
+    type Error = OperationError;
+
+    fn keys(&self) -> Result<VerifierKeys, OperationError> {
+        Ok(VerifierKeys::read(&self.archiver.cluster, &self.keyring)?)
+    }
+
+    fn checkpoint(&self, previous_size: Option<u64>) -> Result<SignedCheckpoint, OperationError> {
+        let cluster = &self.archiver.cluster;
+        let deadline = Instant::now() + PATIENCE;
+        // What another node archived before may be newer than what this one has.
+        self.runtime.block_on(cluster.read_barrier(deadline))?;
+        let view = cluster.view();
+        let missing = || OperationError::Damaged("the roots of the audit are gone".to_owned());
+        let (entry, roots) = view.newest_roots(1)?.pop().ok_or_else(missing)?;
+        let consistency = match previous_size {
+            Some(old_size) => {
+                let proof = view.audit_tree()?.prove_consistency(old_size, roots.size)?;
+                let other = || {
+                    OperationError::Invalid(format!(
+                        "the folder has an archive of another log, or of this one before it was restored: {old_size} \
+                         records, and the log has {}",
+                        roots.size
+                    ))
+                };
+                Some(proof.ok_or_else(other)?.into_iter().map(Hash).collect())
+            }
+            None => None,
+        };
+        let checkpoint = Checkpoint::new(&Log::of(&view, &self.keyring)?, entry, roots);
+        let cosigned = Cosigned::collect(cluster, &self.keyring, &checkpoint, deadline);
+        let cosigned = self.runtime.block_on(cosigned)?;
+        Ok(SignedCheckpoint {
+            note: cosigned.note(&self.keyring, &checkpoint),
+            consistency,
+        })
+    }
+
+    fn records(&self, first: u64, size: u64) -> Result<Vec<ProvenRecord>, OperationError> {
+        // The node may have been closed meanwhile.
+        self.archiver.sealer.keyring()?;
+        let export = AuditExport {
+            size,
+            place: None,
+            since_ms: None,
+            until_ms: None,
+            first: Some(first),
+            cursor: None,
+        };
+        let page = export.run(&self.archiver.cluster.view(), &self.keyring)?;
+        Ok(page.records)
+    }
+
+    fn archived(&self) -> Result<u64, OperationError> {
+        let cluster = &self.archiver.cluster;
+        let now = cluster.read_barrier(Instant::now() + PATIENCE);
+        self.runtime.block_on(now)?;
+        Ok(cluster.view().audit_keeping()?.unwrap_or_default().archived)
+    }
+
+    fn note_archived(&self, records: u64) -> Result<(), OperationError> {
+        let Archiver {
+            cluster,
+            node_name,
+            itself,
+            ..
+        } = &*self.archiver;
+        let what = format!("{ARCHIVED}, {records} records");
+        let record = PlainRecord::new(itself, node_name, Subject::Other(&what));
+        let (note, node) = (Operation::NoteArchived { records }, cluster.raft_id());
+        let step = record.step(&self.keyring, itself, Action::AuditRead, note, node);
+        let command = Command {
+            guards: Vec::new(),
+            steps: vec![step],
+        };
+        let noted = cluster.propose(command, Instant::now() + PATIENCE);
+        match self.runtime.block_on(noted)?.outcome {
+            Outcome::Done(_) => Ok(()),
+            Outcome::Refused { refusal, .. } => Err(refusal.into()),
+        }
+    }
+}

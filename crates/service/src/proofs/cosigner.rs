@@ -1,0 +1,189 @@
+//! Signs every checkpoint with this node's own key, and looks whether the other nodes signed the same history.
+//!
+//! A node signs the roots of its own tree and nothing else: nobody can ask it to sign anything. So a history that one
+//! node made up has that node's signature alone.
+
+use crate::{metric_definitions as metrics, operations::OperationError};
+use conclave_audit::{Checkpoint, Cosigned, Log, NodeKey, NodeSignatures, PlainRecord, SignError, Subject};
+use conclave_cluster::{
+    command::{Command, Look, Operation, Outcome, Step},
+    model::Action,
+    node::Cluster,
+};
+use conclave_config::Config;
+use conclave_identity::Caller;
+use conclave_seal::{Keyring, Sealer};
+use std::{future::pending, path::PathBuf, sync::Arc, time::Duration};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+
+const LOG_TARGET: &str = "conclave::proofs::cosigner";
+
+/// One node's part in signing checkpoints.
+pub struct Cosigner {
+    cluster: Cluster,
+    sealer: Arc<Sealer>,
+    data_dir: PathBuf,
+    node_name: String,
+    /// The node itself, for the record of its key.
+    itself: Caller,
+}
+
+/// How long signing may take, and after how long it is tried again.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The same while the audit takes no records.
+const PAUSE_WHILE_FULL: Duration = Duration::from_secs(600);
+
+impl Cosigner {
+    /// The cosigner of the node that is configured so.
+    pub fn new(cluster: Cluster, sealer: Arc<Sealer>, config: &Config) -> Arc<Self> {
+        Arc::new(Self {
+            cluster,
+            sealer,
+            data_dir: config.data_dir.clone(),
+            node_name: config.node_name.clone(),
+            itself: Caller::node_itself(&config.cluster_name, &config.node_name),
+        })
+    }
+
+    /// Signs for as long as the node runs.
+    pub async fn run(self: Arc<Self>) {
+        let (mut kept, mut seal) = (self.cluster.roots_kept(), self.sealer.status());
+        // A sealed node cannot open its key.
+        while seal.wait_for(|seal| seal.sealed.is_none()).await.is_ok() {
+            kept.mark_unchanged();
+            let signed = self.sign().await;
+            let rest = async {
+                let compared = match signed {
+                    Ok(()) => self.compare().await,
+                    failed => failed,
+                };
+                match compared {
+                    Ok(()) => pending().await,
+                    Err(error) => {
+                        tracing::warn!(target: LOG_TARGET, %error, "the audit's newest checkpoint could not be signed or compared yet");
+                        // Each try is an entry of the log.
+                        let is_full = matches!(error, OperationError::AuditFull);
+                        sleep(if is_full { PAUSE_WHILE_FULL } else { PATIENCE }).await;
+                    }
+                }
+            };
+            tokio::select! {
+                changed = kept.changed() => if changed.is_err() { return },
+                () = rest => {}
+            }
+        }
+    }
+
+    /// Signs what this node has not signed yet, and stores that.
+    async fn sign(self: &Arc<Self>) -> Result<(), OperationError> {
+        let deadline = Instant::now() + PATIENCE;
+        // Else a node that was away would not find what it stored before.
+        self.cluster.read_barrier(deadline).await?;
+        let (cosigner, keyring) = (self.clone(), self.sealer.keyring()?);
+        let signing = spawn_blocking(move || cosigner.sign_newest(&keyring)).await;
+        let interrupted = |_| OperationError::Damaged("signing was interrupted".to_owned());
+        let Some(command) = signing.map_err(interrupted)?? else {
+            return Ok(());
+        };
+        match self.cluster.propose(command, deadline).await?.outcome {
+            Outcome::Done(_) => Ok(()),
+            Outcome::Refused { refusal, .. } => Err(refusal.into()),
+        }
+    }
+
+    /// The command that stores what is newly signed, if anything is.
+    fn sign_newest(&self, keyring: &Keyring) -> Result<Option<Command>, OperationError> {
+        let mut signed = self.sign_with_key(keyring);
+        if let Err(error @ SignError::Forgotten { .. }) = &signed {
+            tracing::warn!(target: LOG_TARGET, %error, "this node was away for long, and gets a new key for the audit's checkpoints");
+            NodeKey::discard(&self.data_dir)?;
+            signed = self.sign_with_key(keyring);
+        }
+        match signed {
+            Ok(command) => Ok(command),
+            Err(SignError::Unusable(error)) => Err(error.into()),
+            Err(error) => {
+                tracing::error!(
+                    target: LOG_TARGET,
+                    %error,
+                    "this node signs no checkpoint: the audit's history was changed. If that is as it should be, remove \
+                     {}: the node gets a new key, and the audit says so",
+                    self.data_dir.join(NodeKey::FILE).display()
+                );
+                metrics::count_audit_fork();
+                Ok(None)
+            }
+        }
+    }
+
+    fn sign_with_key(&self, keyring: &Keyring) -> Result<Option<Command>, SignError> {
+        let view = self.cluster.view();
+        let log = Log::of(&view, keyring)?;
+        let mut key = NodeKey::open(&self.data_dir, &log, &self.node_name, keyring)?;
+        let stored = NodeSignatures::read(&view, keyring, &self.node_name)?;
+        let stored = stored.filter(|stored| stored.key == key.verifier_key());
+        let introduction = stored.is_none().then(|| self.introduce(&key, keyring));
+        let mut signed = stored.unwrap_or_else(|| NodeSignatures {
+            key: key.verifier_key(),
+            signatures: Vec::new(),
+        });
+        let last_entry = signed.signatures.last().map(|(entry, _)| *entry);
+        let newest = view.newest_roots(NodeSignatures::KEPT)?;
+        let new: Vec<Checkpoint> = newest
+            .into_iter()
+            .rev()
+            .filter(|(entry, _)| Some(*entry) > last_entry)
+            .map(|(entry, roots)| Checkpoint::new(&log, entry, roots))
+            .collect();
+        if introduction.is_none() && new.is_empty() {
+            return Ok(None);
+        }
+        let tree = view.audit_tree()?;
+        let prove = |old_size, size| tree.prove_consistency(old_size, size);
+        let signatures = key.sign(keyring, &new, tree.size(), prove)?;
+        signed.add(&new, &signatures);
+        let put = Step {
+            preconditions: Vec::new(),
+            operation: signed.put(&view, keyring, &self.node_name)?,
+            audit: None,
+        };
+        Ok(Some(Command {
+            guards: Vec::new(),
+            steps: introduction.into_iter().chain([put]).collect(),
+        }))
+    }
+
+    /// The record of a new key, in the tree that the other nodes sign.
+    fn introduce(&self, key: &NodeKey, keyring: &Keyring) -> Step {
+        let what = format!("new audit key {}", key.verifier_key());
+        let record = PlainRecord::new(&self.itself, &self.node_name, Subject::Other(&what));
+        let (look, node) = (Operation::Look(Look::Other), self.cluster.raft_id());
+        record.step(keyring, &self.itself, Action::Operate, look, node)
+    }
+
+    /// Says so where another node signed another history at the newest checkpoint.
+    async fn compare(&self) -> Result<(), OperationError> {
+        let view = self.cluster.view();
+        let newest = view.newest_roots(1)?.pop();
+        let Some((entry, roots)) = newest else {
+            return Ok(());
+        };
+        let keyring = self.sealer.keyring()?;
+        let checkpoint = Checkpoint::new(&Log::of(&view, &keyring)?, entry, roots);
+        let deadline = Instant::now() + PATIENCE;
+        let cosigned = Cosigned::collect(&self.cluster, &keyring, &checkpoint, deadline).await?;
+        for node in cosigned.contradicted_by {
+            tracing::error!(
+                target: LOG_TARGET,
+                node,
+                entry,
+                "a node signed another history of the audit than this node has"
+            );
+            metrics::count_audit_fork();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,158 @@
+//! Records and the stream's own words as server-sent events, with CloudEvents in them.
+
+use super::vault_entries;
+use conclave_audit::{AuditEntry, action_word};
+use conclave_cluster::model::{Action, OutcomeKind, Version};
+use conclave_proto::events::{AuditEvent, ChangeEvent, ClosingEvent, ClosingReason, CloudEvent, PrunedEvent};
+use conclave_seal::Keyring;
+use jiff::Timestamp;
+use serde::Serialize;
+use std::{ops::RangeInclusive, time::Duration};
+
+/// When a client that lost its stream is to ask again, if it does not know better.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Where a record stands.
+#[derive(Clone, Copy)]
+pub(super) struct Numbered<'l> {
+    /// The log's name.
+    pub(super) log: &'l str,
+    /// Its leaf in the tree.
+    pub(super) leaf: u64,
+    /// The number that its events have.
+    pub(super) number: u64,
+}
+
+/// What an audit stream says of a record.
+pub(super) fn of_record(Numbered { log, leaf, number }: Numbered<'_>, entry: &AuditEntry) -> String {
+    let record = entry.into();
+    let mut event = CloudEvent::new(
+        number.to_string(),
+        format!("{log}/audit"),
+        format!("dev.conclave.audit.{}", action_word(entry.action)),
+        time(entry.time_ms),
+        AuditEvent { leaf, record },
+    );
+    event.subject = event.data.record.secret.clone();
+    numbered(number, &event)
+}
+
+/// What an audit stream says of a record to whoever knows Vault's audit devices.
+pub(super) fn of_record_for_vault(
+    Numbered { log, number, .. }: Numbered<'_>,
+    keyring: &Keyring,
+    entry: &AuditEntry,
+) -> String {
+    let event = CloudEvent::new(
+        number.to_string(),
+        format!("{log}/audit"),
+        format!("dev.conclave.audit.{}", action_word(entry.action)),
+        time(entry.time_ms),
+        vault_entries::of_record(keyring, entry),
+    );
+    numbered(number, &event)
+}
+
+/// What a stream of changes says of a record, if it is that of a change.
+pub(super) fn of_change(Numbered { log, number, .. }: Numbered<'_>, entry: &AuditEntry) -> Option<String> {
+    let became = became(entry.action).filter(|_| entry.outcome == OutcomeKind::Done)?;
+    // Creating a secret without a version is audited as a write, but no value was stored.
+    if matches!(entry.action, Action::Put | Action::CreateVersion) && entry.version.is_none() {
+        return None;
+    }
+    let record = entry.plain.as_ref().ok()?.as_ref()?;
+    // Whoever hears that a version was created takes it for the active one.
+    let became = if record.leaves_inactive() { "put" } else { became };
+    let secret = record.name.clone()?;
+    let mut event = CloudEvent::new(
+        number.to_string(),
+        format!("{log}/events"),
+        format!("dev.conclave.secret.{became}"),
+        time(entry.time_ms),
+        ChangeEvent {
+            secret: secret.clone(),
+            store: record.store_path().and_then(|store| store.told()),
+            version: entry.version.map(Version::get),
+        },
+    );
+    event.subject = Some(secret);
+    Some(numbered(number, &event))
+}
+
+/// What became of a secret by an action that changes one.
+fn became(action: Action) -> Option<&'static str> {
+    match action {
+        Action::Put => Some("put"),
+        Action::CreateVersion => Some("version-created"),
+        Action::Activate => Some("activated"),
+        Action::DeleteVersion => Some("version-deleted"),
+        Action::Delete => Some("deleted"),
+        Action::Restore => Some("restored"),
+        Action::Move => Some("moved"),
+        Action::Get
+        | Action::Info
+        | Action::List
+        | Action::Configure
+        | Action::Reseal
+        | Action::AuditRead
+        | Action::Operate
+        | Action::Login
+        | Action::Prune
+        | Action::Grant
+        | Action::Redeem
+        | Action::Renew
+        | Action::Refill
+        | Action::Revoke => None,
+    }
+}
+
+/// Records that would have followed are gone.
+pub(super) fn pruned(source: &str, numbers: RangeInclusive<u64>) -> String {
+    let (first, last) = numbers.into_inner();
+    let event = CloudEvent::new(
+        format!("pruned-{first}-{last}"),
+        source.to_owned(),
+        PrunedEvent::KIND.to_owned(),
+        Timestamp::now(),
+        PrunedEvent { first, last },
+    );
+    numbered(last, &event)
+}
+
+/// The stream ends. Has no number, so that a client goes on where it was.
+pub(super) fn closing(source: &str, request_id: &str, reason: ClosingReason) -> String {
+    let event = CloudEvent::new(
+        format!("closing-{request_id}"),
+        source.to_owned(),
+        ClosingEvent::KIND.to_owned(),
+        Timestamp::now(),
+        ClosingEvent { reason },
+    );
+    format!("data: {}\n\n", json(&event))
+}
+
+/// The stream's first words.
+pub(super) fn opening(position: u64) -> String {
+    format!("retry: {}\n{}", RETRY.as_millis(), heartbeat(position))
+}
+
+/// Says that the stream lives, and how far it is: a client whose events are rare does not begin far back.
+pub(super) fn heartbeat(position: u64) -> String {
+    format!(": \nid: {position}\n\n")
+}
+
+fn numbered(number: u64, event: &impl Serialize) -> String {
+    format!("id: {number}\ndata: {}\n\n", json(event))
+}
+
+/// On one line, as a server-sent event needs it.
+fn json(event: &impl Serialize) -> String {
+    serde_json::to_string(event).expect("our events always have a JSON form")
+}
+
+/// As people read it.
+pub(super) fn time(time_ms: u64) -> Timestamp {
+    let time = i64::try_from(time_ms).ok();
+    time.and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok())
+        .unwrap_or(Timestamp::MAX)
+}

@@ -1,0 +1,141 @@
+//! How many streams there are at once. Each costs memory and processor time for as long as it lives.
+//!
+//! Invariant: there are at most as many as configured, and at most a quarter of them are one principal's,
+//! who has always room for one.
+
+use conclave_types::grants::Principal;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+/// The open streams of one node.
+pub(super) struct OpenStreams {
+    limit: usize,
+    open: Mutex<Open>,
+}
+
+#[derive(Default)]
+struct Open {
+    /// How far each is.
+    positions: Vec<Arc<AtomicU64>>,
+    /// Only principals who have some.
+    by_principal: BTreeMap<Principal, usize>,
+}
+
+/// One stream, until dropped.
+pub struct OpenStream {
+    streams: Arc<OpenStreams>,
+    principal: Principal,
+    position: Arc<AtomicU64>,
+}
+
+/// No more can be opened now.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("too many streams are open (limits.streams)")]
+pub struct TooManyStreams;
+
+impl OpenStreams {
+    pub(super) fn new(limit: usize) -> Arc<Self> {
+        Arc::new(Self {
+            limit,
+            open: Mutex::default(),
+        })
+    }
+
+    pub(super) fn open(self: &Arc<Self>, principal: &Principal) -> Result<OpenStream, TooManyStreams> {
+        let mut open = self.state();
+        let own = open.by_principal.get(principal).copied().unwrap_or(0);
+        if open.positions.len() >= self.limit || own >= (self.limit / 4).max(1) {
+            return Err(TooManyStreams);
+        }
+        // Until it has begun nothing is before it.
+        let position = Arc::new(AtomicU64::new(u64::MAX));
+        open.positions.push(position.clone());
+        open.by_principal.insert(principal.clone(), own + 1);
+        Ok(OpenStream {
+            streams: self.clone(),
+            principal: principal.clone(),
+            position,
+        })
+    }
+
+    /// How many there are.
+    pub(super) fn count(&self) -> usize {
+        self.state().positions.len()
+    }
+
+    /// How many records the one that is farthest behind has not taken, where the last has this number.
+    pub(super) fn lag_records(&self, newest: u64) -> u64 {
+        let open = self.state();
+        let positions = open.positions.iter();
+        let lags = positions.map(|position| newest.saturating_sub(position.load(Ordering::Relaxed)));
+        lags.max().unwrap_or(0)
+    }
+
+    fn state(&self) -> MutexGuard<'_, Open> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl OpenStream {
+    /// Notes the number of the last record that it took.
+    pub(super) fn reached(&self, position: u64) {
+        self.position.store(position, Ordering::Relaxed);
+    }
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        let mut open = self.streams.state();
+        open.positions
+            .retain(|position| !Arc::ptr_eq(position, &self.position));
+        if let Some(own) = open.by_principal.get_mut(&self.principal) {
+            *own -= 1;
+            if *own == 0 {
+                open.by_principal.remove(&self.principal);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_principal_has_a_quarter_and_all_together_no_more_than_the_limit() {
+        let streams = OpenStreams::new(8);
+        let open = |name: &str| streams.open(&format!("cn:{name}").parse().unwrap());
+        let first = open("a").unwrap();
+        let _second = open("a").unwrap();
+        assert_eq!(open("a").err(), Some(TooManyStreams));
+        let mut others = Vec::new();
+        for name in ["b", "c", "d"] {
+            others.extend([open(name).unwrap(), open(name).unwrap()]);
+        }
+        assert_eq!(open("e").err(), Some(TooManyStreams));
+        drop(first);
+        let _fifth = open("e").unwrap();
+        drop(others);
+        assert_eq!(streams.state().by_principal.len(), 2, "who has none is forgotten");
+        assert!(OpenStreams::new(1).open(&"cn:a".parse().unwrap()).is_ok());
+    }
+
+    #[test]
+    fn the_lag_is_that_of_the_slowest() {
+        let streams = OpenStreams::new(8);
+        assert_eq!((streams.count(), streams.lag_records(9)), (0, 0));
+        let open = || streams.open(&"cn:a".parse().unwrap()).unwrap();
+        let (slow, fast) = (open(), open());
+        assert_eq!((streams.count(), streams.lag_records(9)), (2, 0));
+        slow.reached(3);
+        fast.reached(9);
+        assert_eq!(streams.lag_records(9), 6);
+        drop(slow);
+        assert_eq!((streams.count(), streams.lag_records(9)), (1, 0));
+    }
+}

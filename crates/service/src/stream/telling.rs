@@ -1,0 +1,390 @@
+//! One stream from its first part to its last: events, heartbeats in between, and why it ends.
+//!
+//! A part is made once the client has room for it. Before one is sent, and at most once a second, it is
+//! looked whether the caller is still who it was and still has the right. Where that lies in the cluster, nothing is told
+//! that was recorded after it changed.
+
+use super::{
+    Filter, OpenStream, Reader, Streams,
+    batch::Record,
+    event::{self, Numbered},
+    numbering::Numbering,
+    reader::Following,
+};
+use crate::{
+    metric_definitions,
+    mounts::Mounts,
+    operations::{Caller, OperationError},
+};
+use bytes::Bytes;
+use conclave_audit::log_name;
+use conclave_identity::{By, ConnectionIdentity, Recognised, Unidentified};
+use conclave_proto::events::ClosingReason;
+use conclave_seal::SealedReason;
+use conclave_types::grants::{Grants, PrincipalKind};
+use futures::stream::{self, BoxStream, StreamExt};
+use metrics::Counter;
+use std::{
+    ops::Range,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+use tokio::time::Instant;
+
+const LOG_TARGET: &str = "conclave::stream::telling";
+
+/// A stream that was opened, until dropped; then its end is recorded.
+pub struct Telling {
+    streams: Arc<Streams>,
+    connection: Arc<ConnectionIdentity>,
+    /// With the rights that it had when it was looked last.
+    caller: Caller,
+    /// Resolves the caller's `mount` rules. Without it they match nothing once the grants are read again.
+    mounts: Option<Arc<Mounts>>,
+    filter: Filter,
+    /// As events name it.
+    source: String,
+    reader: Reader,
+    numbering: Numbering,
+    /// When it may be `until_ms`, if the stream is to end there.
+    asks_time: Option<Instant>,
+    phase: Phase,
+    heartbeat_due: Instant,
+    look_due: Instant,
+    open: OpenStream,
+}
+
+#[derive(PartialEq, Eq)]
+enum Phase {
+    Beginning,
+    Going,
+    Ended(ClosingReason),
+}
+
+/// Something is sent at least so often.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+/// The caller is looked at again after so long.
+const LOOK: Duration = Duration::from_secs(1);
+const A_YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// For a record to be made, and until it is tried again.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+impl Telling {
+    /// Tells what was recorded after so many records. That it was opened is recorded already.
+    pub fn new(
+        streams: &Arc<Streams>,
+        connection: Arc<ConnectionIdentity>,
+        caller: Caller,
+        filter: Filter,
+        position: u64,
+        open: OpenStream,
+    ) -> Result<Self, OperationError> {
+        let keyring = streams.sealer.keyring()?;
+        let now = Instant::now();
+        open.reached(position);
+        Ok(Self {
+            source: format!("{}/{}", log_name(&keyring), filter.streamed.as_str()),
+            reader: streams.read_after(position),
+            numbering: Numbering::of(&streams.source.view())?,
+            asks_time: filter.until_ms.map(|until_ms| now + until(until_ms)),
+            streams: streams.clone(),
+            connection,
+            caller,
+            mounts: None,
+            filter,
+            phase: Phase::Beginning,
+            heartbeat_due: now + HEARTBEAT,
+            look_due: now + LOOK,
+            open,
+        })
+    }
+
+    /// Makes the caller's `mount` rules follow their paths while the stream is open.
+    pub(crate) fn following_mounts(mut self, mounts: Arc<Mounts>) -> Self {
+        self.mounts = Some(mounts);
+        self
+    }
+
+    /// What is sent.
+    pub fn parts(self) -> BoxStream<'static, Bytes> {
+        let parts = stream::unfold(self, |mut telling| async move {
+            let part = telling.part().await?;
+            Some((part, telling))
+        });
+        parts.boxed()
+    }
+
+    async fn part(&mut self) -> Option<Bytes> {
+        match self.phase {
+            Phase::Beginning => {
+                self.phase = Phase::Going;
+                return Some(event::opening(self.number()).into());
+            }
+            Phase::Going => {}
+            Phase::Ended(_) => return None,
+        }
+        loop {
+            let streams = self.streams.clone();
+            let following = tokio::select! {
+                biased;
+                () = streams.stop.cancelled() => Err(ClosingReason::Stopping),
+                following = self.following() => following.map_err(|error| reason(&error)),
+            };
+            self.open.reached(self.reader.position());
+            let following = match following {
+                Ok(following) => self.look().await.map(|()| following),
+                Err(reason) => Err(reason),
+            };
+            let mut part = match following {
+                Ok(Some(following)) => self.told(&following),
+                Ok(None) => Bytes::new(),
+                Err(reason) => self.close(reason).into(),
+            };
+            let now = Instant::now();
+            if part.is_empty() {
+                if now < self.heartbeat_due {
+                    continue;
+                }
+                part = event::heartbeat(self.number()).into();
+            }
+            self.heartbeat_due = now + HEARTBEAT;
+            return Some(part);
+        }
+    }
+
+    /// What was recorded next, or nothing if it is time for something else.
+    async fn following(&mut self) -> Result<Option<Following>, OperationError> {
+        let due = self
+            .asks_time
+            .map_or(self.heartbeat_due, |asks| asks.min(self.heartbeat_due));
+        let following = self.reader.next(due).await?;
+        let (Some(until_ms), Some(asks)) = (self.filter.until_ms, self.asks_time) else {
+            return Ok(following);
+        };
+        if following.is_some() || Instant::now() < asks {
+            return Ok(following);
+        }
+        // Only what is recorded says what time it is. If that is late enough, this record ends the stream.
+        let deadline = Instant::now() + PATIENCE;
+        let asked = self
+            .streams
+            .operations
+            .record_time(&self.caller, self.filter.streamed, deadline);
+        let left = match asked.await {
+            Ok(time_ms) => Duration::from_millis(until_ms.saturating_sub(time_ms)),
+            Err(error) => {
+                tracing::debug!(target: LOG_TARGET, %error, "whether a stream is at its end is asked again");
+                PATIENCE
+            }
+        };
+        self.asks_time = Some(Instant::now() + left.clamp(LOOK, A_YEAR));
+        self.reader.look_again();
+        self.reader.next(due).await
+    }
+
+    /// The number of the last record that was told or passed over.
+    fn number(&self) -> u64 {
+        self.numbering.number(self.reader.position())
+    }
+
+    /// What of it this caller is told. Most of it in one piece is shared with other streams; less than that would
+    /// keep all of it in memory for as long as the caller takes to read it.
+    fn told(&mut self, following: &Following) -> Bytes {
+        let ends_at = following
+            .records()
+            .iter()
+            .position(|record| self.filter.ends_before(record));
+        let wanted = ends_at.unwrap_or(following.records().len());
+        let (events, pieces) = if self.filter.is_for_vault {
+            let Ok(events) = self.events_for_vault(following, wanted) else {
+                return self.close(ClosingReason::Sealed).into();
+            };
+            let whole = 0..events.len();
+            (events, vec![whole])
+        } else {
+            let pieces = self.pieces(&following.records()[..wanted]);
+            (following.events(self.filter.streamed).clone(), pieces)
+        };
+        if let [piece] = &pieces[..]
+            && following.pruned == 0
+            && ends_at.is_none()
+            && 2 * piece.len() >= events.len()
+        {
+            return events.slice(piece.clone());
+        }
+        let mut part = Vec::new();
+        if following.pruned > 0 {
+            let last = following.after();
+            let [first, last] =
+                [last + 1 - following.pruned, last].map(|records| self.numbering.number(records));
+            part.extend(event::pruned(&self.source, first..=last).into_bytes());
+        }
+        for piece in pieces {
+            part.extend_from_slice(&events[piece]);
+        }
+        if ends_at.is_some() {
+            // Whoever comes back after this number is told that it was all.
+            let last = self.numbering.number(following.after() + wanted as u64);
+            part.extend(event::heartbeat(last).into_bytes());
+            part.extend(self.close(ClosingReason::Finished).into_bytes());
+        }
+        part.into()
+    }
+
+    /// Which parts of the events that all streams share this caller is told.
+    fn pieces(&self, records: &[Record]) -> Vec<Range<usize>> {
+        let mut pieces = Vec::<Range<usize>>::new();
+        for record in records {
+            let Some(event) = self.filter.event(record, &self.caller.grants) else {
+                continue;
+            };
+            match pieces.last_mut() {
+                Some(piece) if piece.end == event.start => piece.end = event.end,
+                _ => pieces.push(event),
+            }
+        }
+        pieces
+    }
+
+    /// The first so many records as Vault's audit devices write them: for this stream alone, for few want them so.
+    fn events_for_vault(&self, following: &Following, wanted: usize) -> Result<Bytes, SealedReason> {
+        let keyring = self.streams.sealer.keyring()?;
+        let (log, mut events) = (log_name(&keyring), String::new());
+        for (record, leaf) in following.records()[..wanted].iter().zip(following.after()..) {
+            if self.filter.wants(record) {
+                let place = Numbered {
+                    log: &log,
+                    leaf,
+                    number: self.numbering.number(leaf + 1),
+                };
+                events += &event::of_record_for_vault(place, &keyring, &record.entry);
+            }
+        }
+        Ok(events.into())
+    }
+
+    /// Brings the caller's permissions up to date before a batch is filtered.
+    async fn look(&mut self) -> Result<(), ClosingReason> {
+        self.look_at_caller().await?;
+        // For every batch: it may hold the first change in a new mount.
+        let names_mounts = self.caller.grants.mount_paths().next().is_some();
+        if let Some(mounts) = self.mounts.clone().filter(|_| names_mounts) {
+            let grants = self.caller.grants.clone();
+            let resolved = mounts.resolve_grants(&grants, Instant::now() + PATIENCE).await;
+            self.caller.grants = resolved.map_err(|error| reason(&error))?;
+        }
+        Ok(())
+    }
+
+    async fn look_at_caller(&mut self) -> Result<(), ClosingReason> {
+        let now = Instant::now();
+        if now < self.look_due && self.streams.operations.still_stands(&self.caller) {
+            return Ok(());
+        }
+        self.look_due = now + LOOK;
+        if self.streams.sealer.keyring().is_err() {
+            return Err(ClosingReason::Sealed);
+        }
+        let grants = match self.caller.basis.grants_now() {
+            Some(grants) => self.still_known(now + LOOK).await.map(|()| grants),
+            // The connection says nothing of whoever presents a provider's token: the stream ends with that.
+            None if self.caller.principal.kind() == PrincipalKind::Jwt => Ok(self.caller.grants.clone()),
+            None => self.recognised(now + LOOK).await,
+        }?;
+        if !self.filter.streamed.is_allowed(&grants) {
+            return Err(ClosingReason::Denied);
+        }
+        self.caller.grants = grants;
+        Ok(())
+    }
+
+    /// Whether what the caller presented still lives.
+    async fn still_known(&self, deadline: Instant) -> Result<(), ClosingReason> {
+        match self.caller.basis.judge_again(By::Records, deadline).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(ClosingReason::Denied),
+            // Its client may ask a node that can tell.
+            Err(_) => Err(ClosingReason::Unavailable),
+        }
+    }
+
+    /// What the caller may do that the connection names.
+    async fn recognised(&mut self, deadline: Instant) -> Result<Arc<Grants>, ClosingReason> {
+        match self
+            .streams
+            .identifier
+            .recognise(&self.connection, deadline)
+            .await
+        {
+            Ok(Recognised { identity, basis }) if identity.principal == self.caller.principal => {
+                self.caller.basis = basis;
+                Ok(identity.grants)
+            }
+            Err(Unidentified::Unjudged(_)) => Err(ClosingReason::Unavailable),
+            Ok(_) | Err(_) => Err(ClosingReason::Denied),
+        }
+    }
+
+    fn close(&mut self, reason: ClosingReason) -> String {
+        self.phase = Phase::Ended(reason);
+        event::closing(&self.source, &self.caller.request_id, reason)
+    }
+}
+
+impl Drop for Telling {
+    fn drop(&mut self) {
+        let reason = match self.phase {
+            Phase::Ended(reason) => Some(reason),
+            Phase::Beginning | Phase::Going => None,
+        };
+        ended(reason).increment(1);
+        let operations = &self.streams.operations;
+        operations.record_stream_end(&self.caller, self.filter.streamed);
+    }
+}
+
+/// Has ends counted from zero, so that the first for each reason is seen as an increase.
+pub(super) fn count_ends() {
+    for reason in [
+        None,
+        Some(ClosingReason::Stopping),
+        Some(ClosingReason::Sealed),
+        Some(ClosingReason::Unavailable),
+        Some(ClosingReason::Denied),
+        Some(ClosingReason::Finished),
+    ] {
+        ended(reason).increment(0);
+    }
+}
+
+/// Streams that ended for a reason; `None`: their clients did not take them any more.
+fn ended(reason: Option<ClosingReason>) -> Counter {
+    metric_definitions::ended_streams(match reason {
+        None => "disconnected",
+        Some(ClosingReason::Stopping) => "stopping",
+        Some(ClosingReason::Sealed) => "sealed",
+        Some(ClosingReason::Unavailable) => "unavailable",
+        Some(ClosingReason::Denied) => "denied",
+        Some(ClosingReason::Finished) => "finished",
+    })
+}
+
+/// How long it is until a time in milliseconds since 1970.
+fn until(time_ms: u64) -> Duration {
+    let time = UNIX_EPOCH.checked_add(Duration::from_millis(time_ms));
+    let left = time.and_then(|time| time.duration_since(SystemTime::now()).ok());
+    // What is far away need not be exact.
+    left.unwrap_or_default().min(A_YEAR)
+}
+
+/// Why a stream ends whose records cannot be read.
+fn reason(error: &OperationError) -> ClosingReason {
+    match error {
+        OperationError::Sealed { .. } => ClosingReason::Sealed,
+        OperationError::Stopping => ClosingReason::Stopping,
+        error => {
+            tracing::warn!(target: LOG_TARGET, %error, "a stream ends: its records cannot be read");
+            ClosingReason::Unavailable
+        }
+    }
+}

@@ -1,0 +1,479 @@
+//! An audit record as Vault's audit devices write it: what was asked for, and what became of it. The fields are those of
+//! OpenBao's `AuditRequestEntry` and `AuditResponseEntry`. What no record says is left out.
+
+use super::event::time;
+use conclave_audit::{AuditEntry, PlainRecord};
+use conclave_cluster::model::{Action, LeaseId, OutcomeKind};
+use conclave_seal::Keyring;
+use conclave_types::name::StorePath;
+use serde::Serialize;
+use std::{borrow::Cow, net::SocketAddr};
+
+/// What stands for a text in these entries: whoever has the text finds them by it.
+pub fn hashed(keyring: &Keyring, text: &str) -> String {
+    written(keyring.audit_hash(text.as_bytes()))
+}
+
+fn written(hash: [u8; 32]) -> String {
+    let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("hmac-sha256:{hash}")
+}
+
+/// One line.
+#[derive(Serialize)]
+pub(super) struct Entry<'e> {
+    time: String,
+    #[serde(rename = "type")]
+    kind: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    auth: Option<Auth<'e>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<Request<'e>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    response: Option<Response<'e>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<Cow<'e, str>>,
+}
+
+/// Who asked, or who got a token.
+#[derive(Clone, Default, Serialize)]
+struct Auth<'e> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client_token: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    accessor: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    display_name: Option<&'e str>,
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    policies: &'e [String],
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    token_policies: &'e [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy_results: Option<PolicyResults>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token_type: Option<&'static str>,
+}
+
+#[derive(Clone, Serialize)]
+struct PolicyResults {
+    allowed: bool,
+}
+
+#[derive(Clone, Serialize)]
+struct Request<'e> {
+    id: &'e str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    operation: Option<&'e str>,
+    #[serde(flatten)]
+    mount: Mount<'e>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client_token: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client_token_accessor: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<Namespace>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    path: Option<Cow<'e, str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remote_address: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remote_port: Option<u16>,
+}
+
+/// What answers at the path.
+#[derive(Clone, Default, Serialize)]
+struct Mount<'e> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mount_point: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mount_type: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mount_accessor: Option<&'e str>,
+}
+
+#[derive(Clone, Serialize)]
+struct Namespace {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    path: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Response<'e> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    auth: Option<Auth<'e>>,
+    #[serde(flatten)]
+    mount: Mount<'e>,
+}
+
+/// What was refused for want of a right, as the two lines say it.
+const DENIED: [&str; 2] = [
+    "permission denied",
+    "1 error occurred:\n\t* permission denied\n\n",
+];
+
+/// The lines of a record: what was asked for, and the answer. Of what nobody asked for there is one, and of what cannot be opened
+/// or is not to be believed, with the reason.
+pub(super) fn of_record<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entry<'e>> {
+    let line = |kind| Entry {
+        time: time(entry.time_ms).to_string(),
+        kind,
+        auth: None,
+        request: None,
+        response: None,
+        error: None,
+    };
+    let plain = match (&entry.plain, &entry.doubt) {
+        (Ok(Some(plain)), None) => plain,
+        (Ok(None), _) => return vec![line("response")],
+        (Err(error), _) => {
+            let error = Some(error.into());
+            return vec![Entry {
+                error,
+                ..line("response")
+            }];
+        }
+        (Ok(Some(_)), Some(doubt)) => {
+            let error = Some(format!("not this caller's: {doubt}").into());
+            return vec![Entry {
+                error,
+                ..line("response")
+            }];
+        }
+    };
+    let auth = who(keyring, entry, plain);
+    let request = what(entry, plain, &auth);
+    let [refused, answered] = match entry.outcome {
+        // Nothing lay there: no error to Vault.
+        OutcomeKind::Done | OutcomeKind::NotFound => [None; 2],
+        // Who may log in shows only then.
+        OutcomeKind::Denied if entry.action == Action::Login => [None, Some(DENIED[1])],
+        OutcomeKind::Denied => DENIED.map(Some),
+        OutcomeKind::Refused => [None, Some("refused")],
+        OutcomeKind::Abandoned => [None, Some("abandoned")],
+    };
+    let new_token = new_token(keyring, entry, plain, &auth);
+    // Whoever logs in is from then on the holder of the token.
+    let is_login = entry.action == Action::Login;
+    let answered_to = new_token.clone().filter(|_| is_login);
+    let response = Response {
+        auth: new_token,
+        mount: request.mount.clone(),
+    };
+    vec![
+        Entry {
+            auth: Some(auth.clone()),
+            request: Some(request.clone()),
+            error: refused.map(Cow::from),
+            ..line("request")
+        },
+        Entry {
+            auth: Some(answered_to.unwrap_or(auth)),
+            request: Some(request),
+            response: Some(response),
+            error: answered.map(Cow::from),
+            ..line("response")
+        },
+    ]
+}
+
+/// Who asked. Tokens are named after their holder, and by their accessor.
+fn who<'e>(keyring: &Keyring, entry: &AuditEntry, plain: &'e PlainRecord) -> Auth<'e> {
+    let (kind, name) = plain.principal.split_once(':').unwrap_or(("", &plain.principal));
+    // Whoever logs in has none yet, and may be called as he likes.
+    let has_token = kind == "token" && entry.action != Action::Login;
+    let (display_name, accessor) = match name.rsplit_once('/').filter(|_| has_token) {
+        Some((display_name, accessor)) => (display_name, Some(accessor)),
+        None => (name, None),
+    };
+    let asked = plain.asked.as_ref();
+    let token = asked.and_then(|asked| asked.token.as_deref());
+    let token = token.and_then(|id| u128::from_str_radix(id, 16).ok());
+    let policies = asked.map_or(&[][..], |asked| &asked.policies);
+    Auth {
+        client_token: token.map(|id| written(keyring.audit_hash_of_lease(id.to_be_bytes()))),
+        accessor: accessor.map(|accessor| hashed(keyring, accessor)),
+        display_name: Some(display_name),
+        policies,
+        token_policies: policies,
+        policy_results: (entry.action != Action::Login).then_some(PolicyResults {
+            allowed: entry.outcome != OutcomeKind::Denied,
+        }),
+        token_type: accessor.map(|_| "service"),
+    }
+}
+
+/// The token that somebody got: its record says the accessor.
+fn new_token<'e>(
+    keyring: &Keyring,
+    entry: &AuditEntry,
+    plain: &'e PlainRecord,
+    auth: &Auth<'e>,
+) -> Option<Auth<'e>> {
+    let is_given =
+        matches!(entry.action, Action::Login | Action::Grant) && entry.outcome == OutcomeKind::Done;
+    let accessor = plain.detail.as_deref()?.strip_prefix("token ")?;
+    is_given.then(|| Auth {
+        client_token: entry
+            .lease
+            .map(|LeaseId(id)| written(keyring.audit_hash_of_lease(id))),
+        accessor: Some(hashed(keyring, accessor)),
+        // Another token than the own one is called as somebody likes.
+        display_name: auth.display_name.filter(|_| entry.action == Action::Login),
+        token_type: Some("service"),
+        ..Auth::default()
+    })
+}
+
+/// Where that was another API than Vault's, as its clients ask for the same.
+fn what<'e>(entry: &AuditEntry, plain: &'e PlainRecord, auth: &Auth<'e>) -> Request<'e> {
+    let remote = plain.remote.parse::<SocketAddr>().ok();
+    let asked = plain.asked.as_ref();
+    Request {
+        id: &plain.request_id,
+        operation: match asked {
+            Some(asked) => Some(&asked.operation),
+            None => operation(entry.action),
+        },
+        mount: mount(plain),
+        client_token: auth.client_token.clone(),
+        client_token_accessor: auth.accessor.clone(),
+        namespace: match asked {
+            Some(asked) => Some(Namespace::at(asked.namespace.as_deref())),
+            None => plain.namespace.as_deref().map(Namespace::stored_at),
+        },
+        path: match asked {
+            Some(asked) => Some(asked.path.as_str().into()),
+            None => path(entry.action, plain).map(Cow::from),
+        },
+        remote_address: remote.map(|remote| remote.ip().to_canonical().to_string()),
+        remote_port: remote.map(|remote| remote.port()),
+    }
+}
+
+fn operation(action: Action) -> Option<&'static str> {
+    match action {
+        Action::Get | Action::Info | Action::AuditRead => Some("read"),
+        Action::List => Some("list"),
+        Action::Delete | Action::DeleteVersion => Some("delete"),
+        Action::Put
+        | Action::CreateVersion
+        | Action::Activate
+        | Action::Restore
+        | Action::Move
+        | Action::Configure
+        | Action::Operate
+        | Action::Login
+        | Action::Grant
+        | Action::Redeem
+        | Action::Renew
+        | Action::Refill
+        | Action::Revoke => Some("update"),
+        // The cluster does it by itself.
+        Action::Reseal | Action::Prune => None,
+    }
+}
+
+/// By which path Vault's clients find the secret, whichever API it was asked for by: there is one for those of `secret/`.
+fn path(action: Action, plain: &PlainRecord) -> Option<String> {
+    let name = plain.name.as_ref().filter(|_| is_setecs(plain))?;
+    let part = match action {
+        Action::Get
+        | Action::Put
+        | Action::CreateVersion
+        | Action::Activate
+        | Action::DeleteVersion
+        | Action::Restore => "data",
+        _ => "metadata",
+    };
+    Some(format!("{SECRET}{part}/{name}"))
+}
+
+const SECRET: &str = "secret/";
+/// What is at the same path in each namespace, and cannot move.
+const FIXED: [(&str, &str); 4] = [
+    ("auth/token/", "token"),
+    ("cubbyhole/", "cubbyhole"),
+    ("identity/", "identity"),
+    ("sys/", "system"),
+];
+
+fn mount(plain: &PlainRecord) -> Mount<'_> {
+    let asked = plain.asked.as_ref();
+    let fixed = asked.and_then(|asked| {
+        // It may be about all that is there.
+        let path = format!("{}/", asked.path);
+        FIXED.iter().find(|(mount, _)| path.starts_with(mount))
+    });
+    // Unless it is mounted elsewhere.
+    let is_secret = is_setecs(plain) && asked.is_none_or(|asked| asked.path.starts_with(SECRET));
+    let known = fixed.copied().or(is_secret.then_some((SECRET, "kv")));
+    if let Some((path, kind)) = known {
+        return Mount {
+            mount_point: Some(path),
+            mount_type: Some(kind),
+            mount_accessor: None,
+        };
+    }
+    // A mount's store has the name of its accessor, which begins with what it is.
+    let accessor = plain.store.as_deref().filter(|store| store.starts_with("kv_"));
+    Mount {
+        mount_point: None,
+        mount_type: accessor.map(|_| "kv"),
+        mount_accessor: accessor,
+    }
+}
+
+fn is_setecs(plain: &PlainRecord) -> bool {
+    plain
+        .store_path()
+        .is_some_and(|store| store == StorePath::setec())
+}
+
+impl Namespace {
+    /// `None`: the root.
+    fn at(path: Option<&str>) -> Self {
+        Self {
+            id: path.is_none().then_some("root"),
+            path: path.map(|path| format!("{path}/")),
+        }
+    }
+
+    /// The one whose secrets are stored there: at `team/app~`, and then its random id.
+    fn stored_at(home: &str) -> Self {
+        Self::at(home.split_once('~').map(|(path, _)| path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_cluster::model::AuditKey;
+    use serde_json::{Value, json};
+
+    /// What is written of a record with these fields.
+    fn written_of(keyring: &Keyring, action: Action, outcome: OutcomeKind, fields: Value) -> Vec<Value> {
+        let mut plain = json!({
+            "api": "vault", "format": 2, "node": "n1", "principal": "token:ci/acc1", "remote": "[::ffff:192.0.2.7]:4711",
+            "request_id": "r-1",
+        });
+        let fields = fields.as_object().expect("an object").clone();
+        plain.as_object_mut().expect("an object").extend(fields);
+        let entry = AuditEntry {
+            key: AuditKey {
+                index: 1,
+                position: 0,
+                step: 0,
+            },
+            time_ms: 1_500,
+            action,
+            outcome,
+            version: None,
+            lease: Some(LeaseId(keyring.lease_id(b"s.new"))),
+            node_id: 1,
+            attempts: 1,
+            plain: Ok(Some(serde_json::from_value(plain).expect("a record"))),
+            doubt: None,
+        };
+        let lines = of_record(keyring, &entry);
+        let lines = lines.iter().map(|line| serde_json::to_value(line).expect("JSON"));
+        lines.collect()
+    }
+
+    fn asked(path: &str, by: &Keyring) -> Value {
+        let token = u128::from_be_bytes(by.lease_id(b"s.own"));
+        let token = format!("{token:032x}");
+        json!({ "asked": { "operation": "update", "path": path, "policies": ["root"], "token": token } })
+    }
+
+    #[test]
+    fn a_request_and_its_answer_say_who_asked_for_what() {
+        let keyring = Keyring::generate();
+        let asked = asked("sys/policies/acl/app", &keyring);
+        let lines = written_of(&keyring, Action::Put, OutcomeKind::Done, asked);
+        let (token, accessor) = (hashed(&keyring, "s.own"), hashed(&keyring, "acc1"));
+        let auth = json!({
+            "client_token": token, "accessor": accessor, "display_name": "ci", "policies": ["root"],
+            "token_policies": ["root"], "policy_results": {"allowed": true}, "token_type": "service",
+        });
+        let mount = json!({ "mount_point": "sys/", "mount_type": "system" });
+        let request = json!({
+            "id": "r-1", "operation": "update", "mount_point": "sys/", "mount_type": "system", "client_token": token,
+            "client_token_accessor": accessor, "namespace": {"id": "root"}, "path": "sys/policies/acl/app",
+            "remote_address": "192.0.2.7", "remote_port": 4711,
+        });
+        let time = "1970-01-01T00:00:01.5Z";
+        assert_eq!(
+            lines,
+            [
+                json!({ "time": time, "type": "request", "auth": auth, "request": request }),
+                json!({ "time": time, "type": "response", "auth": auth, "request": request, "response": mount }),
+            ]
+        );
+    }
+
+    /// Who asks for one stays who he is; who logs in becomes its holder.
+    #[test]
+    fn whoever_gets_a_token_is_found_by_it() {
+        let keyring = Keyring::generate();
+        for (action, of_asker) in [(Action::Grant, "s.own"), (Action::Login, "s.new")] {
+            let mut fields = asked("auth/token/create", &keyring);
+            fields["detail"] = "token acc2".into();
+            if action == Action::Login {
+                fields["asked"] = json!({ "operation": "update", "path": "auth/userpass/login/ci" });
+                fields["principal"] = "token:ci".into();
+            }
+            let lines = written_of(&keyring, action, OutcomeKind::Done, fields.clone());
+            let [request, response] = &lines[..] else {
+                panic!("{lines:?}")
+            };
+            let given = &response["response"]["auth"];
+            assert_eq!(
+                (&given["client_token"], &given["accessor"]),
+                (
+                    &json!(hashed(&keyring, "s.new")),
+                    &json!(hashed(&keyring, "acc2"))
+                )
+            );
+            assert_eq!(response["auth"]["client_token"], hashed(&keyring, of_asker));
+            assert_eq!(response["auth"]["display_name"], "ci");
+            assert!(request["response"].is_null(), "{request}");
+            let refused = written_of(&keyring, action, OutcomeKind::Denied, fields);
+            assert!(refused[1]["response"]["auth"].is_null(), "{refused:?}");
+            assert_eq!(refused[1]["error"], DENIED[1]);
+        }
+    }
+
+    #[test]
+    fn secrets_are_named_as_vaults_clients_name_them() {
+        let keyring = Keyring::generate();
+        let of_setec = json!({ "api": "setec", "name": "app/a", "namespace": "", "store": "secret" });
+        for (action, fields, path, mount) in [
+            (
+                Action::Get,
+                of_setec.clone(),
+                json!("secret/data/app/a"),
+                json!("secret/"),
+            ),
+            (
+                Action::Delete,
+                of_setec,
+                json!("secret/metadata/app/a"),
+                json!("secret/"),
+            ),
+            (
+                Action::Get,
+                json!({ "name": "a", "namespace": "team~1", "store": "kv_1" }),
+                Value::Null,
+                Value::Null,
+            ),
+        ] {
+            let lines = written_of(&keyring, action, OutcomeKind::NotFound, fields);
+            let request = &lines[0]["request"];
+            assert_eq!((&request["path"], &request["mount_point"]), (&path, &mount));
+            assert_eq!(request["mount_type"], "kv");
+            assert!(lines[1]["error"].is_null(), "{lines:?}");
+        }
+    }
+}

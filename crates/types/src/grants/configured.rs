@@ -1,0 +1,466 @@
+//! Grants from the configuration: principals and their rules, replaced as a whole on reload.
+//!
+//! A table that cannot be read leaves the old one in force, and the error is shown, so that a node
+//! that was left behind is seen; the digest tells whether two nodes have the same table. So does one that
+//! would lock everybody out (`lockout`).
+
+use super::{Action, Grants, Principal, WrittenGrant, capability::KEYS, lockout};
+use crate::name::{Tags, misleading_character};
+use conclave_files::Fault;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, RwLock},
+};
+use toml::de::{DeTable, DeValue};
+
+/// Principals (`type:name`) and their rules, as written: in TOML
+/// `"email:alice@example.org" = [{ action = ["get"], secret = ["dev/*"] }]`, in JSON alike.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct GrantsTable(pub BTreeMap<String, Vec<WrittenGrant>>);
+
+/// The grants in force. Reading is cheap and never waits for a reload.
+pub struct ConfiguredGrants {
+    state: RwLock<State>,
+}
+
+/// What is in force, for status and metric.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GrantsStatus {
+    /// SHA-256, in hex, of the canonical form (RFC 8785) of the table in force.
+    pub digest: String,
+    /// Why the last reload failed, if it did.
+    pub load_error: Option<String>,
+    /// Which rights over the cluster nobody has any more, if somebody had them before a reload.
+    pub warning: Option<String>,
+}
+
+/// Why a table cannot be used.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{reason}")]
+pub struct UnusableTable {
+    /// The key that it is about. A message that is logged names its line instead: who has which rights is nobody's
+    /// business who reads logs, and a key that is no principal may be a secret's name in the wrong place.
+    key: String,
+    reason: String,
+}
+
+struct State {
+    grants: BTreeMap<Principal, Arc<Grants>>,
+    /// Whether any table was ever in force.
+    has_read: bool,
+    /// Rights over the cluster that nobody has since a reload.
+    lost: Vec<Action>,
+    status: GrantsStatus,
+}
+
+impl GrantsTable {
+    /// The most bytes of a file of grants.
+    pub const FILE_LIMIT_BYTES: usize = 4 * 1024 * 1024;
+
+    /// Reads and checks TOML. The error names the line and quotes nothing of it, for it is logged, and a line
+    /// names secrets.
+    pub fn from_toml(text: &str) -> Result<Self, Fault> {
+        let table: Self = toml::from_str(text).map_err(|error| {
+            let before = error.span().map_or(0, |span| span.start);
+            Fault::at(line_at(text, before), parse_error(error.message()))
+        })?;
+        match table.check() {
+            Ok(()) => Ok(table),
+            Err(unusable) => Err(Fault {
+                line: unusable.line_in_toml(text, &[]),
+                reason: unusable.reason,
+            }),
+        }
+    }
+
+    /// Reads and checks JSON. The error names the line and quotes nothing of it.
+    pub fn from_json(text: &str) -> Result<Self, Fault> {
+        let table: Self = serde_json::from_str(text).map_err(|error| {
+            // It says the line at its end, where people look for it less.
+            let message = parse_error(&error.to_string());
+            let reason = message.split(" at line ").next().unwrap_or_default();
+            Fault::at(error.line().max(1), reason)
+        })?;
+        match table.check() {
+            Ok(()) => Ok(table),
+            Err(unusable) => Err(Fault {
+                line: line_in_json(&unusable.key, text),
+                reason: unusable.reason,
+            }),
+        }
+    }
+
+    /// Checks every rule.
+    pub fn check(&self) -> Result<(), UnusableTable> {
+        self.resolve().map(drop)
+    }
+
+    /// Whether anybody may do anything, and whether anybody may operate the cluster. Of a table that was checked.
+    pub(crate) fn gives_rights(&self) -> (bool, bool) {
+        let grants = self.resolve().unwrap_or_default();
+        let gives = |right: fn(&Grants) -> bool| grants.values().any(|grants| right(grants));
+        (
+            gives(|grants| !grants.is_empty()),
+            gives(|grants| grants.allows_cluster(Action::Operate)),
+        )
+    }
+
+    /// Names that are not what they look like, by their lines in the text that the table was read from. Somebody may
+    /// mean them. They are not repeated, for what is found is logged.
+    pub(crate) fn misleading_names(&self, text: &str) -> Vec<Fault> {
+        let fault = |key: &String| {
+            let (_, name) = key.split_once(':')?;
+            let character = u32::from(misleading_character(name)?);
+            Some(Fault {
+                line: line_in_toml(key, text, &[]).or_else(|| line_in_json(key, text)),
+                reason: format!(
+                    "a name is not what it looks like, for it has U+{character:04X}: whoever is called what one reads \
+                     there has none of these rights"
+                ),
+            })
+        };
+        self.0.keys().filter_map(fault).collect()
+    }
+
+    fn resolve(&self) -> Result<BTreeMap<Principal, Arc<Grants>>, UnusableTable> {
+        let resolved = self.0.iter().map(|(key, rules)| {
+            let unusable = |reason: String| UnusableTable {
+                key: key.clone(),
+                reason,
+            };
+            let principal = key
+                .parse()
+                .map_err(|error| unusable(format!("a key is not a principal: {error}")))?;
+            let grants = Grants::from_written(rules).map_err(|error| unusable(error.to_string()))?;
+            Ok((principal, Arc::new(grants)))
+        });
+        resolved.collect()
+    }
+
+    fn digest(&self) -> String {
+        let canonical =
+            serde_json_canonicalizer::to_vec(self).expect("a table of strings always has a canonical form");
+        Sha256::digest(canonical)
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect()
+    }
+}
+
+impl UnusableTable {
+    /// The 1-based line in the text that the table was read from, where it lies below these keys.
+    pub(crate) fn line_in_toml(&self, text: &str, below: &[&str]) -> Option<usize> {
+        line_in_toml(&self.key, text, below)
+    }
+}
+
+fn line_in_toml(key: &str, text: &str, below: &[&str]) -> Option<usize> {
+    let document = DeTable::parse(text).ok()?;
+    let mut table = document.get_ref();
+    for name in below {
+        let (_, value) = table.iter().find(|(key, _)| key.get_ref() == name)?;
+        let DeValue::Table(inner) = value.get_ref() else {
+            return None;
+        };
+        table = inner;
+    }
+    let (key, _) = table.iter().find(|(known, _)| *known.get_ref() == key)?;
+    Some(line_at(text, key.span().start))
+}
+
+fn line_in_json(key: &str, text: &str) -> Option<usize> {
+    let key = serde_json::to_string(key).ok()?;
+    let mut found = text.match_indices(&key);
+    let (position, _) = found.find(|(position, _)| {
+        let behind = &text[position + key.len()..];
+        behind.trim_start().starts_with(':')
+    })?;
+    Some(line_at(text, position))
+}
+
+fn line_at(text: &str, offset: usize) -> usize {
+    1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
+}
+
+impl ConfiguredGrants {
+    /// The first table. One that is not valid leaves every principal without rights, and says so.
+    pub fn new(table: Result<GrantsTable, String>) -> Self {
+        let empty = GrantsTable::default();
+        let state = State {
+            grants: BTreeMap::new(),
+            has_read: false,
+            lost: Vec::new(),
+            status: GrantsStatus {
+                digest: empty.digest(),
+                load_error: None,
+                warning: None,
+            },
+        };
+        let configured = Self {
+            state: RwLock::new(state),
+        };
+        configured.reload(table);
+        configured
+    }
+
+    /// Puts another table in force, or keeps the old one and remembers why.
+    pub fn reload(&self, table: Result<GrantsTable, String>) -> GrantsStatus {
+        let resolved = table.and_then(|table| {
+            let grants = table.resolve().map_err(|unusable| unusable.to_string())?;
+            Ok((grants, table.digest()))
+        });
+        let mut state = self
+            .state
+            .write()
+            .unwrap_or_else(|poisoned| poisoned.into_inner());
+        let allowed = resolved.and_then(|(grants, digest)| {
+            lockout::check(&state.grants, &grants)?;
+            Ok((grants, digest))
+        });
+        match allowed {
+            Ok((grants, digest)) => {
+                let lost = lockout::lost(&state.grants, &state.lost, &grants);
+                let status = GrantsStatus {
+                    digest,
+                    load_error: None,
+                    warning: lockout::warning(&lost),
+                };
+                *state = State {
+                    grants,
+                    has_read: true,
+                    lost,
+                    status,
+                }
+            }
+            Err(reason) => state.status.load_error = Some(reason),
+        }
+        state.status.clone()
+    }
+
+    /// Whether no table could be read yet, so that nobody has rights.
+    pub fn are_missing(&self) -> bool {
+        let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
+        !state.has_read
+    }
+
+    /// A principal's grants; nobody who is not in the table has any.
+    pub fn of(&self, principal: &Principal) -> Arc<Grants> {
+        let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
+        state.grants.get(principal).cloned().unwrap_or_default()
+    }
+
+    /// What is granted to a machine or a key, and to its tags.
+    pub fn of_tagged(&self, principal: &Principal, tags: &Tags) -> Arc<Grants> {
+        let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let own = state.grants.get(principal);
+        let of_tags = tags.iter().map(|tag| state.grants.get(&Principal::tagged(tag)));
+        let several: Vec<_> = of_tags.flatten().chain(own).collect();
+        match &several[..] {
+            [] => Arc::default(),
+            // Most have one tag, and nothing of their own.
+            [one] => Arc::clone(one),
+            several => Arc::new(Grants::together(several.iter().map(|grants| &***grants))),
+        }
+    }
+
+    /// Every principal with its grants.
+    pub(crate) fn all(&self) -> BTreeMap<Principal, Arc<Grants>> {
+        let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
+        state.grants.clone()
+    }
+
+    /// What is in force.
+    pub fn status(&self) -> GrantsStatus {
+        self.state
+            .read()
+            .unwrap_or_else(|poisoned| poisoned.into_inner())
+            .status
+            .clone()
+    }
+}
+
+/// A parser's message in a form that can be logged. An unknown key is named only if it resembles a known one: any other
+/// could be a secret's name in the wrong place.
+fn parse_error(message: &str) -> String {
+    const TYPO_BYTES_MAX: usize = 12;
+    const COMMON_PREFIX_BYTES: usize = 3;
+    let Some(rest) = message.strip_prefix("unknown field `") else {
+        return without_quoted(message);
+    };
+    let key = rest.split('`').next().unwrap_or_default();
+    let resembles = |known: &&str| {
+        key.to_ascii_lowercase()
+            .starts_with(&known[..COMMON_PREFIX_BYTES])
+    };
+    let is_typo = key.len() <= TYPO_BYTES_MAX
+        && key.bytes().all(|byte| byte.is_ascii_alphabetic())
+        && KEYS.iter().any(resembles);
+    let named = if is_typo {
+        format!(" `{key}`")
+    } else {
+        String::new()
+    };
+    format!("unknown field{named}; a rule has the keys {}", KEYS.join(", "))
+}
+
+/// A parser's message without what it quotes of the text: all from the first to the last quotation
+/// mark.
+pub fn without_quoted(message: &str) -> String {
+    let is_mark = |c: char| matches!(c, '"' | '`' | '\'');
+    match (message.find(is_mark), message.rfind(is_mark)) {
+        (Some(first), Some(last)) => format!("{}…{}", &message[..first], &message[last + 1..]),
+        _ => message.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::name::FullName;
+
+    const TABLE: &str = r#"
+        "email:alice@example.org" = [{ action = ["get"], secret = ["dev/*"] }]
+        "cn:auditor" = [{ action = ["audit"] }]
+    "#;
+
+    fn alice() -> Principal {
+        "email:alice@example.org".parse().unwrap()
+    }
+
+    fn read(text: &str) -> Result<GrantsTable, String> {
+        GrantsTable::from_toml(text).map_err(|fault| fault.to_string())
+    }
+
+    #[test]
+    fn a_broken_table_keeps_the_old_one_and_is_seen() {
+        let configured = ConfiguredGrants::new(Err("missing".to_owned()));
+        assert!(configured.are_missing());
+        configured.reload(read(TABLE));
+        assert!(!configured.are_missing());
+        let digest = configured.status().digest;
+        let name = FullName::setec("dev/x").unwrap();
+        assert!(configured.of(&alice()).allows(Action::Get, &name));
+        for broken in [
+            "\"alice\" = []",
+            "\"cn:x\" = [{ action = [\"fetch\"] }]",
+            "\"cn:x\" = [{ secrets = [] }]",
+            "=",
+            // Nobody would have any right.
+            "",
+        ] {
+            let status = configured.reload(read(broken));
+            assert!(status.load_error.is_some(), "{broken}");
+            assert_eq!(status.digest, digest);
+            assert!(configured.of(&alice()).allows(Action::Get, &name));
+        }
+        let status = configured.reload(read("\"cn:auditor\" = [{ action = [\"audit\"] }]"));
+        assert_eq!(status.load_error, None);
+        assert_ne!(status.digest, digest);
+        assert!(configured.of(&alice()).is_empty());
+    }
+
+    #[test]
+    fn a_tag_gives_whoever_has_it_what_it_is_granted() {
+        let configured = ConfiguredGrants::new(read(
+            r#"
+            "tag:ci" = [{ action = ["get"], secret = ["ci/*"] }]
+            "tag:web" = [{ action = ["get"], secret = ["web/*"] }]
+            "device:one" = [{ action = ["info"], secret = ["*"] }]
+            "#,
+        ));
+        assert_eq!(configured.status().load_error, None);
+        let may = |device: &str, tags: &[&str]| {
+            let tags = Tags::new(tags.iter().map(|tag| tag.parse().unwrap())).unwrap();
+            let grants = configured.of_tagged(&device.parse().unwrap(), &tags);
+            [
+                (Action::Get, "ci/x"),
+                (Action::Get, "web/x"),
+                (Action::Info, "ci/x"),
+            ]
+            .map(|(action, name)| grants.allows(action, &FullName::setec(name).unwrap()))
+        };
+        assert_eq!(may("device:two", &[]), [false; 3]);
+        assert_eq!(may("device:two", &["tag:ci"]), [true, false, false]);
+        assert_eq!(may("device:one", &["tag:db"]), [false, false, true]);
+        assert_eq!(may("device:one", &["tag:ci", "tag:web"]), [true; 3]);
+        assert!(read("\"tag:7\" = []").is_err(), "nobody has such a tag");
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_nothing_that_stands_there() {
+        for (broken, named) in [
+            (
+                "\n\"cn:a\" = [{ action = [\"get\"], secret = [\"marked/*\" }]\n",
+                "line 2: ",
+            ),
+            (
+                "\"cn:a\" = []\n\"cn:b\" = [{ action = [\"get\"], secret = \"marked\" }]",
+                "line 2: invalid type",
+            ),
+            (
+                "\"cn:a\" = [{ action = [\"get\"], marked = [\"*\"] }]",
+                "line 1: unknown field",
+            ),
+            (
+                "# \"cn:marked\"\n\n\"cn:marked\" = [{ action = [\"marked\"] }]",
+                "line 3: unknown action",
+            ),
+            (
+                "dev = []\n\"marked\" = [{ action = [\"get\"] }]",
+                "line 2: a key is not a principal",
+            ),
+            ("\"cn:a\" = [\"ma\\\"rked\"]", "line 1: invalid type"),
+        ] {
+            let error = read(broken).unwrap_err();
+            assert!(error.starts_with(named), "{broken}: {error}");
+            assert!(
+                !error.contains("marked") && !error.contains("rked\""),
+                "{broken}: {error}"
+            );
+        }
+        for (broken, named) in [
+            ("{\n\"cn:a\": [{\"secret\": \"marked\"}]}", "line 2: invalid type"),
+            ("{\"cn:a\": [{\"marked\": 1}]}", "line 1: unknown field"),
+            ("{\"cn:a\": [\"marked]}", "line 1: "),
+            ("", "line 1: EOF"),
+            (
+                "{\"cn:a\": [{\"action\": [\"get\"], \"secret\": [\"cn:marked\"]}],\n\"cn:marked\" : [{\"action\": [\"x\"]}]}",
+                "line 2: unknown action",
+            ),
+        ] {
+            let error = GrantsTable::from_json(broken).unwrap_err().to_string();
+            assert!(
+                error.starts_with(named) && !error.contains("marked"),
+                "{broken}: {error}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_name_that_is_not_what_it_looks_like_is_told_by_its_line() {
+        let toml = "\"cn:operator\" = []\n\"cn:oper\u{200b}ator\" = []\n\"email:\\u043Ep@x\" = []\n";
+        let json = "{\"cn:operator\": [],\n\"cn:oper\u{200b}ator\": []}";
+        for (table, text, lines) in [
+            (GrantsTable::from_toml(toml), toml, &[2, 3][..]),
+            (GrantsTable::from_json(json), json, &[2]),
+        ] {
+            let found = table.unwrap().misleading_names(text);
+            let told: Vec<_> = found.iter().filter_map(|fault| fault.line).collect();
+            assert_eq!(told, lines, "{found:?}");
+            assert!(found[0].reason.contains("U+200B"), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn the_digest_is_of_the_canonical_form() {
+        let json = r#"{"cn:auditor":[{"action":["audit"]}],
+            "email:alice@example.org":[{"secret":["dev/*"],"action":["get"]}]}"#;
+        assert_eq!(
+            GrantsTable::from_toml(TABLE).unwrap().digest(),
+            GrantsTable::from_json(json).unwrap().digest()
+        );
+    }
+}

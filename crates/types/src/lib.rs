@@ -1,0 +1,12 @@
+//! Basic types that clients and nodes share: secret names, plaintext values, grants, and small containers.
+//!
+//! May depend on `conclave-files` only.
+
+pub mod cache;
+pub mod credential;
+pub mod go_json;
+pub mod grants;
+pub mod name;
+pub mod object;
+pub mod plaintext;
+pub mod random;

@@ -1,0 +1,336 @@
+//! Where a request goes: its namespace, which header and path name together, and what is mounted there. The table of routes
+//! knows the path by what answers at the mount, wherever that lies: `team/kv/data/a` as `/kv2/data/a`.
+
+use super::{audit_path, errors::Refusal, paths, policy::Operation};
+use axum::{
+    Extension, Router,
+    body::Body,
+    extract::{FromRequestParts, Request},
+    response::{IntoResponse, Response},
+};
+use conclave_api::Edge;
+use conclave_cluster::{apply::FETCH, command::Precondition, model::LeaseId};
+use conclave_identity::By;
+use conclave_proto::audit_entry::AskedPath;
+use conclave_service::{
+    mounts::{Engine, Found, Mounted, Namespace},
+    operations::OperationError,
+};
+use conclave_types::name::{NamespacePath, StorePath};
+use hyper::{
+    HeaderMap, Method, StatusCode, Uri,
+    http::{Extensions, request::Parts, uri::PathAndQuery},
+};
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+use tokio::time::Instant;
+use tower::Service;
+
+/// Where a request goes, for its handler.
+#[derive(Clone)]
+pub(crate) struct Address {
+    /// In which namespace.
+    pub(crate) namespace: Namespace,
+    /// To which of its mounts.
+    pub(crate) mounted: Arc<Mounted>,
+    /// The path within the namespace, as policies see it: `kv/data/a`.
+    pub(crate) path: Arc<str>,
+}
+
+impl Address {
+    /// That of a request whose path led there. `None`: nothing is mounted there.
+    pub(super) fn of(way: &Way) -> Option<Self> {
+        Some(Self {
+            namespace: way.namespace.clone(),
+            mounted: way.mounted.clone()?,
+            path: way.path.clone(),
+        })
+    }
+
+    /// Under which all is stored that lies in the namespace.
+    pub(crate) fn home(&self) -> &NamespacePath {
+        &self.namespace.home
+    }
+
+    /// Where the mount's secrets lie.
+    pub(crate) fn store(&self) -> StorePath {
+        self.mounted.store()
+    }
+
+    /// The mount's path within the namespace, which ends in a slash.
+    pub(crate) fn mount_path(&self) -> &str {
+        &self.mounted.path
+    }
+
+    /// The path within the mount: `data/a`.
+    pub(crate) fn rest(&self) -> &str {
+        self.path.get(self.mounted.path.len()..).unwrap_or_default()
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Address {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let address = Self::of(Way::of(&parts.extensions));
+        Ok(address.expect("where nothing is mounted no route is found"))
+    }
+}
+
+/// What a request's path led to. It rides in the request's extensions.
+pub(super) struct Way {
+    pub(super) namespace: Namespace,
+    /// Those in which that lies, the root first.
+    pub(super) above: Vec<Namespace>,
+    /// The path within the namespace.
+    pub(super) path: Arc<str>,
+    /// `None`: nothing answers there.
+    pub(super) mounted: Option<Arc<Mounted>>,
+    /// That it still leads there.
+    pub(super) by: Vec<Precondition>,
+    /// It was seen that it does not.
+    leads_elsewhere: AtomicBool,
+}
+
+impl Way {
+    /// That of a request with these extensions.
+    pub(super) fn of(extensions: &Extensions) -> &Arc<Self> {
+        let way = extensions.get();
+        way.expect("a request is addressed before it comes to the table of routes")
+    }
+
+    async fn find(edge: &Edge, headers: &HeaderMap, encoded: &str) -> Result<Self, Refusal> {
+        let within = headers.get(NAMESPACE).map(|value| value.as_bytes());
+        let within = str::from_utf8(within.unwrap_or_default()).map_err(|_| Refusal::NoSuchNamespace)?;
+        Self::leading(edge, within, &paths::decoded(encoded)?).await
+    }
+
+    /// That to a path within a namespace.
+    pub(super) async fn leading(edge: &Edge, within: &str, path: &str) -> Result<Self, Refusal> {
+        let found = edge.mounts.find(within, path, edge.deadline()).await?;
+        let found = found.ok_or(Refusal::NoSuchNamespace)?;
+        Ok(Self {
+            by: conditions(edge, found.by),
+            namespace: found.namespace,
+            above: found.above,
+            path: found.path.into(),
+            mounted: found.mounted,
+            leads_elsewhere: AtomicBool::new(false),
+        })
+    }
+
+    /// Looks again what this node has applied. Answers by what it still leads to the same.
+    pub(super) async fn look_again(
+        &self,
+        edge: &Edge,
+        by: By,
+        deadline: Instant,
+    ) -> Result<Vec<Precondition>, OperationError> {
+        let within = self.namespace.path.as_str();
+        let found = edge.mounts.look(within, &self.path, by, deadline).await?;
+        let leads_to = |mounted: &Option<Arc<Mounted>>| {
+            let mount = mounted.as_ref().map(|mounted| &mounted.mount);
+            mount.map(|mount| (mount.accessor.clone(), mount.engine))
+        };
+        let is_same = |found: &Found<'_>| {
+            found.namespace.home == self.namespace.home && leads_to(&found.mounted) == leads_to(&self.mounted)
+        };
+        match found.filter(is_same) {
+            Some(found) => Ok(conditions(edge, found.by)),
+            // Whoever asks again goes where it leads now.
+            None => {
+                self.leads_elsewhere.store(true, Ordering::Release);
+                Err(OperationError::JudgedAnew)
+            }
+        }
+    }
+
+    /// What answers there, as the table has it.
+    pub(super) fn engine(&self) -> Option<&'static str> {
+        self.mounted.as_ref().map(|mounted| prefix(mounted.mount.engine))
+    }
+
+    /// The path within the mount. `None`: nothing is mounted there.
+    pub(super) fn rest(&self) -> Option<&str> {
+        let mounted = self.mounted.as_ref()?;
+        Some(self.path.get(mounted.path.len()..).unwrap_or_default())
+    }
+
+    /// What a request for it asked, as its records say it: by a token with these policies, and by which lease, if it is one.
+    pub(super) fn asked(
+        &self,
+        operation: Operation,
+        policies: &[String],
+        token: Option<LeaseId>,
+    ) -> Arc<AskedPath> {
+        let namespace = Some(self.namespace.path.as_str()).filter(|path| !path.is_empty());
+        Arc::new(AskedPath {
+            namespace: namespace.map(str::to_owned),
+            operation: operation.as_str().to_owned(),
+            path: audit_path::redacted(&self.path),
+            policies: some(policies),
+            token: token.map(|token| token.to_string()),
+        })
+    }
+
+    /// Why nothing answers there. The path is the caller's own.
+    pub(super) fn leads_nowhere(&self) -> Refusal {
+        match &self.mounted {
+            Some(mounted) => match mounted.mount.check_supported() {
+                Ok(()) => Refusal::UnsupportedPath,
+                Err(error) => error.into(),
+            },
+            None => Refusal::NoRoute(self.path.to_string()),
+        }
+    }
+
+    /// Applies the mount's `trim_request_trailing_slashes`. This precedes routing and authorization, so both see one path.
+    fn trim_trailing_slash(&mut self) {
+        let mounted = self.mounted.as_ref();
+        if mounted.is_some_and(|mounted| mounted.mount.config.trim_request_trailing_slashes) {
+            self.path = self.path.trim_end_matches('/').into();
+        }
+    }
+
+    /// The path by which the table knows it.
+    fn route(&self) -> String {
+        match (self.engine(), self.rest()) {
+            (Some(engine), Some(rest)) => format!("/{engine}/{}", paths::encoded(rest)),
+            // No route is called so.
+            _ => "/".to_owned(),
+        }
+    }
+}
+
+/// What commands can be told to look at. While a cluster is upgraded, or was just made, they can be told nothing; nor can
+/// anything be mounted or taken away then.
+fn conditions(edge: &Edge, by: Vec<Precondition>) -> Vec<Precondition> {
+    if edge.cluster.view().meta().rules_version < FETCH {
+        return Vec::new();
+    }
+    by
+}
+
+const NAMESPACE: &str = "x-vault-namespace";
+
+/// Under which the table has what an engine answers.
+pub(super) fn prefix(engine: Engine) -> &'static str {
+    match engine {
+        Engine::KvV1 => "kv1",
+        Engine::KvV2 => "kv2",
+        Engine::Cubbyhole => "cubbyhole",
+        Engine::Identity => "identity",
+        Engine::System => "sys",
+        Engine::Token => "token",
+        Engine::Userpass => "userpass",
+        Engine::Approle => "approle",
+        Engine::Jwt | Engine::Oidc => "jwt",
+        Engine::Kubernetes => "kubernetes",
+        Engine::Cert => "cert",
+        // The table has no routes there.
+        Engine::Unsupported => "unsupported",
+    }
+}
+
+/// As many names as a record has room for: it is kept for long, and each request has one.
+fn some(policies: &[String]) -> Vec<String> {
+    let mut room_bytes = 512_usize;
+    let fits = |policy: &&String| {
+        let left = room_bytes.checked_sub(policy.len());
+        left.inspect(|left| room_bytes = *left).is_some()
+    };
+    policies.iter().take_while(fits).cloned().collect()
+}
+
+/// Answers what no route leads to.
+pub(super) async fn nowhere(Extension(way): Extension<Arc<Way>>) -> Refusal {
+    way.leads_nowhere()
+}
+
+/// Has a request answered where it goes. Where that is somewhere else by the time that it is to be done, nothing was done:
+/// then what has no body begins anew, and others are told to.
+pub(super) async fn answer(edge: &Edge, table: Router, request: Request) -> Response {
+    if let Some(elsewhere) = paths::elsewhere(request.uri()) {
+        return elsewhere.into_response();
+    }
+    let has_no_body = matches!(*request.method(), Method::GET | Method::DELETE);
+    let (parts, body) = request.into_parts();
+    let again = has_no_body.then(|| parts.clone());
+    let request = Request::from_parts(parts, body);
+    match (answer_once(edge, table.clone(), request).await, again) {
+        (Answered::Elsewhere(_), Some(parts)) => {
+            let request = Request::from_parts(parts, Body::empty());
+            answer_once(edge, table, request).await.into_response()
+        }
+        (answered, _) => answered.into_response(),
+    }
+}
+
+/// An answer, and whether its request went where its path does not lead any more.
+enum Answered {
+    There(Response),
+    Elsewhere(Response),
+}
+
+impl IntoResponse for Answered {
+    fn into_response(self) -> Response {
+        match self {
+            Self::There(response) | Self::Elsewhere(response) => response,
+        }
+    }
+}
+
+async fn answer_once(edge: &Edge, mut table: Router, mut request: Request) -> Answered {
+    let addressed = async {
+        let mut way = Way::find(edge, request.headers(), request.uri().path()).await?;
+        if matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH) {
+            way.trim_trailing_slash();
+        }
+        let way = Arc::new(way);
+        *request.uri_mut() = with_path(request.uri(), &way.route())?;
+        request.extensions_mut().insert(way.clone());
+        Ok::<_, Refusal>((way, request))
+    };
+    let (way, request) = match addressed.await {
+        Ok(addressed) => addressed,
+        Err(refusal) => return Answered::There(refusal.into_response()),
+    };
+    let response = table.call(request).await.unwrap_or_else(|never| match never {});
+    let is_refused = response.status() == StatusCode::SERVICE_UNAVAILABLE;
+    if is_refused && way.leads_elsewhere.load(Ordering::Acquire) {
+        Answered::Elsewhere(response)
+    } else {
+        Answered::There(response)
+    }
+}
+
+/// The same address with another path, which is encoded.
+fn with_path(uri: &Uri, path: &str) -> Result<Uri, Refusal> {
+    let path_and_query = match uri.query() {
+        Some(query) => format!("{path}?{query}"),
+        None => path.to_owned(),
+    };
+    let mut parts = uri.clone().into_parts();
+    let too_long = |_| Refusal::field("path", "it is too long");
+    parts.path_and_query = Some(PathAndQuery::try_from(path_and_query).map_err(too_long)?);
+    Ok(Uri::from_parts(parts).expect("only the path is another"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_have_the_policies_that_fit() {
+        let named =
+            |bytes: &[usize]| -> Vec<String> { bytes.iter().map(|bytes| "p".repeat(*bytes)).collect() };
+        assert_eq!(some(&named(&[4, 7])), named(&[4, 7]));
+        assert_eq!(some(&named(&[512, 1])), named(&[512]));
+        assert_eq!(some(&named(&[300, 300, 1])), named(&[300]));
+    }
+}

@@ -1,0 +1,172 @@
+//! In which namespace a token or a lease lies: what names one ends in that namespace's id, unless it is the root. So requests
+//! about them are done there, whichever namespace they ask, and rights are judged there, as OpenBao does it.
+
+use super::{address::Way, body::Body, errors::Refusal, fields::Fields, judge::Held, system::leases};
+use conclave_api::Edge;
+use conclave_service::{
+    leases::{Names, Token},
+    mounts::Namespace,
+    operations::OperationError,
+};
+use hyper::{Method, http::request::Parts};
+use std::{net::IpAddr, sync::Arc};
+use tokio::time::Instant;
+
+/// The names of a new token in a namespace: `s.…`, or `s.….ID`.
+pub(super) fn token_names(namespace: &Namespace) -> Names {
+    Names::random_within(Token::PREFIX, &ending(namespace))
+}
+
+/// What follows the name of something that lies in a namespace.
+pub(super) fn ending(namespace: &Namespace) -> String {
+    if namespace.is_root() {
+        String::new()
+    } else {
+        format!(".{}", namespace.id())
+    }
+}
+
+/// The id of the namespace in which a token lies that was presented, where it says so.
+fn id_in_token(token: &str) -> Option<&str> {
+    let (_, id) = token.strip_prefix(Token::PREFIX)?.split_once('.')?;
+    Some(id).filter(|id| !id.is_empty())
+}
+
+/// The namespace of a token that somebody presents who calls from there, if it is none of these.
+pub(super) async fn elsewhere(
+    edge: &Edge,
+    these: &[&Namespace],
+    token: &[u8],
+    from: IpAddr,
+    deadline: Instant,
+) -> Result<Option<Namespace>, OperationError> {
+    let Some(id) = str::from_utf8(token).ok().and_then(id_in_token) else {
+        return Ok(None);
+    };
+    if these.iter().any(|namespace| namespace.id() == id) {
+        return Ok(None);
+    }
+    // Whoever makes one up has nobody look for its namespace.
+    if !edge.leases.is_presented(token, from, deadline).await? {
+        return Ok(None);
+    }
+    edge.mounts.namespace_by_id(id, deadline).await
+}
+
+/// Where a request goes that is about a token or a lease, given where it asked.
+pub(super) async fn way(
+    edge: &Edge,
+    parts: &mut Parts,
+    asked: Arc<Way>,
+    held: Option<&Held>,
+) -> Result<Arc<Way>, Refusal> {
+    let deadline = edge.deadline();
+    let own = || held.map(|held| held.namespace.clone());
+    let namespace = match about(&asked.path) {
+        None => None,
+        Some(About::OwnToken) => own(),
+        Some(About::Named { field, in_path }) => {
+            let named = match parts.method {
+                Method::POST | Method::PUT => {
+                    let body = Body::read_early(edge, &mut parts.extensions).await?;
+                    // What is wrong with it is told by whoever does what it asks for.
+                    let fields = Fields::read(&body).ok();
+                    fields.and_then(|fields| fields.string(field).ok().flatten())
+                }
+                _ => None,
+            };
+            let named = named.as_ref().map(|named| named.as_str());
+            match named.filter(|named| !named.is_empty()).or(in_path) {
+                None if &*asked.path == "auth/token/lookup" => own(),
+                None => None,
+                Some(named) => match id_in_token(named).or_else(|| leases::namespace_in_id(named)) {
+                    None => None,
+                    Some(id) => edge.mounts.namespace_by_id(id, deadline).await?,
+                },
+            }
+        }
+    };
+    match namespace.filter(|namespace| namespace.home != asked.namespace.home) {
+        None => Ok(asked),
+        Some(namespace) => {
+            let way = Way::leading(edge, namespace.path.as_str(), &asked.path).await?;
+            let way = Arc::new(way);
+            parts.extensions.insert(way.clone());
+            Ok(way)
+        }
+    }
+}
+
+/// About what a request is.
+enum About<'a> {
+    OwnToken,
+    /// What its body names, or else its path.
+    Named {
+        field: &'static str,
+        in_path: Option<&'a str>,
+    },
+}
+
+fn about(path: &str) -> Option<About<'_>> {
+    if let Some(done) = path.strip_prefix("auth/token/") {
+        return match done {
+            "lookup-self" | "renew-self" | "revoke-self" => Some(About::OwnToken),
+            "lookup" | "renew" | "revoke" | "revoke-orphan" => Some(About::Named {
+                field: "token",
+                in_path: None,
+            }),
+            _ => None,
+        };
+    }
+    let (done, in_path) = leases::asked(path.strip_prefix("sys/")?);
+    let is_about_one = matches!((done, in_path), ("renew" | "revoke", _) | ("lookup", None));
+    is_about_one.then_some(About::Named {
+        field: leases::ID,
+        in_path,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_says_where_it_lies() {
+        for (token, id) in [
+            ("s.abc.1234abcd", Some("1234abcd")),
+            ("s.abc", None),
+            ("s.abc.", None),
+            ("w.abc.1234abcd", None),
+            ("root", None),
+        ] {
+            assert_eq!(id_in_token(token), id, "{token}");
+        }
+    }
+
+    #[test]
+    fn some_requests_are_about_what_they_name() {
+        let about = |path| match about(path) {
+            None => None,
+            Some(About::OwnToken) => Some(("own", None)),
+            Some(About::Named { field, in_path }) => Some((field, in_path)),
+        };
+        for (path, expected) in [
+            ("auth/token/renew-self", Some(("own", None))),
+            ("auth/token/revoke", Some(("token", None))),
+            ("auth/token/create", None),
+            ("sys/leases/lookup", Some(("lease_id", None))),
+            ("sys/leases/lookup/auth", None),
+            ("sys/leases/renew", Some(("lease_id", None))),
+            (
+                "sys/leases/revoke/auth/a/h1",
+                Some(("lease_id", Some("auth/a/h1"))),
+            ),
+            ("sys/revoke/auth/a/h1", Some(("lease_id", Some("auth/a/h1")))),
+            ("sys/leases/revoke-prefix/auth", None),
+            ("sys/mounts", None),
+            ("secret/data/a", None),
+        ] {
+            assert_eq!(about(path), expected, "{path}");
+        }
+    }
+}

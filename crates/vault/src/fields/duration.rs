@@ -1,0 +1,78 @@
+//! Fields that say how long something is to be.
+
+use super::Fields;
+use crate::{errors::Refusal, times};
+use conclave_types::object;
+use std::time::Duration;
+
+impl Fields {
+    /// A duration, which is negative where the flag says so. `null` says nothing.
+    pub(crate) fn duration(&self, name: &'static str) -> Result<Option<(bool, Duration)>, Refusal> {
+        let text = match self.text(name) {
+            None | Some("null") => return Ok(None),
+            Some(text) => text,
+        };
+        let said = object::text_of(text);
+        let said = said.as_ref().map_or(text, |said| said.as_str());
+        times::duration(said).map(Some).ok_or_else(|| {
+            Refusal::field(
+                name,
+                "it must be a duration like 90s, 12h or 30d, or a number of seconds",
+            )
+        })
+    }
+
+    /// How long something is to live. Nothing is zero.
+    pub(crate) fn lifetime(&self, name: &'static str) -> Result<Duration, Refusal> {
+        match self.duration(name)? {
+            None => Ok(Duration::ZERO),
+            Some((true, _)) => Err(Refusal::field(name, format!("{name} must be positive"))),
+            // What Go's durations hold.
+            Some((false, lifetime)) if i64::try_from(lifetime.as_nanos()).is_err() => {
+                Err(Refusal::field(name, "it is longer than 292 years"))
+            }
+            Some((false, lifetime)) => Ok(lifetime),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::tests::{fields, said},
+        *,
+    };
+
+    #[test]
+    fn a_duration_is_not_taken_for_none() {
+        let read = |text: &str| fields(&format!("{{\"d\":{text}}}")).duration("d");
+        assert_eq!(read("null").unwrap(), None);
+        for (text, seconds) in [("90", 90), ("\"90s\"", 90), ("\"\"", 0), ("0", 0)] {
+            assert_eq!(
+                read(text).unwrap(),
+                Some((false, Duration::from_secs(seconds))),
+                "{text}"
+            );
+        }
+        for text in ["1e999", "1.5", "[]", "true", "\"soon\""] {
+            assert_eq!(said(read(text).unwrap_err()), "d", "{text}");
+        }
+    }
+
+    #[test]
+    fn lifetimes_are_positive_and_have_an_end() {
+        let read = |text: &str| fields(&format!("{{\"ttl\":{text}}}")).lifetime("ttl");
+        for (text, seconds) in [
+            ("null", 0),
+            ("\"\"", 0),
+            ("\"1h\"", 3_600),
+            ("90", 90),
+            ("\"30d\"", 2_592_000),
+        ] {
+            assert_eq!(read(text).unwrap(), Duration::from_secs(seconds), "{text}");
+        }
+        for text in ["-1", "\"-1h\"", "\"9999999h\"", "\"long\"", "{}", "99999999999"] {
+            assert_eq!(said(read(text).unwrap_err()), "ttl", "{text}");
+        }
+    }
+}

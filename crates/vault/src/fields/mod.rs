@@ -1,0 +1,282 @@
+//! What a body says, read as leniently as Vault reads it: a number may be in quotes, `null` is nothing, `true` is 1. Nothing
+//! that is no value of the field's kind is taken for one.
+//!
+//! | file       | idea                                  |
+//! |------------|----------------------------------------|
+//! | `several`  | fields that say more than one thing    |
+//! | `duration` | and how long something is to be        |
+//! | `field`    | a field's name, type and class         |
+//! | `check`    | validation against a route's fields    |
+//! | `codec`    | conversions to and from stored values  |
+//! | `table`    | the settings of one resource           |
+
+mod check;
+pub(super) mod codec;
+mod duration;
+mod field;
+mod several;
+mod table;
+
+pub(super) use field::{Class, Field, Kind, Location, SNAPSHOT_FIELDS, field};
+pub(super) use several::Pairs;
+pub(super) use table::{Setting, Table, setting};
+
+use super::errors::Refusal;
+use conclave_cluster::model::Version;
+use conclave_types::object::{self, Object, ObjectError};
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// How deep a value lies in a body.
+const LEVELS: usize = 1;
+
+/// A body's fields.
+pub(super) struct Fields(Option<Arc<Object>>);
+
+impl From<Object> for Fields {
+    fn from(object: Object) -> Self {
+        Self(Some(Arc::new(object)))
+    }
+}
+
+/// What [`Fields`] are read from: a request's [`Body`](super::body::Body), which is already parsed, or JSON text.
+pub(super) trait FieldSource {
+    /// `None`: there are no fields.
+    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal>;
+}
+
+impl FieldSource for [u8] {
+    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal> {
+        Ok(parsed(self)?.map(Arc::new))
+    }
+}
+
+impl<const LENGTH: usize> FieldSource for [u8; LENGTH] {
+    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal> {
+        self.as_slice().to_object()
+    }
+}
+
+/// Parses JSON text whose size is already limited.
+pub(super) fn parsed(body: &[u8]) -> Result<Option<Object>, Refusal> {
+    parse_json(body, usize::MAX).map_err(Refusal::Json)
+}
+
+/// Parses a JSON body with at most `values_max` values. `None`: it is empty.
+pub(super) fn parse_json(body: &[u8], values_max: usize) -> Result<Option<Object>, ObjectError> {
+    // Go clients send `null` for a request without parameters, such as `vault write -f`.
+    if matches!(body.trim_ascii(), b"" | b"null") {
+        return Ok(None);
+    }
+    Object::parse_limited(LEVELS, values_max, body).map(Some)
+}
+
+impl Fields {
+    /// Reads a body; an empty one has none.
+    pub(super) fn read(body: &(impl FieldSource + ?Sized)) -> Result<Self, Refusal> {
+        body.to_object().map(Self)
+    }
+
+    /// The text of a field that is there.
+    fn text(&self, name: &str) -> Option<&str> {
+        self.0.as_ref()?.field(name)
+    }
+
+    /// A field that is an object. `null` is none.
+    pub(super) fn object(&self, name: &'static str) -> Result<Option<Object>, Refusal> {
+        let Some(object) = self.0.as_ref() else {
+            return Ok(None);
+        };
+        match object.field(name) {
+            None | Some("null") => Ok(None),
+            Some(_) => match object.object_in(name) {
+                Some(object) => Ok(Some(object)),
+                None => Err(Refusal::field(name, "it must be an object")),
+            },
+        }
+    }
+
+    /// The fields of a nested object that Vault decodes into a Go struct, which matches names case-insensitively.
+    pub(super) fn nested_ignoring_case(&self, name: &'static str) -> Result<Option<Self>, Refusal> {
+        let Some(object) = self.object(name)? else {
+            return Ok(None);
+        };
+        let object = object.with_lowercase_keys();
+        let object = object.map_err(|_| Refusal::field(name, "two of its keys differ only in case"))?;
+        Ok(Some(object.into()))
+    }
+
+    /// A text. A number is the one that it came as, and `null` is none.
+    pub(super) fn string(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, Refusal> {
+        match self.text(name) {
+            None | Some("null") => Ok(None),
+            Some(text) => plain(text)
+                .map(Some)
+                .ok_or_else(|| Refusal::field(name, "it must be a text")),
+        }
+    }
+
+    /// A whole number.
+    pub(super) fn integer(&self, name: &'static str) -> Result<Option<i64>, Refusal> {
+        let Some(text) = self.text(name) else {
+            return Ok(None);
+        };
+        integer(text)
+            .map(Some)
+            .ok_or_else(|| Refusal::field(name, "it must be a whole number"))
+    }
+
+    /// Yes or no.
+    pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, Refusal> {
+        let Some(text) = self.text(name) else {
+            return Ok(None);
+        };
+        let text = if text == "null" {
+            ""
+        } else {
+            text.trim_matches('"')
+        };
+        flag(text)
+            .map(Some)
+            .ok_or_else(|| Refusal::field(name, "it must be true or false"))
+    }
+
+    /// Whether a field is there, and neither `null` nor `false`.
+    pub(super) fn says_something(&self, name: &str) -> bool {
+        let said = self.text(name).unwrap_or("null");
+        !matches!(said.trim_matches('"'), "null" | "false" | "")
+    }
+
+    /// What the caller said and nobody knows here, to be told so.
+    pub(super) fn unknown(&self, known: &[&str]) -> Vec<String> {
+        let names = self
+            .0
+            .iter()
+            .flat_map(|object| object.fields())
+            .map(|(name, _)| name);
+        let mut unknown: Vec<Zeroizing<String>> =
+            names.filter(|name| !known.contains(&name.as_str())).collect();
+        unknown.sort_unstable_by(|a, b| a.as_str().cmp(b.as_str()));
+        if unknown.is_empty() {
+            return Vec::new();
+        }
+        let names: Vec<&str> = unknown.iter().map(|name| name.as_str()).collect();
+        vec![format!(
+            "Endpoint ignored these unrecognized parameters: [{}]",
+            names.join(" ")
+        )]
+    }
+}
+
+/// What a text or a number says; `None` for a list or an object.
+pub(super) fn plain(text: &str) -> Option<Zeroizing<String>> {
+    match object::text_of(text) {
+        Some(text) => Some(text),
+        None => (!text.starts_with(['{', '['])).then(|| Zeroizing::new(text.to_owned())),
+    }
+}
+
+/// The version of this number, if there ever is one.
+pub(super) fn version(number: i64) -> Option<Version> {
+    u32::try_from(number).ok().and_then(Version::new)
+}
+
+/// Yes or no as Go reads them, and nothing is no.
+pub(super) fn flag(text: &str) -> Option<bool> {
+    match text {
+        "true" | "TRUE" | "True" | "t" | "T" | "1" => Some(true),
+        "false" | "FALSE" | "False" | "f" | "F" | "0" | "" => Some(false),
+        _ => None,
+    }
+}
+
+/// The whole number that a JSON value stands for.
+pub(super) fn integer(text: &str) -> Option<i64> {
+    match text {
+        "null" | "false" | "\"\"" => Some(0),
+        "true" => Some(1),
+        text => text.trim_matches('"').parse().ok(),
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(super) fn fields(body: &str) -> Fields {
+        Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
+    }
+
+    pub(crate) fn said(refusal: Refusal) -> &'static str {
+        match refusal {
+            Refusal::Field { name, .. } => name,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn numbers_may_be_in_quotes() {
+        for (text, number) in [
+            ("3", 3),
+            ("\"3\"", 3),
+            ("-1", -1),
+            ("null", 0),
+            ("\"\"", 0),
+            ("true", 1),
+        ] {
+            let read = fields(&format!("{{\"cas\":{text}}}")).integer("cas");
+            assert_eq!(read.unwrap(), Some(number), "{text}");
+        }
+        for text in ["\"three\"", "1.5", "[1]", "{}", "1e3", "99999999999999999999"] {
+            let read = fields(&format!("{{\"cas\":{text}}}")).integer("cas");
+            assert_eq!(said(read.unwrap_err()), "cas", "{text}");
+        }
+    }
+
+    #[test]
+    fn a_body_may_say_nothing() {
+        for nothing in ["", " ", "null", "{}", "{\"a\":null}"] {
+            assert!(fields(nothing).string("a").unwrap().is_none(), "{nothing:?}");
+        }
+        assert!(matches!(Fields::read(b"[]"), Err(Refusal::Json(_))));
+    }
+
+    #[test]
+    fn each_field_is_what_it_is_read_as() {
+        let kinds = [
+            (Kind::Text, "\"a\"", "{}"),
+            (Kind::Texts, "[\"a\"]", "{}"),
+            (Kind::Integer, "1", "\"a\""),
+            (Kind::Flag, "true", "\"a\""),
+            (Kind::Duration, "\"1h\"", "\"a\""),
+            (Kind::Pairs, "{\"a\":\"b\"}", "[1]"),
+            (Kind::Object, "{\"a\":[]}", "[1]"),
+        ];
+        for (kind, right, wrong) in kinds {
+            let known = [super::super::help::field("x", kind, "")];
+            for (value, is_right) in [(right, true), ("null", true), (wrong, false)] {
+                let checked = fields(&format!("{{\"x\":{value}}}")).check(&known);
+                assert_eq!(checked.is_ok(), is_right, "{kind:?} {value}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_nobody_knows_is_told() {
+        let fields = fields(r#"{"data":{},"ttl":1,"a":2}"#);
+        assert_eq!(
+            fields.unknown(&["data"]),
+            ["Endpoint ignored these unrecognized parameters: [a ttl]"]
+        );
+        assert!(fields.unknown(&["data", "ttl", "a"]).is_empty());
+    }
+
+    #[test]
+    fn texts_are_plain() {
+        let fields = fields(r#"{"a":"x","b":5,"d":{},"g":null}"#);
+        assert_eq!(fields.string("a").unwrap().unwrap().as_str(), "x");
+        assert_eq!(fields.string("b").unwrap().unwrap().as_str(), "5");
+        assert!(fields.string("g").unwrap().is_none() && fields.string("z").unwrap().is_none());
+        assert_eq!(said(fields.string("d").map(drop).unwrap_err()), "d");
+    }
+}

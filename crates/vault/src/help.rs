@@ -1,0 +1,146 @@
+//! What each path is for: `?help=1`, for whoever may do anything there.
+
+pub(super) use super::fields::{Field, Kind, field};
+
+use super::{
+    address::{self, Way},
+    errors::Refusal,
+    openapi,
+    policy::Operation,
+    routes::At,
+};
+use conclave_api::Answer;
+use hyper::StatusCode;
+use serde_json::json;
+use std::fmt::Write;
+
+/// All paths of the table, as they are told.
+pub(super) struct Help {
+    paths: Vec<Described>,
+}
+
+/// A path, as it is told.
+pub(super) struct Described {
+    /// As the router has it: `/kv2/data/{*path}`.
+    pub(super) route: &'static str,
+    pub(super) about: &'static str,
+    pub(super) fields: Vec<Field>,
+    pub(super) operations: Vec<Operation>,
+    pub(super) is_for_anybody: bool,
+    pub(super) wants_sudo: bool,
+}
+
+impl Described {
+    pub(super) fn new(route: &'static str, at: &At) -> Self {
+        Self {
+            route,
+            about: at.about,
+            fields: at.fields.clone(),
+            operations: at.operations().collect(),
+            is_for_anybody: at.is_for_anybody(),
+            wants_sudo: at.wants_sudo(),
+        }
+    }
+
+    /// Of what it is a path, and the path there: `kv2` and `data/{path}`.
+    pub(super) fn parts(&self) -> (&'static str, String) {
+        let route = self.route.trim_start_matches('/');
+        let (engine, path) = route.split_once('/').unwrap_or((route, ""));
+        (engine, path.replace("{*", "{"))
+    }
+}
+
+impl Help {
+    pub(super) fn of(paths: &[(&'static str, At)]) -> Self {
+        let is_told = |(route, at): &&(&str, At)| !(at.leads_nowhere || route.ends_with('/'));
+        let paths = paths.iter().filter(is_told);
+        Self {
+            paths: paths.map(|(route, at)| Described::new(route, at)).collect(),
+        }
+    }
+
+    /// What is told of the path that a request goes to. `route`: where that led; `None`: nowhere.
+    pub(super) fn answer(&self, route: Option<&str>, way: &Way) -> Result<Answer, Refusal> {
+        let nowhere = || way.leads_nowhere();
+        let mounted = way.mounted.as_ref().ok_or_else(nowhere)?;
+        let (text, paths) = if way.rest() == Some("") {
+            let paths = self.of_engine(address::prefix(mounted.mount.engine));
+            (mount(&way.path, &paths), paths)
+        } else {
+            // With a slash at its end it is the same path.
+            let route = route.map(|route| route.trim_end_matches('/'));
+            let path = self.paths.iter().find(|path| Some(path.route) == route);
+            let path = path.ok_or_else(nowhere)?;
+            (self::path(&way.path, path), vec![path])
+        };
+        let openapi = openapi::document(openapi::paths(&paths, &mounted.path, None));
+        let help = json!({ "help": text, "see_also": null, "openapi": openapi });
+        Ok(Answer::json(StatusCode::OK, &help))
+    }
+
+    /// The paths at which an engine answers, by its name in the table.
+    pub(super) fn of_engine(&self, engine: &str) -> Vec<&Described> {
+        let paths = self.paths.iter();
+        paths.filter(|path| path.parts().0 == engine).collect()
+    }
+}
+
+/// A mount, and what can be done there.
+fn mount(path: &str, paths: &[&Described]) -> String {
+    let mut text = format!("{path}\n\n## PATHS\n");
+    for path in paths {
+        let (_, route) = path.parts();
+        let _ = write!(text, "\n    {}\n        {}\n", shown(&route), path.about);
+    }
+    text.push_str("\n`?help=1` at each of them says more.\n");
+    text
+}
+
+/// The mount's own path has no name there.
+fn shown(route: &str) -> &str {
+    if route.is_empty() { "/" } else { route }
+}
+
+fn path(asked: &str, path: &Described) -> String {
+    let (_, route) = path.parts();
+    let mut text = format!(
+        "Request:        {asked}\nMatching Route: {}\n\n{}\n",
+        shown(&route),
+        path.about
+    );
+    let operations = path.operations.iter().map(|operation| match operation {
+        Operation::Read => "GET",
+        Operation::List => "LIST",
+        Operation::Scan => "SCAN",
+        Operation::Create | Operation::Update => "POST",
+        Operation::Patch => "PATCH",
+        Operation::Delete => "DELETE",
+        Operation::Help => "HELP",
+    });
+    let operations: Vec<&str> = operations.collect();
+    let _ = write!(text, "\n## METHODS\n\n    {}\n", operations.join(", "));
+    if !path.fields.is_empty() {
+        text.push_str("\n## PARAMETERS\n");
+    }
+    for field in &path.fields {
+        let (name, kind, class) = (field.name, field.kind.name(), field.class.name());
+        let _ = write!(text, "\n    {name} ({kind})\n        {} [{class}]\n", field.about);
+    }
+    text
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Text => "text",
+            Self::Texts => "list of texts",
+            Self::Integer => "whole number",
+            Self::Flag => "true or false",
+            Self::Duration => "duration",
+            Self::Pairs | Self::KeyValues => "object of texts",
+            Self::Object => "object",
+            Self::Versions => "list of versions",
+            Self::Any => "anything",
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Who calls: whoever holds the token that is presented, and nobody without one, unless it is to get one. A certificate
+//! counts for nothing here, and an address only there.
+
+use super::{
+    address::Way,
+    belonging,
+    errors::Refusal,
+    judge::{self, Asked, Held},
+    keyed,
+    policy::Operation,
+};
+use axum::extract::FromRequestParts;
+use conclave_api::{self as api, Edge, admission, guesses};
+use conclave_identity::{Identity, Unidentified};
+use conclave_proto::audit_entry::AskedPath;
+use conclave_server::Arrival;
+use conclave_service::{
+    leases::{Lease, Token},
+    mounts::Namespace,
+    operations::{Caller, Dialect},
+};
+use conclave_types::{
+    grants::{Grants, Principal, PrincipalKind},
+    name::NamespacePath,
+};
+use hyper::{HeaderMap, http::request::Parts};
+use std::{convert::Infallible, sync::Arc};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// Who may do what was asked: the holder of a known token, or where nobody needs one, whoever calls from an address.
+#[derive(Clone)]
+pub(super) struct Holder(pub(super) Caller);
+
+const TOKEN: &str = "x-vault-token";
+
+impl<S: Sync> FromRequestParts<S> for Holder {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let holder = parts.extensions.remove();
+        Ok(holder.expect("the table of routes lets nobody else in"))
+    }
+}
+
+/// Lets a request in whose token may do what it asks for: its handler finds its [`Holder`] and its
+/// [`Bearer`](judge::Bearer) then.
+pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) -> Result<(), Refusal> {
+    if let Some(key) = token(&parts.headers).filter(|token| api::keyed::is_one(token)) {
+        let key = Zeroizing::new(key.to_vec());
+        return Box::pin(keyed::let_in(edge, parts, &key, asked)).await;
+    }
+    let deadline = edge.deadline();
+    let way = Way::of(&parts.extensions).clone();
+    let (identified, held) = match identify(edge, parts, &way, deadline).await? {
+        Identified::As(identity, held) => (identity, held),
+        Identified::Not(reason, refusal) => {
+            // Only logs and counts the failure.
+            let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Vault, asked.action);
+            return Err(refusal);
+        }
+    };
+    let account = held.as_ref().map(|held| named(held.token.account()));
+    let mut caller =
+        admission::admit_on_account(edge, parts, Ok(identified), account, Dialect::Vault, asked.action)?;
+    let way = belonging::way(edge, parts, way, held.as_ref()).await?;
+    caller.asked = Some(asked_by(held.as_ref(), &way, asked));
+    let bearer = judge::judge(edge, &mut caller, parts, way, held, asked).await?;
+    parts.extensions.insert(bearer);
+    parts.extensions.insert(Holder(caller));
+    Ok(())
+}
+
+/// Lets a request in for which nobody needs a token: its handler finds its [`Holder`].
+pub(super) async fn let_anybody_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) -> Result<(), Refusal> {
+    let way = Way::of(&parts.extensions).clone();
+    let mut caller = admission::admit_anybody(edge, parts, Dialect::Vault, asked.action)?;
+    caller.asked = Some(way.asked(asked.operation, &[], None));
+    judge::judge(edge, &mut caller, parts, way, None, asked).await?;
+    parts.extensions.insert(Holder(caller));
+    Ok(())
+}
+
+/// Lets a request in by which somebody enters a share of the seal key, or looks how far others are. A token that came with it,
+/// as clients send theirs with everything, only says who that is.
+pub(super) async fn let_share_holder_in(
+    edge: &Arc<Edge>,
+    parts: &mut Parts,
+    asked: Asked,
+) -> Result<(), Refusal> {
+    let way = Way::of(&parts.extensions).clone();
+    let identified = match asked.operation {
+        // It leaves no record that could say it.
+        Operation::Read => None,
+        _ => identify(edge, parts, &way, edge.deadline()).await.ok(),
+    };
+    let Some(Identified::As(identity, held)) = identified else {
+        return let_anybody_in(edge, parts, asked).await;
+    };
+    let account = held.as_ref().map(|held| named(held.token.account()));
+    let caller =
+        admission::admit_on_account(edge, parts, Ok(identity), account, Dialect::Vault, asked.action);
+    let mut caller = caller?;
+    caller.asked = Some(asked_by(held.as_ref(), &way, asked));
+    judge::judge(edge, &mut caller, parts, way, None, asked).await?;
+    parts.extensions.insert(Holder(caller));
+    Ok(())
+}
+
+/// What a token's holder asked, for the records. `held`: `None` for the root token of a development cluster.
+fn asked_by(held: Option<&Held>, way: &Way, asked: Asked) -> Arc<AskedPath> {
+    match held {
+        Some(held) => way.asked(asked.operation, &held.token.content.policies, Some(held.token.id)),
+        None => way.asked(asked.operation, &[Token::ROOT.to_owned()], None),
+    }
+}
+
+/// The result of looking up a request's token.
+#[allow(clippy::large_enum_variant, reason = "it is only returned and taken apart")]
+enum Identified {
+    As(Identity, Option<Held>),
+    /// The reason for the log, and the response.
+    Not(Unidentified, Refusal),
+}
+
+/// Whose token it is. Its policies are about its own namespace and those below. Where it is known and there is no lease, it is
+/// the root token of a development cluster.
+async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> Result<Identified, Refusal> {
+    let presented = token(&parts.headers);
+    let connection = &Arrival::of(&parts.extensions).connection;
+    let identified = edge.identifier.identify_by_token(connection, presented);
+    let denied = || Refusal::from(admission::NotAdmitted::Unidentified);
+    let presented = match (identified, presented) {
+        (Ok(identity), _) => return Ok(Identified::As(identity, None)),
+        (Err(Unidentified::TokenUnknown), Some(presented)) => presented,
+        (Err(reason @ Unidentified::TokenMissing), _) => {
+            return Ok(Identified::Not(reason, Refusal::TokenMissing));
+        }
+        (Err(reason), _) => return Ok(Identified::Not(reason, denied())),
+    };
+    let from = connection.remote.ip();
+    guesses::allow_lookup(edge, presented, from, deadline).await?;
+    let on_the_way: Vec<&Namespace> = way.above.iter().chain([&way.namespace]).collect();
+    let elsewhere = belonging::elsewhere(edge, &on_the_way, presented, from, deadline).await?;
+    let namespaces: Vec<&Namespace> = on_the_way.iter().copied().chain(&elsewhere).collect();
+    let homes: Vec<&NamespacePath> = namespaces.iter().map(|namespace| &namespace.home).collect();
+    let found = edge
+        .leases
+        .presented_in::<Token>(&homes, presented, from, deadline)
+        .await?;
+    if found.is_none() {
+        edge.guesses.count(from);
+        return Ok(Identified::Not(Unidentified::TokenUnknown, Refusal::InvalidToken));
+    }
+    // Elsewhere than where it is bound to a token is none; nor is one that may do everything, outside its namespace.
+    let is_usable = |(at, token): &(usize, Lease<Token>)| {
+        token.content.is_usable_from(from) && (*at < on_the_way.len() || !token.content.is_root())
+    };
+    let Some((at, token)) = found.filter(is_usable) else {
+        // Not `InvalidToken`: a client that logged in again would be denied again.
+        return Ok(Identified::Not(Unidentified::TokenUnknown, denied()));
+    };
+    let namespace = namespaces[at].clone();
+    let identity = Identity {
+        principal: named(token.holder()),
+        device: None,
+        // Its policies decide, on the path of each request.
+        grants: Arc::new(Grants::all()),
+    };
+    Ok(Identified::As(identity, Some(Held { token, namespace })))
+}
+
+fn named(name: String) -> Principal {
+    let principal = Principal::new(PrincipalKind::Token, name);
+    principal.expect("what a token is called is short and plain")
+}
+
+/// Whether a token is the root one of a development cluster, which is no lease.
+pub(super) fn is_of_development(edge: &Edge, arrival: &Arrival, token: &str) -> bool {
+    let token = Some(token.as_bytes());
+    edge.identifier
+        .identify_by_token(&arrival.connection, token)
+        .is_ok()
+}
+
+/// The token that is presented: in Vault's own header, or else as a bearer's.
+pub(super) fn token(headers: &HeaderMap) -> Option<&[u8]> {
+    let own = headers.get(TOKEN).map(|token| token.as_bytes());
+    let own = own.filter(|token| !token.is_empty());
+    own.or_else(|| api::keyed::bearer(headers).map(str::as_bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hyper::header::{HeaderName, HeaderValue};
+
+    fn headers(headers: &[(&str, &str)]) -> HeaderMap {
+        let pairs = headers.iter().map(|(name, value)| {
+            let name = HeaderName::from_bytes(name.as_bytes()).unwrap();
+            (name, HeaderValue::from_str(value).unwrap())
+        });
+        pairs.collect()
+    }
+
+    #[test]
+    fn a_token_is_in_one_of_two_headers() {
+        for (given, found) in [
+            (
+                &[("X-Vault-Token", "a"), ("Authorization", "Bearer b")][..],
+                Some("a"),
+            ),
+            (&[("X-Vault-Token", ""), ("Authorization", "Bearer b")], Some("b")),
+            (
+                &[("Authorization", "Basic YTpi"), ("Authorization", "bearer b")],
+                Some("b"),
+            ),
+            (&[("Authorization", "Basic YTpi")], None),
+            (&[("X-Vault-Token", "")], None),
+            (&[], None),
+        ] {
+            assert_eq!(token(&headers(given)), found.map(str::as_bytes), "{given:?}");
+        }
+    }
+}

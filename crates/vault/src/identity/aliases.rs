@@ -1,0 +1,251 @@
+//! How ways to log in call entities.
+
+use super::{
+    super::{
+        body::Body,
+        call::Call,
+        envelope,
+        errors::{Refusal, invalid},
+        fields::{
+            Fields,
+            codec::{Codec, Metadata},
+        },
+        paths::Rest,
+        policies::present_ms,
+        routes::{At, Field, Kind, field},
+    },
+    common::Listed,
+    entity::{Alias, By, Entity, drafted, note_absent, replace},
+    said,
+    shown::Places,
+};
+use conclave_api::Answer;
+use conclave_catalog::registry::Draft;
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use serde_json::json;
+use std::{collections::BTreeMap, sync::Arc};
+
+const FIELDS: [Field; 8] = [
+    field("id", Kind::Text, "The ID of the alias to update."),
+    field("canonical_id", Kind::Text, "The ID of its entity."),
+    field("entity_id", Kind::Text, "Deprecated name of `canonical_id`."),
+    field("mount_accessor", Kind::Text, "The accessor of the auth mount."),
+    field(
+        "name",
+        Kind::Text,
+        "The name by which that mount knows the entity.",
+    ),
+    field(
+        "custom_metadata",
+        Metadata::KIND,
+        "Key-value pairs, for policy templates.",
+    ),
+    said::EXTERNAL_ID,
+    field(
+        "issuer",
+        Kind::Text,
+        "Aliases are matched by mount and name, so it is not stored.",
+    )
+    .without_effect(),
+];
+
+/// Their paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    let ids = || At::new("The ids of all aliases of entities.").list(List, list);
+    vec![
+        (
+            "/identity/entity-alias",
+            At::new("Says how a way to log in calls an entity.")
+                .write(Put, write)
+                .fields(&FIELDS),
+        ),
+        ("/identity/entity-alias/id", ids()),
+        ("/identity/entity-alias/id/", ids()),
+        (
+            "/identity/entity-alias/id/{id}",
+            At::new("How one way to log in calls an entity.")
+                .read(Info, read)
+                .write(Put, write_by_id)
+                .delete(Delete, delete)
+                .fields(&said::with_path_parameters(&["id"], FIELDS.to_vec())),
+        ),
+    ]
+}
+
+async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
+    call.look(&By::AliasId(id.as_str()).told()).await?;
+    let entity = call
+        .entity(By::AliasId(id.as_str()))
+        .await?
+        .ok_or(Refusal::Nothing)?;
+    let alias = entity.aliases.iter().find(|alias| alias.id == id.as_str());
+    let mut shown = Places::find(&call)
+        .await?
+        .alias(&entity, alias.ok_or(Refusal::Nothing)?);
+    shown["namespace_id"] = super::shown::id_of(&call.address.namespace).into();
+    Ok(envelope::answer(&call.caller, &shown))
+}
+
+async fn list(call: Call) -> Result<Answer, Refusal> {
+    let places = Places::find(&call).await?;
+    let pick = move |entity: Arc<Entity>| {
+        let listed = |alias: &Alias| -> Listed {
+            let mut about = places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
+            about["canonical_id"] = entity.id.as_str().into();
+            about["metadata"] = json!(alias.metadata);
+            about["custom_metadata"] = json!(alias.custom_metadata);
+            about["local"] = false.into();
+            (alias.id.clone(), alias.id.clone(), about)
+        };
+        let listed: Vec<Listed> = entity.aliases.iter().map(listed).collect();
+        (!listed.is_empty()).then_some(listed)
+    };
+    let after = async |id: String| call.entity(By::AliasId(&id)).await;
+    call.list_entities("all aliases of vault entities", after, pick)
+        .await
+}
+
+async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let id = said::text(&fields, "id")?;
+    store(&call, id, &fields).await
+}
+
+async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
+    store(&call, Some(id.as_str().to_owned()), &Fields::read(&body)?).await
+}
+
+/// What a request wants of an alias.
+struct Wanted {
+    id: Option<String>,
+    entity: Option<String>,
+    mount_accessor: Option<String>,
+    name: Option<String>,
+    custom_metadata: Option<BTreeMap<String, String>>,
+}
+
+async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answer, Refusal> {
+    let entity = said::text(fields, "canonical_id")?;
+    let wanted = Wanted {
+        id,
+        entity: entity.or(said::text(fields, "entity_id")?),
+        mount_accessor: said::text(fields, "mount_accessor")?,
+        name: said::text(fields, "name")?,
+        custom_metadata: Metadata::parse(fields, "custom_metadata")?,
+    };
+    if wanted.id.is_none() && (wanted.mount_accessor.is_none() || wanted.name.is_none()) {
+        return Err(invalid("'id' or 'mount_accessor' and 'name' must be provided"));
+    }
+    if let Some(accessor) = &wanted.mount_accessor {
+        call.check_accessor(accessor).await?;
+    }
+    let now_ms = present_ms(&call.edge);
+    let change = |draft: &mut Draft<'_>| wanted.carry_out(draft, call, now_ms);
+    let warnings = fields.warnings(&FIELDS);
+    let Some((alias, entity)) = call.change("an alias of a vault entity", change).await? else {
+        return Ok(envelope::done(&call.caller, &warnings));
+    };
+    let shown = json!({ "id": alias, "canonical_id": entity });
+    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+}
+
+impl Wanted {
+    /// Answers the ids of the alias and its entity, unless all was so before.
+    fn carry_out(
+        &self,
+        draft: &mut Draft<'_>,
+        call: &Call,
+        now_ms: u64,
+    ) -> Result<Option<(String, String)>, OperationError> {
+        let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
+        let (holder, mut alias) = match self.present(draft, call)? {
+            Some((holder, alias)) => (Some(holder), alias),
+            None if self.id.is_some() => return Err(invalid("invalid alias ID provided")),
+            None => {
+                let accessor = self.mount_accessor.as_deref().unwrap_or_default();
+                (
+                    None,
+                    Alias::new(accessor, self.name.as_deref().unwrap_or_default(), now_ms),
+                )
+            }
+        };
+        let former = alias.clone();
+        alias.mount_accessor = self.mount_accessor.clone().unwrap_or(alias.mount_accessor);
+        alias.name = self.name.clone().unwrap_or(alias.name);
+        alias.custom_metadata = self.custom_metadata.clone().unwrap_or(alias.custom_metadata);
+        let moves_to = self
+            .entity
+            .as_ref()
+            .filter(|id| holder.as_ref().is_none_or(|holder| holder.id != **id));
+        if holder.is_some() && moves_to.is_none() && alias == former {
+            return Ok(None);
+        }
+        alias.changed_ms = now_ms;
+        let mut before = holder.clone();
+        let mut entity = match moves_to {
+            None => holder.map_or_else(|| Entity::new(now_ms), |holder| Entity::clone(&holder)),
+            Some(id) => {
+                let next = drafted(draft, call.home(), By::Id(id))?;
+                let next = next.ok_or_else(|| invalid("invalid canonical ID"))?;
+                if let Some(holder) = holder {
+                    // It leaves the one before it comes to the other.
+                    let mut left = Entity::clone(&holder);
+                    left.aliases.retain(|own| own.id != alias.id);
+                    left.changed_ms = now_ms;
+                    replace(draft, call.home(), Some(&holder), Some(&left))?;
+                }
+                before = Some(next.clone());
+                Entity::clone(&next)
+            }
+        };
+        entity.aliases.retain(|own| own.id != alias.id);
+        if entity.alias(&alias.mount_accessor).is_some() {
+            return Err(invalid(
+                "Alias already exists for requested entity and mount accessor",
+            ));
+        }
+        entity.changed_ms = now_ms;
+        let ids = (alias.id.clone(), entity.id.clone());
+        entity.aliases.push(alias);
+        replace(draft, call.home(), before.as_deref(), Some(&entity))?;
+        Ok(Some(ids))
+    }
+
+    /// The alias that is meant, and whose it is.
+    fn present(
+        &self,
+        draft: &mut Draft<'_>,
+        call: &Call,
+    ) -> Result<Option<(Arc<Entity>, Alias)>, OperationError> {
+        let by = match (&self.id, &self.mount_accessor, &self.name) {
+            (Some(id), ..) => By::AliasId(id),
+            (None, Some(mount_accessor), Some(name)) => By::Alias { mount_accessor, name },
+            _ => return Ok(None),
+        };
+        let Some(entity) = drafted(draft, call.home(), by)? else {
+            return Ok(None);
+        };
+        let alias = entity.aliases.iter().find(|alias| match by {
+            By::AliasId(id) => alias.id == id,
+            _ => Some(&alias.mount_accessor) == self.mount_accessor.as_ref(),
+        });
+        Ok(alias.cloned().map(|alias| (entity, alias)))
+    }
+}
+
+async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
+    let by = By::AliasId(id.as_str());
+    let change = |draft: &mut Draft<'_>| {
+        let Some(entity) = drafted(draft, call.home(), by)? else {
+            return note_absent(draft, call.home(), by);
+        };
+        let mut left = Entity::clone(&entity);
+        left.aliases.retain(|alias| alias.id != id.as_str());
+        left.changed_ms = present_ms(&call.edge);
+        replace(draft, call.home(), Some(&entity), Some(&left))
+    };
+    call.change("an alias of a vault entity", change).await?;
+    Ok(envelope::done(&call.caller, &[]))
+}

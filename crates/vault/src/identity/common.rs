@@ -1,0 +1,100 @@
+//! What requests about identities have in common, and how all of them are listed.
+
+use super::{
+    super::{call::Call, envelope, errors::Refusal, query},
+    entity::{By, Entity, page},
+    group::Groups,
+};
+use conclave_api::Answer;
+use conclave_service::operations::OperationError;
+use serde_json::{Map, Value, json};
+use std::sync::Arc;
+
+/// One of a list: its key, the id by which more is told of it, and that.
+pub(super) type Listed = (String, String, Value);
+
+/// The most that one answer lists where nobody says how many.
+const LISTED_MAX: usize = 100_000;
+
+impl Call {
+    /// The groups of the namespace, as this node has applied them.
+    pub(super) async fn groups(&self) -> Result<Arc<Groups>, OperationError> {
+        let registry = self.edge.operations.registry();
+        let records = registry.records(self.home(), self.deadline()).await?;
+        Ok(Groups::of(&records)?)
+    }
+
+    /// Whether a mount of the namespace has this accessor.
+    pub(super) async fn check_accessor(&self, accessor: &str) -> Result<(), Refusal> {
+        let mounts = self
+            .edge
+            .mounts
+            .all(&self.address.namespace, self.deadline())
+            .await?;
+        if mounts.iter().any(|mounted| mounted.mount.accessor == accessor) {
+            return Ok(());
+        }
+        Err(super::super::errors::invalid(format!(
+            "invalid mount accessor {accessor:?}"
+        )))
+    }
+
+    /// Lists what `pick` makes of all entities, or of so many after one.
+    pub(super) async fn list_entities(
+        &self,
+        what: &str,
+        after: impl AsyncFnOnce(String) -> Result<Option<Arc<Entity>>, OperationError>,
+        pick: impl Fn(Arc<Entity>) -> Option<Vec<Listed>> + Send + Sync + 'static,
+    ) -> Result<Answer, Refusal> {
+        let query = self.query();
+        let wanted = query::number_in(query, "limit")?.unwrap_or(0);
+        let wanted = usize::try_from(wanted).ok().filter(|&wanted| wanted > 0);
+        let limit = wanted.unwrap_or(LISTED_MAX).min(LISTED_MAX);
+        self.look(what).await?;
+        let after = match query::parameter(query, "after").filter(|after| !after.is_empty()) {
+            None => None,
+            Some(said) => {
+                let nobody = || Refusal::field("after", "there is none of this name");
+                Some(after(said).await?.ok_or_else(nobody)?)
+            }
+        };
+        let after = after.as_ref().map(|entity| entity.id.as_str());
+        let page = page(&self.edge, self.home(), after, limit, pick, self.deadline()).await?;
+        if page.has_more && wanted.is_none() {
+            let reason =
+                format!("there are more than {LISTED_MAX}: ask for so many, and after which one (`after`)");
+            return Err(Refusal::field("limit", reason));
+        }
+        let mut listed: Vec<Listed> = page.picked.into_iter().flatten().collect();
+        if wanted.is_none() {
+            listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+        }
+        self.answer_list(listed)
+    }
+
+    /// An entity by its id.
+    pub(super) async fn entity(&self, by: By<'_>) -> Result<Option<Arc<Entity>>, OperationError> {
+        super::entity::find(&self.edge, self.home(), by, self.deadline()).await
+    }
+
+    /// Answers a list, without what the caller may not be shown of it.
+    pub(super) fn answer_list(&self, listed: Vec<Listed>) -> Result<Answer, Refusal> {
+        let mut keys: Vec<String> = listed.iter().map(|(key, ..)| key.clone()).collect();
+        self.bearer.retain_shown(&mut keys);
+        if keys.is_empty() {
+            return Err(Refusal::Nothing);
+        }
+        let mut shown = keys.iter().peekable();
+        let mut info = Map::new();
+        for (key, id, about) in listed {
+            // They are in the same order.
+            if shown.next_if(|shown| **shown == key).is_some() {
+                info.insert(id, about);
+            }
+        }
+        Ok(envelope::answer(
+            &self.caller,
+            &json!({ "keys": keys, "key_info": info }),
+        ))
+    }
+}

@@ -1,0 +1,339 @@
+//! Entities, as administrators see and change them.
+
+use super::{
+    super::{
+        body::Body,
+        call::Call,
+        envelope,
+        errors::{Refusal, invalid},
+        fields::{
+            Fields, Setting, Table,
+            codec::{Flag, Metadata},
+            setting,
+        },
+        logins::within_change,
+        paths::Rest,
+        policies::present_ms,
+        routes::{At, Field, Kind, field},
+    },
+    entity::{self, By, Entity, drafted},
+    group::{self, Groups},
+    said,
+    shown::Places,
+};
+use conclave_api::Answer;
+use conclave_catalog::registry::Draft;
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, sync::Arc};
+
+pub(super) const SETTINGS: Table<Entity> = Table::new(&[
+    setting!(
+        "metadata",
+        Metadata,
+        Entity.metadata,
+        "Key-value pairs, for policy templates."
+    )
+    .null_if_empty(),
+    setting!(
+        "policies",
+        said::Policies,
+        Entity.policies,
+        "Policies that the entity's tokens have besides their own."
+    ),
+    setting!(
+        "disabled",
+        Flag,
+        Entity.is_disabled,
+        "Whether its logins and its tokens' requests are denied."
+    ),
+    Setting::unstored(said::EXTERNAL_ID),
+    Setting::unstored(said::SCIM_CLIENT_ID),
+]);
+
+fn request_fields() -> Vec<Field> {
+    let mut fields = vec![
+        field("id", Kind::Text, "The ID of the entity to update."),
+        field("name", Kind::Text, "Its name, unique in the namespace."),
+    ];
+    fields.extend(SETTINGS.fields());
+    fields
+}
+
+/// Their paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    const ONE: &str = "Somebody, however they log in.";
+    let ids = || At::new("The ids of all entities.").list(List, list_ids);
+    let names = || At::new("The names of all entities.").list(List, list_names);
+    vec![
+        (
+            "/identity/entity",
+            At::new("Makes an entity, or changes one.")
+                .write(Put, write)
+                .fields(&request_fields()),
+        ),
+        ("/identity/entity/id", ids()),
+        ("/identity/entity/id/", ids()),
+        (
+            "/identity/entity/id/{id}",
+            At::new(ONE)
+                .read(Info, read)
+                .write(Put, write_by_id)
+                .delete(Delete, delete)
+                .fields(&said::with_path_parameters(&["id"], request_fields())),
+        ),
+        ("/identity/entity/name", names()),
+        ("/identity/entity/name/", names()),
+        (
+            "/identity/entity/name/{*name}",
+            At::new(ONE)
+                .read(Info, read_by_name)
+                .write(Put, write_by_name)
+                .delete(Delete, delete_by_name)
+                .fields(&said::with_path_parameters(&["name"], request_fields())),
+        ),
+        (
+            "/identity/entity/batch-delete",
+            At::new("Takes several entities away.")
+                .write(Delete, delete_several)
+                .fields(&[field("entity_ids", Kind::Texts, "Their ids.")]),
+        ),
+    ]
+}
+
+async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
+    show(&call, By::Id(id.as_str())).await
+}
+
+async fn read_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    show(&call, By::Name(name.as_str())).await
+}
+
+/// Answers with an entity.
+pub(super) async fn show(call: &Call, by: By<'_>) -> Result<Answer, Refusal> {
+    call.look(&by.told()).await?;
+    let entity = call.entity(by).await?.ok_or(Refusal::Nothing)?;
+    let (places, groups) = (Places::find(call).await?, call.groups().await?);
+    let shown = places.entity(&call.address.namespace, &entity, &groups);
+    Ok(envelope::answer(&call.caller, &shown))
+}
+
+async fn list_ids(call: Call) -> Result<Answer, Refusal> {
+    list(
+        &call,
+        async |id| call.entity(By::Id(&id)).await,
+        |entity| entity.id.clone(),
+    )
+    .await
+}
+
+async fn list_names(call: Call) -> Result<Answer, Refusal> {
+    list(
+        &call,
+        async |name| call.entity(By::Name(&name)).await,
+        |entity| entity.name.clone(),
+    )
+    .await
+}
+
+async fn list(
+    call: &Call,
+    after: impl AsyncFnOnce(String) -> Result<Option<Arc<Entity>>, OperationError>,
+    key: fn(&Entity) -> String,
+) -> Result<Answer, Refusal> {
+    let places = Places::find(call).await?;
+    let pick = move |entity: Arc<Entity>| {
+        let aliases = entity.aliases.iter();
+        let aliases =
+            aliases.map(|alias| places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name));
+        let aliases: Vec<Value> = aliases.collect();
+        let mut about = json!({ "name": entity.name });
+        if !aliases.is_empty() {
+            about["aliases"] = aliases.into();
+        }
+        Some(vec![(key(&entity), entity.id.clone(), about)])
+    };
+    call.list_entities("all vault entities", after, pick).await
+}
+
+async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let (id, name) = (said::text(&fields, "id")?, said::text(&fields, "name")?);
+    let created = store(&call, id, name, Rename::Allowed, &fields).await?;
+    Ok(written(&call, created, &fields))
+}
+
+async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let name = said::text(&fields, "name")?;
+    let created = store(
+        &call,
+        Some(id.as_str().to_owned()),
+        name,
+        Rename::Allowed,
+        &fields,
+    )
+    .await?;
+    Ok(written(&call, created, &fields))
+}
+
+async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    if !said::is_name(name.as_str()) {
+        return Err(Refusal::field("name", "it is too long"));
+    }
+    let id = said::text(&fields, "id")?;
+    let created = store(
+        &call,
+        id,
+        Some(name.as_str().to_owned()),
+        Rename::Forbidden,
+        &fields,
+    )
+    .await?;
+    Ok(written(&call, created, &fields))
+}
+
+fn written(call: &Call, created: Option<Entity>, fields: &Fields) -> Answer {
+    let warnings = fields.warnings(&request_fields());
+    let Some(created) = created else {
+        return envelope::done(&call.caller, &warnings);
+    };
+    let shown = json!({ "id": created.id, "name": created.name, "aliases": null });
+    envelope::answer_with_warnings(&call.caller, &shown, &warnings)
+}
+
+/// Whether an ID may select an entity that does not have the given name yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rename {
+    Allowed,
+    /// The request was authorized for the name in its path, so it must not reach any other entity.
+    Forbidden,
+}
+
+/// Creates or updates an entity, and returns it if it is new.
+async fn store(
+    call: &Call,
+    id: Option<String>,
+    name: Option<String>,
+    rename: Rename,
+    fields: &Fields,
+) -> Result<Option<Entity>, Refusal> {
+    SETTINGS.update(&mut Entity::default(), fields)?;
+    let change = |draft: &mut Draft<'_>| {
+        let mut before = None;
+        if let Some(id) = &id {
+            before = drafted(draft, call.home(), By::Id(id))?;
+            if before.is_none() {
+                return Err(OperationError::Invalid("entity not found from id".to_owned()));
+            }
+        }
+        if let Some(name) = &name {
+            let of_name = drafted(draft, call.home(), By::Name(name))?;
+            match (&before, &of_name) {
+                (None, _) => before = of_name,
+                (Some(meant), Some(other)) if meant.id != other.id => {
+                    return Err(OperationError::Invalid(
+                        "entity name is already in use".to_owned(),
+                    ));
+                }
+                (Some(_), None) if rename == Rename::Forbidden => {
+                    let reason = "id: it is not the ID of the entity that the path names";
+                    return Err(OperationError::Invalid(reason.to_owned()));
+                }
+                _ => {}
+            }
+        }
+        let now_ms = present_ms(&call.edge);
+        let mut entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
+        entity.name = name.clone().unwrap_or(entity.name);
+        SETTINGS.update(&mut entity, fields).map_err(within_change)?;
+        entity.changed_ms = now_ms;
+        entity::replace(draft, call.home(), before.as_deref(), Some(&entity))?;
+        Ok(before.is_none().then_some(entity))
+    };
+    let meant = id.as_ref().or(name.as_ref()).map_or("", String::as_str);
+    Ok(call.change(&format!("vault entity {meant}"), change).await?)
+}
+
+async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
+    take_away(&call, &[By::Id(id.as_str())]).await
+}
+
+async fn delete_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    take_away(&call, &[By::Name(name.as_str())]).await
+}
+
+/// So many are taken away in one command. Each is several records: one and two more for each of its aliases.
+const TOGETHER: usize = 16;
+/// The most that one request names.
+const NAMED_MAX: usize = 16_384;
+
+async fn delete_several(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let ids = fields.strings("entity_ids")?.unwrap_or_default();
+    if ids.is_empty() {
+        return Err(invalid("missing entity ids to delete"));
+    }
+    if ids.iter().any(|id| !said::is_name(id)) {
+        return Err(Refusal::field("entity_ids", "one of them is no id"));
+    }
+    if ids.len() > NAMED_MAX {
+        return Err(Refusal::field(
+            "entity_ids",
+            format!("there are more than {NAMED_MAX}"),
+        ));
+    }
+    for ids in ids.chunks(TOGETHER) {
+        let ids: Vec<By<'_>> = ids.iter().map(|id| By::Id(id)).collect();
+        take_away(&call, &ids).await?;
+    }
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+async fn take_away(call: &Call, those: &[By<'_>]) -> Result<Answer, Refusal> {
+    let change = |draft: &mut Draft<'_>| {
+        let mut gone = BTreeMap::new();
+        for by in those {
+            match drafted(draft, call.home(), *by)? {
+                Some(entity) => {
+                    entity::replace(draft, call.home(), Some(&entity), None)?;
+                    gone.insert(entity.id.clone(), None);
+                }
+                None => entity::note_absent(draft, call.home(), *by)?,
+            }
+        }
+        replace_members(draft, call, &gone)
+    };
+    call.change("vault entities", change).await?;
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+/// Takes entities out of all groups that name them, and others in where these take their place.
+pub(super) fn replace_members(
+    draft: &mut Draft<'_>,
+    call: &Call,
+    gone: &BTreeMap<String, Option<&str>>,
+) -> Result<(), OperationError> {
+    let groups = Groups::of(&*draft.records(call.home())?)?;
+    for group in groups.all() {
+        let held: Vec<&String> = group
+            .entities
+            .iter()
+            .filter(|id| gone.contains_key(*id))
+            .collect();
+        if held.is_empty() {
+            continue;
+        }
+        let mut changed = group::Group::clone(group);
+        for id in held {
+            changed.entities.remove(id);
+            changed.entities.extend(gone[id].map(str::to_owned));
+        }
+        changed.changes += 1;
+        group::replace(draft, call.home(), &group.id, Some(&changed))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,289 @@
+//! Somebody, however they log in, as it is kept: one record by an id, and small ones by all else that an entity is found by.
+
+use conclave_api::Edge;
+use conclave_catalog::registry::{Draft, Page, Record, Seen};
+use conclave_service::{mounts::Engine, operations::OperationError};
+use conclave_types::{name::NamespacePath, plaintext};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// Where entities lie, and all by which they are found.
+pub(super) const FOLDER: &str = "identity";
+
+/// Somebody. What a later build adds has a default.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Entity {
+    /// Random, for good.
+    pub(super) id: String,
+    /// Nobody else in the namespace has it, in capitals either.
+    pub(super) name: String,
+    pub(super) metadata: BTreeMap<String, String>,
+    /// Their tokens may do what these allow, beside their own.
+    pub(super) policies: Vec<String>,
+    /// Their tokens may do nothing.
+    pub(super) is_disabled: bool,
+    /// The ids of those that are this one now.
+    pub(super) merged: Vec<String>,
+    /// One for each way to log in.
+    pub(super) aliases: Vec<Alias>,
+    /// By the clocks of nodes, in milliseconds since 1970, as all times here.
+    pub(super) made_ms: u64,
+    pub(super) changed_ms: u64,
+}
+
+/// How one way to log in calls them.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Alias {
+    pub(super) id: String,
+    pub(super) mount_accessor: String,
+    pub(super) name: String,
+    /// What was said of them when they last logged in there.
+    pub(super) metadata: BTreeMap<String, String>,
+    /// In which groups they were then, as that way calls them.
+    pub(super) groups: BTreeSet<String>,
+    /// What administrators say of them.
+    pub(super) custom_metadata: BTreeMap<String, String>,
+    /// The keys of `custom_metadata` that the last login took from its role. The next login replaces them.
+    pub(super) role_metadata_keys: BTreeSet<String>,
+    /// Whose it was before.
+    pub(super) merged_from: Vec<String>,
+    pub(super) made_ms: u64,
+    pub(super) changed_ms: u64,
+}
+
+impl Record for Entity {
+    const KIND: &'static str = "vault entity";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        read(bytes)
+    }
+}
+
+/// By what an entity is found.
+#[derive(Clone, Copy)]
+pub(super) enum By<'a> {
+    Id(&'a str),
+    /// That of one that was merged into it.
+    FormerId(&'a str),
+    Name(&'a str),
+    AliasId(&'a str),
+    Alias {
+        mount_accessor: &'a str,
+        name: &'a str,
+    },
+}
+
+impl By<'_> {
+    /// The name of the record that says which entity it is.
+    fn path(self) -> String {
+        match self {
+            Self::Id(id) => format!("{FOLDER}/{id}"),
+            Self::FormerId(id) => format!("{FOLDER}/former/{id}"),
+            Self::Name(name) => format!("{FOLDER}/name/{}", folded(name)),
+            Self::AliasId(id) => format!("{FOLDER}/alias-id/{id}"),
+            Self::Alias { mount_accessor, name } => {
+                format!("{FOLDER}/alias/{mount_accessor}/{}", folded(name))
+            }
+        }
+    }
+
+    /// As audit records call a look for it.
+    pub(super) fn told(self) -> String {
+        let path = self.path();
+        match self {
+            Self::Id(_) => format!("{} {path}", Entity::KIND),
+            _ => format!("{} {}", Found::KIND, Found::audit_name(&path)),
+        }
+    }
+}
+
+/// An alias name as the audit log shows it. AppRole's alias name is the role ID, which can be a whole credential.
+///
+/// It is left out rather than hashed, because a role ID that an operator chose could be guessed from its hash.
+pub(crate) fn audit_alias<'a>(mount_accessor: &str, name: &'a str) -> &'a str {
+    let engine = mount_accessor
+        .strip_prefix("auth_")
+        .and_then(|rest| rest.split('_').next());
+    if engine == Some(Engine::Approle.name()) {
+        "(redacted)"
+    } else {
+        name
+    }
+}
+
+/// Names that differ only in capitals are one.
+pub(super) fn folded(name: &str) -> String {
+    name.to_lowercase()
+}
+
+/// Says which entity is found by something else than its id.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Found {
+    entity: String,
+}
+
+impl Record for Found {
+    const KIND: &'static str = "vault entity found by";
+    const ARE_MANY: bool = true;
+
+    fn audit_name(name: &str) -> Cow<'_, str> {
+        match name.splitn(4, '/').collect::<Vec<_>>()[..] {
+            [FOLDER, "alias", accessor, alias] => {
+                format!("{FOLDER}/alias/{accessor}/{}", audit_alias(accessor, alias)).into()
+            }
+            _ => name.into(),
+        }
+    }
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        read(bytes)
+    }
+}
+
+pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    serde_json::from_slice(bytes).ok()
+}
+
+/// The entity of an id, as this node has applied it, and that it still is so.
+pub(super) async fn look(
+    edge: &Edge,
+    home: &NamespacePath,
+    id: &str,
+    deadline: Instant,
+) -> Result<Seen<Entity>, OperationError> {
+    let registry = edge.operations.registry();
+    Ok(registry.look(home, &By::Id(id).path(), deadline).await?)
+}
+
+/// An entity, as this node has applied it.
+pub(super) async fn find(
+    edge: &Edge,
+    home: &NamespacePath,
+    by: By<'_>,
+    deadline: Instant,
+) -> Result<Option<Arc<Entity>>, OperationError> {
+    if let By::Id(id) = by {
+        return Ok(look(edge, home, id, deadline).await?.record);
+    }
+    let registry = edge.operations.registry();
+    let found = registry.look::<Found>(home, &by.path(), deadline).await?;
+    match found.record {
+        Some(found) => Ok(look(edge, home, &found.entity, deadline).await?.record),
+        None => Ok(None),
+    }
+}
+
+/// The same for a change.
+pub(super) fn drafted(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    by: By<'_>,
+) -> Result<Option<Arc<Entity>>, OperationError> {
+    if let By::Id(_) = by {
+        return Ok(draft.get(home, &by.path())?);
+    }
+    match draft.get::<Found>(home, &by.path())? {
+        Some(found) => Ok(draft.get(home, &By::Id(&found.entity).path())?),
+        None => Ok(None),
+    }
+}
+
+/// Makes, replaces or takes away an entity, with all by which it is found.
+pub(super) fn replace(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    before: Option<&Entity>,
+    after: Option<&Entity>,
+) -> Result<(), OperationError> {
+    let (old, new) = (ways_to(before), ways_to(after));
+    for way in old.difference(&new) {
+        draft.delete::<Found>(home, way)?;
+    }
+    if let Some(after) = after {
+        for way in new.difference(&old) {
+            if draft.get::<Found>(home, way)?.is_some() {
+                let reason = "another entity has the same name or alias".to_owned();
+                return Err(OperationError::Invalid(reason));
+            }
+            let entity = after.id.clone();
+            draft.put(home, way, &Found { entity })?;
+        }
+        draft.put(home, &By::Id(&after.id).path(), after)?;
+    } else if let Some(before) = before {
+        draft.delete::<Entity>(home, &By::Id(&before.id).path())?;
+    }
+    Ok(())
+}
+
+/// Has it recorded that somebody wanted one taken away who is not there.
+pub(super) fn note_absent(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    by: By<'_>,
+) -> Result<(), OperationError> {
+    match by {
+        By::Id(_) => draft.delete::<Entity>(home, &by.path())?,
+        _ => draft.delete::<Found>(home, &by.path())?,
+    }
+    Ok(())
+}
+
+/// All by which an entity is found beside its id.
+fn ways_to(entity: Option<&Entity>) -> BTreeSet<String> {
+    let Some(entity) = entity else {
+        return BTreeSet::new();
+    };
+    let merged = entity.merged.iter().map(|id| By::FormerId(id));
+    let aliases = entity.aliases.iter().flat_map(|alias| {
+        let by_name = By::Alias {
+            mount_accessor: &alias.mount_accessor,
+            name: &alias.name,
+        };
+        [By::AliasId(&alias.id), by_name]
+    });
+    let ways = merged.chain(aliases).chain([By::Name(&entity.name)]);
+    ways.map(By::path).collect()
+}
+
+/// How many entities a namespace has, as this node has applied it.
+pub(crate) async fn count(
+    edge: &Edge,
+    home: &NamespacePath,
+    deadline: Instant,
+) -> Result<usize, OperationError> {
+    let all = page(edge, home, None, usize::MAX, |_| Some(()), deadline);
+    Ok(all.await?.picked.len())
+}
+
+/// What `pick` makes of all entities of a namespace, as this node has applied them: in pages, in an order that says nothing.
+pub(super) async fn page<T: Send + 'static>(
+    edge: &Edge,
+    home: &NamespacePath,
+    after: Option<&str>,
+    limit: usize,
+    pick: impl Fn(Arc<Entity>) -> Option<T> + Send + Sync + 'static,
+    deadline: Instant,
+) -> Result<Page<T>, OperationError> {
+    let after = after.map(|id| By::Id(id).path());
+    let registry = edge.operations.registry();
+    let pick = move |_: &str, entity| pick(entity);
+    let page = registry.page::<Entity, _>(home, FOLDER, after.as_deref(), limit, pick, deadline);
+    Ok(page.await?)
+}

@@ -1,0 +1,51 @@
+//! What is forgotten of people once a way to log in is gone for good.
+
+use super::entity::{By, Entity, FOLDER, drafted, replace};
+use conclave_catalog::registry::Draft;
+use conclave_service::operations::{Caller, OperationError, Operations};
+use conclave_types::name::NamespacePath;
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// People that one command changes.
+const AT_ONCE: usize = 64;
+/// How long it may take to find them: they are looked for among all.
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// Takes away how a mount called the entities of its namespace. They stay: others may call them too.
+pub(crate) async fn forget_mount(
+    operations: Arc<Operations>,
+    caller: Caller,
+    home: NamespacePath,
+    accessor: String,
+) -> Result<(), OperationError> {
+    let mut after: Option<String> = None;
+    loop {
+        let (deadline, by) = (Instant::now() + PATIENCE, accessor.clone());
+        let called_by_it = move |path: &str, entity: Arc<Entity>| {
+            let is_called = entity.alias(&by).is_some();
+            is_called.then(|| (path.to_owned(), entity.id.clone()))
+        };
+        let page = operations
+            .registry()
+            .page::<Entity, _>(&home, FOLDER, after.as_deref(), AT_ONCE, called_by_it, deadline)
+            .await?;
+        let Some((last, _)) = page.picked.last() else {
+            return Ok(());
+        };
+        after = Some(last.clone());
+        let forget = |draft: &mut Draft<'_>| {
+            for (_, id) in &page.picked {
+                let Some(entity) = drafted(draft, &home, By::Id(id))? else {
+                    continue;
+                };
+                let mut left = Entity::clone(&entity);
+                left.aliases.retain(|alias| alias.mount_accessor != accessor);
+                replace(draft, &home, Some(&entity), Some(&left))?;
+            }
+            Ok(())
+        };
+        let what = "what a removed way to log in called people";
+        operations.change_records(&caller, what, forget, deadline).await?;
+    }
+}

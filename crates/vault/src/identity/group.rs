@@ -1,0 +1,296 @@
+//! Several of them, and in which groups somebody is. They are few: all nodes hold them in memory.
+
+use super::entity::{Entity, folded, read};
+use conclave_catalog::registry::{DamagedRecord, Draft, Record, Records};
+use conclave_service::operations::OperationError;
+use conclave_types::{name::NamespacePath, plaintext};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+use zeroize::Zeroizing;
+
+/// A group. What a later build adds has a default.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Group {
+    /// Random, for good.
+    pub(super) id: String,
+    /// No other group of the namespace has it, in capitals either.
+    pub(super) name: String,
+    /// Its members are those of whom it is said when they log in. Else they are named here.
+    pub(super) is_external: bool,
+    pub(super) metadata: BTreeMap<String, String>,
+    pub(super) policies: Vec<String>,
+    pub(super) entities: BTreeSet<String>,
+    pub(super) groups: BTreeSet<String>,
+    /// How one way to log in calls it.
+    pub(super) alias: Option<GroupAlias>,
+    pub(super) made_ms: u64,
+    pub(super) changed_ms: u64,
+    /// Counts its changes.
+    pub(super) changes: u64,
+}
+
+/// How one way to log in calls a group.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct GroupAlias {
+    pub(super) id: String,
+    pub(super) mount_accessor: String,
+    pub(super) name: String,
+    pub(super) made_ms: u64,
+    pub(super) changed_ms: u64,
+}
+
+impl Record for Group {
+    const KIND: &'static str = "vault group";
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        read(bytes)
+    }
+}
+
+/// Is written whenever any group is: whoever is judged by which groups there are names this record.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Changes(u64);
+
+impl Changes {
+    /// Its one name.
+    pub(super) const NAME: &'static str = "all";
+}
+
+impl Record for Changes {
+    const KIND: &'static str = "changes of vault groups";
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        read(bytes)
+    }
+}
+
+/// The groups of a namespace, as they were at one index.
+#[derive(Default)]
+pub(super) struct Groups {
+    /// Unique in this process, so that values computed from the groups can tell when they are outdated.
+    pub(super) generation: u64,
+    by_id: BTreeMap<String, Arc<Group>>,
+    by_name: HashMap<String, String>,
+    by_alias: HashMap<(String, String), String>,
+    by_alias_id: HashMap<String, String>,
+    /// In which an entity or a group is.
+    holding: HashMap<String, Vec<String>>,
+}
+
+impl Groups {
+    /// Those of these records.
+    pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
+        static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
+        records.index_of(&[Group::KIND], || {
+            let ids = records.names::<Group>();
+            let groups = ids.iter().filter_map(|id| records.get::<Group>(id).transpose());
+            Ok(Self {
+                generation: NEXT_GENERATION.fetch_add(1, Ordering::Relaxed),
+                ..groups.collect::<Result<Self, DamagedRecord>>()?
+            })
+        })
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Group>> {
+        self.by_id.values()
+    }
+
+    pub(super) fn by_id(&self, id: &str) -> Option<&Arc<Group>> {
+        self.by_id.get(id)
+    }
+
+    pub(super) fn by_name(&self, name: &str) -> Option<&Arc<Group>> {
+        self.by_id.get(self.by_name.get(&folded(name))?)
+    }
+
+    pub(super) fn by_alias_id(&self, id: &str) -> Option<&Arc<Group>> {
+        self.by_id.get(self.by_alias_id.get(id)?)
+    }
+
+    pub(super) fn by_alias(&self, mount_accessor: &str, name: &str) -> Option<&Arc<Group>> {
+        let alias = (mount_accessor.to_owned(), folded(name));
+        self.by_id.get(self.by_alias.get(&alias)?)
+    }
+
+    /// The groups that have a group as a member.
+    pub(super) fn above(&self, id: &str) -> impl Iterator<Item = &Arc<Group>> {
+        let above = self.holding.get(id).into_iter().flatten();
+        above.filter_map(|id| self.by_id.get(id))
+    }
+
+    /// In which groups somebody is: first those that say so, or of which it was said at a login, then those that have these
+    /// as members, however many lie between.
+    pub(super) fn with(&self, entity: &Entity) -> [Vec<&Arc<Group>>; 2] {
+        let named = self.above(&entity.id);
+        let told = entity.aliases.iter().flat_map(|alias| {
+            let groups = alias.groups.iter();
+            groups.filter_map(|name| self.by_alias(&alias.mount_accessor, name))
+        });
+        let direct: BTreeMap<&str, &Arc<Group>> = named
+            .chain(told)
+            .map(|group| (group.id.as_str(), group))
+            .collect();
+        let inherited = self.all_above(direct.keys().copied());
+        let inherited = inherited.into_iter().filter(|(id, _)| !direct.contains_key(id));
+        [
+            direct.values().copied().collect(),
+            inherited.map(|(_, group)| group).collect(),
+        ]
+    }
+
+    /// Whether a group would be its own member, through any others, if it had these members.
+    pub(super) fn would_hold_itself(&self, id: &str, members: &BTreeSet<String>) -> bool {
+        members.contains(id) || self.all_above([id]).keys().any(|above| members.contains(*above))
+    }
+
+    fn all_above<'a>(&'a self, ids: impl IntoIterator<Item = &'a str>) -> BTreeMap<&'a str, &'a Arc<Group>> {
+        let (mut found, mut open) = (BTreeMap::new(), Vec::from_iter(ids));
+        while let Some(id) = open.pop() {
+            for group in self.above(id) {
+                if found.insert(group.id.as_str(), group).is_none() {
+                    open.push(&group.id);
+                }
+            }
+        }
+        found
+    }
+}
+
+impl FromIterator<Arc<Group>> for Groups {
+    fn from_iter<T: IntoIterator<Item = Arc<Group>>>(groups: T) -> Self {
+        let mut all = Self::default();
+        for group in groups {
+            let id = || group.id.clone();
+            all.by_name.insert(folded(&group.name), id());
+            if let Some(alias) = &group.alias {
+                let name = (alias.mount_accessor.clone(), folded(&alias.name));
+                all.by_alias.insert(name, id());
+                all.by_alias_id.insert(alias.id.clone(), id());
+            }
+            for member in group.entities.iter().chain(&group.groups) {
+                all.holding.entry(member.clone()).or_default().push(id());
+            }
+            all.by_id.insert(id(), group);
+        }
+        all
+    }
+}
+
+/// Makes, replaces or takes away a group.
+pub(super) fn replace(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    id: &str,
+    group: Option<&Group>,
+) -> Result<(), OperationError> {
+    match group {
+        Some(group) => draft.put(home, id, group)?,
+        None => draft.delete::<Group>(home, id)?,
+    }
+    let changes = draft.get::<Changes>(home, Changes::NAME)?;
+    let changes = changes.map_or(0, |changes| changes.0);
+    draft.put(home, Changes::NAME, &Changes(changes + 1))?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::entity::Alias, *};
+
+    fn group(id: &str, entities: &[&str], groups: &[&str]) -> Arc<Group> {
+        let owned = |ids: &[&str]| ids.iter().map(|&id| id.to_owned()).collect();
+        Arc::new(Group {
+            id: id.to_owned(),
+            name: format!("Name of {id}"),
+            entities: owned(entities),
+            groups: owned(groups),
+            ..Group::default()
+        })
+    }
+
+    fn ids(groups: &[&Arc<Group>]) -> Vec<String> {
+        groups.iter().map(|group| group.id.clone()).collect()
+    }
+
+    #[test]
+    fn somebody_is_in_the_groups_above_their_own() {
+        let external = Group {
+            is_external: true,
+            alias: Some(GroupAlias {
+                mount_accessor: "auth_jwt_1".to_owned(),
+                name: "Devs".to_owned(),
+                ..GroupAlias::default()
+            }),
+            ..(*group("g5", &[], &[])).clone()
+        };
+        let groups = Groups::from_iter([
+            group("g1", &["ada"], &[]),
+            group("g2", &["eve"], &["g1", "g5"]),
+            group("g3", &["ada"], &["g2"]),
+            group("g4", &["eve"], &[]),
+            Arc::new(external),
+        ]);
+        let mut ada = Entity {
+            id: "ada".to_owned(),
+            ..Entity::default()
+        };
+        let [direct, inherited] = groups.with(&ada);
+        assert_eq!(
+            (ids(&direct), ids(&inherited)),
+            (vec!["g1".into(), "g3".into()], vec!["g2".into()])
+        );
+        // As one way to log in says it, and no other.
+        for (mount_accessor, is_in) in [("auth_jwt_1", true), ("auth_jwt_2", false)] {
+            ada.aliases = vec![Alias {
+                mount_accessor: mount_accessor.to_owned(),
+                groups: ["devs".to_owned(), "unknown".to_owned()].into(),
+                ..Alias::default()
+            }];
+            assert_eq!(ids(&groups.with(&ada)[0]).contains(&"g5".to_owned()), is_in);
+        }
+        assert_eq!(
+            groups.by_name("NAME OF G4").map(|group| group.id.as_str()),
+            Some("g4")
+        );
+    }
+
+    #[test]
+    fn no_group_holds_itself() {
+        let groups = Groups::from_iter([
+            group("a", &[], &["b"]),
+            group("b", &[], &["c"]),
+            group("c", &[], &[]),
+            group("d", &[], &[]),
+        ]);
+        for (id, member, would) in [
+            ("c", "a", true),
+            ("c", "b", true),
+            ("c", "c", true),
+            ("c", "d", false),
+            ("a", "c", false),
+            ("new", "a", false),
+        ] {
+            assert_eq!(
+                groups.would_hold_itself(id, &[member.to_owned()].into()),
+                would,
+                "{id} {member}"
+            );
+        }
+    }
+}

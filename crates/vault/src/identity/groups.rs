@@ -1,0 +1,398 @@
+//! Groups, as administrators see and change them.
+
+use super::{
+    super::{
+        body::Body,
+        call::Call,
+        envelope,
+        errors::{Refusal, invalid},
+        fields::{Fields, Setting, Table, codec::Metadata, setting},
+        logins::within_change,
+        paths::Rest,
+        policies::present_ms,
+        routes::{At, Field, Kind, field},
+    },
+    common::Listed,
+    entity::{By, page},
+    group::{Group, Groups, replace},
+    said,
+    shown::{Places, kind},
+};
+use conclave_api::Answer;
+use conclave_catalog::registry::Draft;
+use conclave_cluster::model::Action;
+use conclave_service::{mounts::random_uuid, operations::OperationError};
+use serde_json::json;
+use std::{collections::BTreeSet, sync::Arc};
+
+pub(super) const SETTINGS: Table<Group> = Table::new(&[
+    setting!(
+        "metadata",
+        Metadata,
+        Group.metadata,
+        "Key-value pairs, for policy templates."
+    )
+    .null_if_empty(),
+    setting!(
+        "policies",
+        said::Policies,
+        Group.policies,
+        "Policies that its members' tokens have besides their own."
+    ),
+    Setting::unstored(said::SCIM_CLIENT_ID),
+]);
+
+/// The settings, and the fields that are validated against other records.
+fn request_fields() -> Vec<Field> {
+    let mut fields = vec![
+        field("id", Kind::Text, "The ID of the group to update."),
+        field("name", Kind::Text, "Its name, unique in the namespace."),
+        field(
+            "type",
+            Kind::Text,
+            "`internal`, or `external` if logins determine its members.",
+        ),
+        field(
+            "member_entity_ids",
+            Kind::Texts,
+            "The entities that are its members.",
+        ),
+        field(
+            "member_group_ids",
+            Kind::Texts,
+            "The groups whose members are also its members.",
+        ),
+    ];
+    fields.extend(SETTINGS.fields());
+    fields
+}
+
+/// Their paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    const ONE: &str = "Several entities, and what all of them may do.";
+    let ids = || At::new("The ids of all groups.").list(List, list_ids);
+    let names = || At::new("The names of all groups.").list(List, list_names);
+    vec![
+        (
+            "/identity/group",
+            At::new("Makes a group, or changes one.")
+                .write(Put, write)
+                .fields(&request_fields()),
+        ),
+        ("/identity/group/id", ids()),
+        ("/identity/group/id/", ids()),
+        (
+            "/identity/group/id/{id}",
+            At::new(ONE)
+                .read(Info, read)
+                .write(Put, write_by_id)
+                .delete(Delete, delete)
+                .fields(&said::with_path_parameters(&["id"], request_fields())),
+        ),
+        ("/identity/group/name", names()),
+        ("/identity/group/name/", names()),
+        (
+            "/identity/group/name/{*name}",
+            At::new(ONE)
+                .read(Info, read_by_name)
+                .write(Put, write_by_name)
+                .delete(Delete, delete_by_name)
+                .fields(&said::with_path_parameters(&["id", "name"], request_fields())),
+        ),
+    ]
+}
+
+/// Which group is meant.
+#[derive(Clone, Copy)]
+enum Which<'a> {
+    Id(&'a str),
+    Name(&'a str),
+}
+
+impl Which<'_> {
+    fn find(self, groups: &Groups) -> Option<&Arc<Group>> {
+        match self {
+            Self::Id(id) => groups.by_id(id),
+            Self::Name(name) => groups.by_name(name),
+        }
+    }
+}
+
+async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
+    show(&call, id.as_str(), |groups| Which::Id(id.as_str()).find(groups)).await
+}
+
+async fn read_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    show(&call, name.as_str(), |groups| {
+        Which::Name(name.as_str()).find(groups)
+    })
+    .await
+}
+
+/// The most members of an external group that are shown.
+const SHOWN_MEMBERS_MAX: usize = 10_000;
+
+/// Answers with a group. `meant`: by what somebody asked for it.
+pub(super) async fn show(
+    call: &Call,
+    meant: &str,
+    find: impl FnOnce(&Groups) -> Option<&Arc<Group>>,
+) -> Result<Answer, Refusal> {
+    call.look(&format!("vault group {meant}")).await?;
+    let groups = call.groups().await?;
+    let group = find(&groups).ok_or(Refusal::Nothing)?;
+    let members = match &group.alias {
+        Some(alias) if group.is_external => {
+            // Each of them says so.
+            let (all, id, accessor) = (groups.clone(), group.id.clone(), alias.mount_accessor.clone());
+            let is_in = move |entity: Arc<super::entity::Entity>| {
+                let alias = entity.alias(&accessor)?;
+                let mut told = alias
+                    .groups
+                    .iter()
+                    .filter_map(|name| all.by_alias(&accessor, name));
+                told.any(|group| group.id == id).then(|| entity.id.clone())
+            };
+            page(
+                &call.edge,
+                call.home(),
+                None,
+                SHOWN_MEMBERS_MAX,
+                is_in,
+                call.deadline(),
+            )
+            .await?
+            .picked
+        }
+        _ => Vec::new(),
+    };
+    let places = Places::find(call).await?;
+    let shown = places.group(&call.address.namespace, group, &groups, &members);
+    Ok(envelope::answer(&call.caller, &shown))
+}
+
+async fn list_ids(call: Call) -> Result<Answer, Refusal> {
+    list(&call, |group| group.id.clone()).await
+}
+
+async fn list_names(call: Call) -> Result<Answer, Refusal> {
+    list(&call, |group| group.name.clone()).await
+}
+
+async fn list(call: &Call, key: fn(&Group) -> String) -> Result<Answer, Refusal> {
+    call.look("all vault groups").await?;
+    let (places, groups) = (Places::find(call).await?, call.groups().await?);
+    let listed = groups.all().map(|group| -> Listed {
+        let mut about = json!({
+            "name": group.name,
+            "num_member_entities": group.entities.len(),
+            "num_parent_groups": groups.above(&group.id).count(),
+        });
+        if let Some(alias) = &group.alias {
+            about["alias"] = places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
+        }
+        (key(group), group.id.clone(), about)
+    });
+    let mut listed: Vec<Listed> = listed.collect();
+    listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+    call.answer_list(listed)
+}
+
+async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let (id, name) = (said::text(&fields, "id")?, said::text(&fields, "name")?);
+    match (&id, &name) {
+        (Some(id), _) => store(&call, Some(Which::Id(id)), name.clone(), &fields).await,
+        (None, Some(meant)) => store(&call, Some(Which::Name(meant)), name.clone(), &fields).await,
+        (None, None) => store(&call, None, None, &fields).await,
+    }
+}
+
+async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let name = said::text(&fields, "name")?;
+    store(&call, Some(Which::Id(id.as_str())), name, &fields).await
+}
+
+async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    if !said::is_name(name.as_str()) {
+        return Err(Refusal::field("name", "it is too long"));
+    }
+    let meant = Which::Name(name.as_str());
+    store(
+        &call,
+        Some(meant),
+        Some(name.as_str().to_owned()),
+        &Fields::read(&body)?,
+    )
+    .await
+}
+
+/// What a request says of a group.
+struct Wanted {
+    name: Option<String>,
+    kind: Option<String>,
+    entities: Option<BTreeSet<String>>,
+    groups: Option<BTreeSet<String>>,
+}
+
+/// The most members that can be named: every node holds them in memory.
+const MEMBERS_MAX: usize = 16_384;
+
+async fn store(
+    call: &Call,
+    meant: Option<Which<'_>>,
+    name: Option<String>,
+    fields: &Fields,
+) -> Result<Answer, Refusal> {
+    let members = |field: &'static str| -> Result<Option<BTreeSet<String>>, Refusal> {
+        let members = fields.strings(field)?.map(BTreeSet::from_iter);
+        if members
+            .as_ref()
+            .is_some_and(|members| members.len() > MEMBERS_MAX)
+        {
+            return Err(Refusal::field(
+                field,
+                format!("there are more than {MEMBERS_MAX}"),
+            ));
+        }
+        Ok(members)
+    };
+    let wanted = Wanted {
+        name,
+        kind: said::text(fields, "type")?,
+        entities: members("member_entity_ids")?,
+        groups: members("member_group_ids")?,
+    };
+    SETTINGS.update(&mut Group::default(), fields)?;
+    wanted.check_entities(call, meant).await?;
+    let now_ms = present_ms(&call.edge);
+    let change = |draft: &mut Draft<'_>| {
+        let groups = Groups::of(&*draft.records(call.home())?)?;
+        let present = meant.and_then(|meant| meant.find(&groups));
+        if let (None, Some(Which::Id(_))) = (present, meant) {
+            return Err(OperationError::Invalid("invalid group ID".to_owned()));
+        }
+        let mut group = wanted.of(present, &groups, now_ms)?;
+        SETTINGS.update(&mut group, fields).map_err(within_change)?;
+        replace(draft, call.home(), &group.id, Some(&group))?;
+        Ok(present.is_none().then_some(group))
+    };
+    let warnings = fields.warnings(&request_fields());
+    let Some(created) = call.change("a vault group", change).await? else {
+        return Ok(envelope::done(&call.caller, &warnings));
+    };
+    let shown = json!({ "id": created.id, "name": created.name });
+    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+}
+
+impl Wanted {
+    /// That there are all entities that come to the group.
+    async fn check_entities(&self, call: &Call, meant: Option<Which<'_>>) -> Result<(), Refusal> {
+        let Some(entities) = &self.entities else {
+            return Ok(());
+        };
+        let _ = call
+            .edge
+            .cluster
+            .read_barrier(call.deadline())
+            .await
+            .map_err(OperationError::from)?;
+        let groups = call.groups().await?;
+        let present = meant.and_then(|meant| meant.find(&groups));
+        let is_new = |id: &&String| present.is_none_or(|group| !group.entities.contains(*id));
+        for id in entities.iter().filter(is_new) {
+            if call.entity(By::Id(id)).await?.is_none() {
+                return Err(invalid(format!("invalid entity ID {id:?}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// What becomes of a group, or which is made.
+    fn of(
+        &self,
+        present: Option<&Arc<Group>>,
+        groups: &Groups,
+        now_ms: u64,
+    ) -> Result<Group, OperationError> {
+        let invalid = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
+        let mut group = present.map_or_else(|| Group::new(now_ms), |group| Group::clone(group));
+        match self.kind.as_deref() {
+            None => {}
+            Some(said @ ("internal" | "external")) if present.is_none() || said == kind(&group) => {
+                group.is_external = said == "external";
+            }
+            Some("internal" | "external") => return invalid("group type cannot be changed"),
+            Some(_) => return invalid("invalid group type: it is internal or external"),
+        }
+        if let Some(name) = &self.name {
+            if groups.by_name(name).is_some_and(|other| other.id != group.id) {
+                return invalid("group name is already in use");
+            }
+            group.name.clone_from(name);
+        }
+        if group.is_external && self.entities.is_some() {
+            return invalid("member entities can't be set manually for external groups");
+        }
+        if group.is_external && self.groups.is_some() {
+            return invalid("member groups can't be set for external groups");
+        }
+        if let Some(members) = &self.groups {
+            if let Some(unknown) = members.iter().find(|id| groups.by_id(id).is_none()) {
+                return invalid(&format!("invalid member group ID {unknown:?}"));
+            }
+            if groups.would_hold_itself(&group.id, members) {
+                return invalid(
+                    "cyclic relationship detected for member group ID: the group would be its own member",
+                );
+            }
+        }
+        group.entities = self.entities.clone().unwrap_or(group.entities);
+        group.groups = self.groups.clone().unwrap_or(group.groups);
+        group.changed_ms = now_ms;
+        group.changes += 1;
+        Ok(group)
+    }
+}
+
+impl Group {
+    /// One with a name that nobody chose.
+    pub(super) fn new(now_ms: u64) -> Self {
+        Self {
+            id: random_uuid(),
+            name: format!("group_{}", &random_uuid()[..18]),
+            made_ms: now_ms,
+            changed_ms: now_ms,
+            ..Self::default()
+        }
+    }
+}
+
+async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
+    take_away(&call, Which::Id(id.as_str())).await
+}
+
+async fn delete_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    take_away(&call, Which::Name(name.as_str())).await
+}
+
+async fn take_away(call: &Call, meant: Which<'_>) -> Result<Answer, Refusal> {
+    let change = |draft: &mut Draft<'_>| {
+        let groups = Groups::of(&*draft.records(call.home())?)?;
+        let Some(group) = meant.find(&groups) else {
+            let (Which::Id(said) | Which::Name(said)) = meant;
+            return Ok(draft.delete::<Group>(call.home(), said)?);
+        };
+        for above in groups.above(&group.id) {
+            let mut left = Group::clone(above);
+            left.groups.remove(&group.id);
+            left.changes += 1;
+            replace(draft, call.home(), &above.id, Some(&left))?;
+        }
+        replace(draft, call.home(), &group.id, None)
+    };
+    call.change("a vault group", change).await?;
+    Ok(envelope::done(&call.caller, &[]))
+}

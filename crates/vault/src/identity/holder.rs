@@ -1,0 +1,145 @@
+//! Who holds a token, as it is judged: their policies, those of their groups, and what is filled into paths.
+
+use super::{
+    entity::{self, By, Entity},
+    group::{Changes, Group, Groups},
+};
+use crate::policy;
+use conclave_api::Edge;
+use conclave_catalog::registry::{DamagedRecord, Records};
+use conclave_cluster::command::Precondition;
+use conclave_service::operations::OperationError;
+use conclave_types::name::NamespacePath;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// Who holds a token.
+pub(crate) struct Known {
+    id: String,
+    /// `None`: they are gone, or were disabled: their tokens may do nothing.
+    entity: Option<Arc<Entity>>,
+    /// That they are as they were found.
+    pub(crate) unchanged: Precondition,
+}
+
+impl Known {
+    /// Finds who holds a token that says this id, as this node has applied them.
+    pub(crate) async fn find(
+        edge: &Edge,
+        home: &NamespacePath,
+        id: &str,
+        deadline: Instant,
+    ) -> Result<Self, OperationError> {
+        let mut seen = entity::look(edge, home, id, deadline).await?;
+        if seen.record.is_none()
+            && let Some(now) = entity::find(edge, home, By::FormerId(id), deadline).await?
+        {
+            seen = entity::look(edge, home, &now.id, deadline).await?;
+        }
+        Ok(Self {
+            id: id.to_owned(),
+            entity: seen.record.filter(|entity| !entity.is_disabled),
+            unchanged: seen.unchanged,
+        })
+    }
+
+    /// That no group became another: for whoever is judged by the records themselves.
+    pub(crate) async fn groups_unchanged(
+        edge: &Edge,
+        home: &NamespacePath,
+        deadline: Instant,
+    ) -> Result<Precondition, OperationError> {
+        let registry = edge.operations.registry();
+        Ok(registry
+            .look::<Changes>(home, Changes::NAME, deadline)
+            .await?
+            .unchanged)
+    }
+
+    /// A number that changes whenever any group of these records does.
+    pub(crate) fn groups_generation(records: &Records) -> Result<u64, DamagedRecord> {
+        Ok(Groups::of(records)?.generation)
+    }
+
+    /// The id that the token says.
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Whether their tokens may do anything.
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.entity.is_some()
+    }
+
+    /// Their policies, and those of all groups that they are in: sorted, each once.
+    pub(crate) fn policies(&self, records: &Records) -> Result<Vec<String>, DamagedRecord> {
+        let Some(entity) = &self.entity else {
+            return Ok(Vec::new());
+        };
+        let groups = Groups::of(records)?;
+        let groups = groups.with(entity).into_iter().flatten();
+        let mut policies = entity.policies.clone();
+        policies.extend(groups.flat_map(|group| group.policies.iter().cloned()));
+        policies.sort_unstable();
+        policies.dedup();
+        Ok(policies)
+    }
+
+    /// What is filled into the paths of policies of this namespace.
+    pub(crate) fn identity(
+        &self,
+        records: &Records,
+        namespace: &NamespacePath,
+    ) -> Result<policy::Identity, DamagedRecord> {
+        let Some(entity) = &self.entity else {
+            return Ok(policy::Identity::default());
+        };
+        let groups = Groups::of(records)?;
+        let groups = groups.with(entity).into_iter().flatten();
+        Ok(policy::Identity {
+            entity: Some(entity.filled_in()),
+            groups: groups.map(|group| group.filled_in(namespace)).collect(),
+        })
+    }
+}
+
+/// The policies that tokens have beside their own because of who holds them, as this node has applied it.
+pub(crate) async fn policies_of(
+    edge: &Edge,
+    home: &NamespacePath,
+    entity: &str,
+    deadline: Instant,
+) -> Result<Vec<String>, OperationError> {
+    let known = Known::find(edge, home, entity, deadline).await?;
+    let records = edge.operations.registry().records(home, deadline).await?;
+    Ok(known.policies(&records)?)
+}
+
+impl Entity {
+    fn filled_in(&self) -> policy::Entity {
+        let aliases = self.aliases.iter().map(|alias| policy::Alias {
+            mount_accessor: alias.mount_accessor.clone(),
+            id: alias.id.clone(),
+            name: alias.name.clone(),
+            metadata: alias.metadata.clone(),
+            custom_metadata: alias.custom_metadata.clone(),
+        });
+        policy::Entity {
+            id: self.id.clone(),
+            name: self.name.clone(),
+            metadata: self.metadata.clone(),
+            aliases: aliases.collect(),
+        }
+    }
+}
+
+impl Group {
+    fn filled_in(&self, namespace: &NamespacePath) -> policy::Group {
+        policy::Group {
+            namespace: namespace.clone(),
+            id: self.id.clone(),
+            name: self.name.clone(),
+            metadata: self.metadata.clone(),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Who logs in: found by their alias, or made when they come for the first time.
+
+use super::entity::{Alias, By, Entity, audit_alias, drafted, find, replace};
+use crate::policies::present_ms;
+use conclave_api::Edge;
+use conclave_service::{
+    mounts::random_uuid,
+    operations::{Basis, Caller, OperationError},
+};
+use conclave_types::name::NamespacePath;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::Instant;
+
+/// What a way to log in says of somebody.
+pub(crate) struct Met<'a> {
+    /// The accessor of its mount.
+    pub(crate) mount_accessor: &'a str,
+    /// How it calls them.
+    pub(crate) name: &'a str,
+    pub(crate) metadata: &'a BTreeMap<String, String>,
+    /// The `alias_metadata` of the role or user. It becomes part of the alias's custom metadata.
+    pub(crate) role_metadata: &'a BTreeMap<String, String>,
+    /// In which groups they are, as it calls these.
+    pub(crate) groups: &'a [String],
+}
+
+/// The most groups of which a login can say that somebody is in them.
+const GROUPS_MAX: usize = 1_024;
+/// The most bytes of a name of a person or group.
+pub(super) const NAME_BYTES_MAX: usize = 1_024;
+
+/// The id of who logs in. Whoever comes several times at once, at whichever nodes, is one.
+///
+/// # Errors
+/// Denied: they were disabled.
+pub(crate) async fn entity(
+    edge: &Edge,
+    caller: &Caller,
+    home: &NamespacePath,
+    met: Met<'_>,
+    deadline: Instant,
+) -> Result<String, OperationError> {
+    met.check()?;
+    let by = By::Alias {
+        mount_accessor: met.mount_accessor,
+        name: met.name,
+    };
+    // What is not so any more is seen when the token is used.
+    if let Some(entity) = find(edge, home, by, deadline).await?
+        && entity
+            .alias(met.mount_accessor)
+            .is_some_and(|alias| met.is_known(alias))
+    {
+        return entity.admitted();
+    }
+    let change = |draft: &mut conclave_catalog::registry::Draft<'_>| {
+        let (before, now_ms) = (drafted(draft, home, by)?, present_ms(edge));
+        let mut entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
+        if entity.is_disabled {
+            return Err(OperationError::Denied);
+        }
+        match entity
+            .aliases
+            .iter_mut()
+            .find(|alias| alias.mount_accessor == met.mount_accessor)
+        {
+            Some(alias) if met.is_known(alias) => return Ok(entity.id),
+            Some(alias) => met.tell(alias, now_ms),
+            None => {
+                let mut alias = Alias::new(met.mount_accessor, met.name, now_ms);
+                met.tell(&mut alias, now_ms);
+                entity.aliases.push(alias);
+            }
+        }
+        replace(draft, home, before.as_deref(), Some(&entity))?;
+        Ok(entity.id)
+    };
+    // It holds whatever becomes of the login: and that may be about to spend a use of what was presented.
+    let caller = &Caller {
+        basis: Basis::default(),
+        ..caller.clone()
+    };
+    let name = audit_alias(met.mount_accessor, met.name);
+    let what = format!("who is {name} at {}", met.mount_accessor);
+    edge.operations
+        .change_records(caller, &what, change, deadline)
+        .await
+}
+
+impl Met<'_> {
+    fn check(&self) -> Result<(), OperationError> {
+        let invalid = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
+        if self.name.is_empty() {
+            return invalid("missing name in alias");
+        }
+        if self.groups.len() > GROUPS_MAX {
+            return invalid("the login says more than 1024 groups");
+        }
+        let mut names = self.groups.iter().map(String::as_str).chain([self.name]);
+        if names.any(|name| name.len() > NAME_BYTES_MAX) {
+            return invalid("a name that the login says has more than 1024 bytes");
+        }
+        Ok(())
+    }
+
+    /// Whether all of it was said before.
+    fn is_known(&self, alias: &Alias) -> bool {
+        let is_stored = |(key, value): (&String, &String)| alias.custom_metadata.get(key) == Some(value);
+        alias.metadata == *self.metadata
+            && alias.role_metadata_keys.iter().eq(self.role_metadata.keys())
+            && self.role_metadata.iter().all(is_stored)
+            && alias
+                .groups
+                .iter()
+                .eq(self.groups.iter().collect::<BTreeSet<_>>())
+    }
+
+    fn tell(&self, alias: &mut Alias, now_ms: u64) {
+        alias.metadata = self.metadata.clone();
+        // A pair that the role no longer sets must stop granting access. Administrators' own pairs stay.
+        let outdated = &alias.role_metadata_keys;
+        alias.custom_metadata.retain(|key, _| !outdated.contains(key));
+        alias.custom_metadata.extend(self.role_metadata.clone());
+        alias.role_metadata_keys = self.role_metadata.keys().cloned().collect();
+        alias.groups = self.groups.iter().cloned().collect();
+        alias.changed_ms = now_ms;
+    }
+}
+
+impl Entity {
+    /// Somebody new, with a name that nobody chose.
+    pub(super) fn new(now_ms: u64) -> Self {
+        let id = random_uuid();
+        Self {
+            // So long that nobody else has it.
+            name: format!("entity_{}", &random_uuid()[..18]),
+            id,
+            made_ms: now_ms,
+            changed_ms: now_ms,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn alias(&self, mount_accessor: &str) -> Option<&Alias> {
+        let mut aliases = self.aliases.iter();
+        aliases.find(|alias| alias.mount_accessor == mount_accessor)
+    }
+
+    fn admitted(&self) -> Result<String, OperationError> {
+        if self.is_disabled {
+            Err(OperationError::Denied)
+        } else {
+            Ok(self.id.clone())
+        }
+    }
+}
+
+impl Alias {
+    pub(super) fn new(mount_accessor: &str, name: &str, now_ms: u64) -> Self {
+        Self {
+            id: random_uuid(),
+            mount_accessor: mount_accessor.to_owned(),
+            name: name.to_owned(),
+            made_ms: now_ms,
+            changed_ms: now_ms,
+            ..Self::default()
+        }
+    }
+}

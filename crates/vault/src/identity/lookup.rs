@@ -1,0 +1,112 @@
+//! Entities and groups, found by whatever is known of them.
+
+use super::{
+    super::{
+        body::Body,
+        call::Call,
+        envelope,
+        errors::{Refusal, invalid},
+        fields::Fields,
+        routes::{At, Field, Kind, field},
+    },
+    entities,
+    entity::{By, audit_alias},
+    groups, said,
+};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+
+/// Their paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    const FIELDS: [Field; 5] = [
+        field("id", Kind::Text, "Its id."),
+        field("name", Kind::Text, "Its name."),
+        field("alias_id", Kind::Text, "The id of an alias."),
+        field("alias_name", Kind::Text, "How a way to log in calls it."),
+        field("alias_mount_accessor", Kind::Text, "Which way that is."),
+    ];
+    vec![
+        (
+            "/identity/lookup/entity",
+            At::new("Finds an entity by one of these.")
+                .write(Action::Info, entity)
+                .fields(&FIELDS),
+        ),
+        (
+            "/identity/lookup/group",
+            At::new("Finds a group by one of these.")
+                .write(Action::Info, group)
+                .fields(&FIELDS),
+        ),
+    ]
+}
+
+async fn entity(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let known = Known::read(&Fields::read(&body)?)?;
+    found_or_not(&call, entities::show(&call, known.by()).await)
+}
+
+async fn group(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let known = Known::read(&Fields::read(&body)?)?;
+    let show = groups::show(&call, known.said(), |groups| match known.by() {
+        By::Id(id) | By::FormerId(id) => groups.by_id(id),
+        By::Name(name) => groups.by_name(name),
+        By::AliasId(id) => groups.by_alias_id(id),
+        By::Alias { mount_accessor, name } => groups.by_alias(mount_accessor, name),
+    });
+    found_or_not(&call, show.await)
+}
+
+/// That nobody is known by it is no error here.
+fn found_or_not(call: &Call, answer: Result<Answer, Refusal>) -> Result<Answer, Refusal> {
+    match answer {
+        Err(Refusal::Nothing) => Ok(envelope::done(&call.caller, &[])),
+        answer => answer,
+    }
+}
+
+/// What is known: one thing.
+enum Known {
+    Id(String),
+    Name(String),
+    AliasId(String),
+    Alias { mount_accessor: String, name: String },
+}
+
+impl Known {
+    fn read(fields: &Fields) -> Result<Self, Refusal> {
+        let text = |name| said::text(fields, name);
+        let (id, name, alias_id) = (text("id")?, text("name")?, text("alias_id")?);
+        let (alias_name, accessor) = (text("alias_name")?, text("alias_mount_accessor")?);
+        match (id, name, alias_id, alias_name, accessor) {
+            (None, None, None, None, None) => Err(invalid("query parameter not supplied")),
+            (Some(id), None, None, None, None) => Ok(Self::Id(id)),
+            (None, Some(name), None, None, None) => Ok(Self::Name(name)),
+            (None, None, Some(id), None, None) => Ok(Self::AliasId(id)),
+            (None, None, None, Some(name), Some(mount_accessor)) => Ok(Self::Alias { mount_accessor, name }),
+            (None, None, None, ..) => Err(invalid(
+                "both 'alias_name' and 'alias_mount_accessor' needs to be set",
+            )),
+            _ => Err(invalid(
+                "query parameter conflict; please supply distinct set of query parameters",
+            )),
+        }
+    }
+
+    /// What was asked for, as the audit log shows it.
+    fn said(&self) -> &str {
+        match self {
+            Self::Id(said) | Self::Name(said) | Self::AliasId(said) => said,
+            Self::Alias { mount_accessor, name } => audit_alias(mount_accessor, name),
+        }
+    }
+
+    fn by(&self) -> By<'_> {
+        match self {
+            Self::Id(id) => By::Id(id),
+            Self::Name(name) => By::Name(name),
+            Self::AliasId(id) => By::AliasId(id),
+            Self::Alias { mount_accessor, name } => By::Alias { mount_accessor, name },
+        }
+    }
+}

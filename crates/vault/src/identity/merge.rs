@@ -1,0 +1,159 @@
+//! Several entities that turn out to be one person.
+
+use super::{
+    super::{
+        body::Body,
+        call::Call,
+        envelope,
+        errors::{Refusal, invalid},
+        fields::Fields,
+        policies::present_ms,
+        routes::{At, Kind, field},
+    },
+    entities::replace_members,
+    entity::{Alias, By, Entity, drafted, replace},
+    said,
+};
+use conclave_api::Answer;
+use conclave_catalog::registry::Draft;
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use std::collections::BTreeSet;
+
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    let at = At::new("Makes several entities one.")
+        .write(Action::Put, merge)
+        .fields(&[
+            field(
+                "from_entity_ids",
+                Kind::Texts,
+                "The entities to merge and delete.",
+            ),
+            field("to_entity_id", Kind::Text, "The entity that remains."),
+            field(
+                KEEP,
+                Kind::Texts,
+                "The alias to keep where two belong to the same mount.",
+            ),
+            field(
+                "force",
+                Kind::Flag,
+                "Overrides conflicts of MFA secrets, which cannot occur here.",
+            )
+            .informational(),
+        ]);
+    vec![("/identity/entity/merge", at)]
+}
+
+const KEEP: &str = "conflicting_alias_ids_to_keep";
+/// The most that one request names: all that finds them changes in one command.
+const MERGED_MAX: usize = 16;
+
+async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let to = said::text(&fields, "to_entity_id")?;
+    let from = fields.strings("from_entity_ids")?.unwrap_or_default();
+    let keep = fields.strings(KEEP)?.unwrap_or_default();
+    let to = to.ok_or_else(|| invalid("missing entity id to merge to"))?;
+    if from.is_empty() {
+        return Err(invalid("missing entity ids to merge from"));
+    }
+    let from = BTreeSet::from_iter(from);
+    if from.len() > MERGED_MAX {
+        return Err(Refusal::field(
+            "from_entity_ids",
+            format!("there are more than {MERGED_MAX}"),
+        ));
+    }
+    if from.len() > 1 && keep.len() > 1 {
+        return Err(invalid(
+            "aliases conflicts cannot be resolved with multiple from entity ids - merge one entity at a time",
+        ));
+    }
+    if from.contains(&to) {
+        return Err(invalid("to_entity_id should not be present in from_entity_ids"));
+    }
+    let change = |draft: &mut Draft<'_>| {
+        let find = |draft: &mut Draft<'_>, id: &str, reason: &str| {
+            let entity = drafted(draft, call.home(), By::Id(id))?;
+            entity.ok_or_else(|| OperationError::Invalid(reason.to_owned()))
+        };
+        let before = find(draft, &to, "entity id to merge to is invalid")?;
+        let mut merged = Entity::clone(&before);
+        merged.changed_ms = present_ms(&call.edge);
+        for id in &from {
+            let ended = find(draft, id, "entity id to merge from is invalid")?;
+            merged.take_over(&ended, &keep)?;
+            replace(draft, call.home(), Some(&ended), None)?;
+        }
+        replace(draft, call.home(), Some(&before), Some(&merged))?;
+        let now = from.iter().map(|id| (id.clone(), Some(to.as_str())));
+        replace_members(draft, &call, &now.collect())
+    };
+    call.change("vault entities", change).await?;
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+impl Entity {
+    /// Becomes another one too. Its policies stay what they were. `keep`: which alias stays where two are of one mount.
+    fn take_over(&mut self, other: &Self, keep: &[String]) -> Result<(), OperationError> {
+        for alias in &other.aliases {
+            if let Some(at) = self
+                .aliases
+                .iter()
+                .position(|own| own.mount_accessor == alias.mount_accessor)
+            {
+                if keep.contains(&self.aliases[at].id) {
+                    continue;
+                }
+                if !keep.contains(&alias.id) {
+                    return Err(OperationError::Invalid(format!(
+                        "both entities have an alias of the mount {}: merge one entity at a time, and name the alias to \
+                         keep in {KEEP}: {} or {}",
+                        alias.mount_accessor, self.aliases[at].id, alias.id
+                    )));
+                }
+                self.aliases.remove(at);
+            }
+            let mut moved = Alias::clone(alias);
+            moved.merged_from.push(other.id.clone());
+            self.aliases.push(moved);
+        }
+        self.merged.extend(other.merged.iter().cloned());
+        self.merged.push(other.id.clone());
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entity(id: &str, aliases: &[&str]) -> Entity {
+        let alias = |accessor: &&str| Alias {
+            id: format!("{id}-{accessor}"),
+            mount_accessor: (*accessor).to_owned(),
+            ..Alias::default()
+        };
+        Entity {
+            id: id.to_owned(),
+            aliases: aliases.iter().map(alias).collect(),
+            ..Entity::default()
+        }
+    }
+
+    fn merged(keep: &[&str]) -> Result<Vec<String>, OperationError> {
+        let keep: Vec<String> = keep.iter().map(|&id| id.to_owned()).collect();
+        let mut to = entity("to", &["m1", "m2"]);
+        to.take_over(&entity("from", &["m2", "m3"]), &keep)?;
+        assert_eq!(to.merged, ["from"]);
+        Ok(to.aliases.into_iter().map(|alias| alias.id).collect())
+    }
+
+    #[test]
+    fn of_two_aliases_of_one_mount_the_chosen_one_stays() {
+        assert!(merged(&[]).is_err_and(|error| error.to_string().contains("to-m2 or from-m2")));
+        assert_eq!(merged(&["to-m2"]).unwrap(), ["to-m1", "to-m2", "from-m3"]);
+        assert_eq!(merged(&["from-m2"]).unwrap(), ["to-m1", "from-m2", "from-m3"]);
+    }
+}

@@ -1,0 +1,170 @@
+//! How entities, groups and aliases are shown.
+
+use super::{
+    super::{call::Call, errors::Refusal, times},
+    entities,
+    entity::{Alias, Entity},
+    group::{Group, GroupAlias, Groups},
+    groups,
+};
+use conclave_service::mounts::Namespace;
+use serde_json::{Map, Value, json};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// Where the mounts of a namespace lie, by their accessors.
+pub(super) struct Places(BTreeMap<String, (&'static str, String)>);
+
+impl Places {
+    /// As this node has applied them.
+    pub(super) async fn find(call: &Call) -> Result<Self, Refusal> {
+        let mounts = call
+            .edge
+            .mounts
+            .all(&call.address.namespace, call.deadline())
+            .await?;
+        let place = |mounted: &Arc<conclave_service::mounts::Mounted>| {
+            let mount = &mounted.mount;
+            (
+                mount.accessor.clone(),
+                (mount.engine.name(), mounted.path.clone()),
+            )
+        };
+        Ok(Self(mounts.iter().map(place).collect()))
+    }
+
+    /// Says of an alias where its mount lies, if that is still there.
+    fn tell(&self, accessor: &str, mut alias: Value) -> Value {
+        if let Some((engine, path)) = self.0.get(accessor) {
+            alias["mount_type"] = (*engine).into();
+            alias["mount_path"] = path.as_str().into();
+        }
+        alias
+    }
+
+    /// An alias of somebody.
+    pub(super) fn alias(&self, entity: &Entity, alias: &Alias) -> Value {
+        let shown = json!({
+            "id": alias.id,
+            "canonical_id": entity.id,
+            "mount_accessor": alias.mount_accessor,
+            "name": alias.name,
+            "metadata": pairs(&alias.metadata),
+            "custom_metadata": pairs(&alias.custom_metadata),
+            "merged_from_canonical_ids": list(&alias.merged_from),
+            "creation_time": times::time(alias.made_ms),
+            "last_update_time": times::time(alias.changed_ms),
+            "local": false,
+        });
+        self.tell(&alias.mount_accessor, shown)
+    }
+
+    /// An alias in a list.
+    pub(super) fn alias_in_list(&self, id: &str, accessor: &str, name: &str) -> Value {
+        let shown = json!({ "id": id, "name": name, "mount_accessor": accessor });
+        self.tell(accessor, shown)
+    }
+
+    /// An alias of a group.
+    pub(super) fn group_alias(&self, group: &Group, alias: &GroupAlias) -> Value {
+        let shown = json!({
+            "id": alias.id,
+            "canonical_id": group.id,
+            "mount_accessor": alias.mount_accessor,
+            "name": alias.name,
+            "metadata": null,
+            "custom_metadata": null,
+            "merged_from_canonical_ids": null,
+            "creation_time": times::time(alias.made_ms),
+            "last_update_time": times::time(alias.changed_ms),
+            "local": false,
+        });
+        self.tell(&alias.mount_accessor, shown)
+    }
+
+    /// Somebody, with the groups that they are in.
+    pub(super) fn entity(&self, namespace: &Namespace, entity: &Entity, groups: &Groups) -> Value {
+        let ids =
+            |groups: &[&Arc<Group>]| -> Vec<String> { groups.iter().map(|group| group.id.clone()).collect() };
+        let [direct, inherited] = groups.with(entity).map(|groups| ids(&groups));
+        let all = [&direct[..], &inherited].concat();
+        let aliases = entity.aliases.iter().map(|alias| self.alias(entity, alias));
+        let shown = json!({
+            "id": entity.id,
+            "name": entity.name,
+            "merged_entity_ids": list(&entity.merged),
+            "namespace_id": id_of(namespace),
+            "creation_time": times::time(entity.made_ms),
+            "last_update_time": times::time(entity.changed_ms),
+            "aliases": aliases.collect::<Vec<_>>(),
+            "group_ids": all,
+            "direct_group_ids": direct,
+            "inherited_group_ids": inherited,
+        });
+        with_settings(shown, entities::SETTINGS.render(entity))
+    }
+
+    /// A group, with those that it is in. `members`: who was said to be in it at a login.
+    pub(super) fn group(
+        &self,
+        namespace: &Namespace,
+        group: &Group,
+        groups: &Groups,
+        members: &[String],
+    ) -> Value {
+        let alias = group.alias.as_ref().map(|alias| self.group_alias(group, alias));
+        let above = groups.above(&group.id).map(|group| group.id.as_str());
+        let named: Vec<_> = group.entities.iter().chain(members).collect();
+        let shown = json!({
+            "id": group.id,
+            "name": group.name,
+            "type": kind(group),
+            "member_entity_ids": (!named.is_empty()).then_some(named),
+            "member_group_ids": (!group.groups.is_empty()).then_some(&group.groups),
+            "parent_group_ids": above.collect::<Vec<_>>(),
+            "alias": alias.unwrap_or_else(|| Map::new().into()),
+            "namespace_id": id_of(namespace),
+            "modify_index": group.changes,
+            "creation_time": times::time(group.made_ms),
+            "last_update_time": times::time(group.changed_ms),
+        });
+        with_settings(shown, groups::SETTINGS.render(group))
+    }
+}
+
+fn with_settings(mut shown: Value, settings: BTreeMap<&'static str, Value>) -> Value {
+    for (name, value) in settings {
+        shown[name] = value;
+    }
+    shown
+}
+
+/// As callers name the two kinds of groups.
+pub(super) fn kind(group: &Group) -> &'static str {
+    if group.is_external { "external" } else { "internal" }
+}
+
+/// How a namespace is called where its id is asked for.
+pub(super) fn id_of(namespace: &Namespace) -> &str {
+    if namespace.is_root() {
+        "root"
+    } else {
+        &namespace.uuid
+    }
+}
+
+/// Nothing where nobody said anything.
+fn pairs(pairs: &BTreeMap<String, String>) -> Value {
+    if pairs.is_empty() {
+        Value::Null
+    } else {
+        json!(pairs)
+    }
+}
+
+fn list(texts: &[String]) -> Value {
+    if texts.is_empty() {
+        Value::Null
+    } else {
+        json!(texts)
+    }
+}

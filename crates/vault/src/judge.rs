@@ -1,0 +1,509 @@
+//! Whether a token's holder may do what a request asks for: its policies decide, once a request, by path, operation and
+//! parameters.
+//!
+//! A yes may come from what this node happens to know: the commands that follow hold only while it is still so, and where it
+//! is not, the request is judged again ([`Judge`]). A no is said only after a read barrier.
+
+use super::{
+    address::Way,
+    body::{Body, BodyFormat},
+    errors::Refusal,
+    fields::FieldSource,
+    kv, paths, policies,
+    policy::{Acl, Operation, Parameters, Request, TypedBody},
+    query,
+    routes::{Field, Terms},
+    wrapping,
+};
+use axum::extract::{FromRequestParts, OptionalFromRequestParts};
+use conclave_api::Edge;
+use conclave_audit::Subject;
+use conclave_cluster::{
+    command::Precondition,
+    model::{Action, LeaseId},
+};
+use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
+use conclave_service::{
+    leases::{self, Lease, Token},
+    mounts::{Engine, Namespace},
+    operations::{Caller, OperationError},
+};
+use conclave_types::{
+    name::{FullName, NamespacePath, SecretName},
+    object::Object,
+};
+use futures::future::BoxFuture;
+use hyper::http::request::Parts;
+use std::{
+    convert::Infallible,
+    io,
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// What is asked, as its route knows it.
+#[derive(Clone, Copy)]
+pub(super) struct Asked {
+    /// Writes are updates here, also where they make something.
+    pub(super) operation: Operation,
+    pub(super) action: Action,
+    pub(super) terms: Terms,
+}
+
+/// A token that was presented, and in which namespace it was made: its policies are those of that one.
+pub(super) struct Held {
+    pub(super) token: Lease<Token>,
+    pub(super) namespace: Namespace,
+}
+
+/// The token that came with a request, and what it may do.
+#[derive(Clone)]
+pub(super) struct Bearer {
+    /// `None`: the root token of a development cluster, which is no lease.
+    pub(super) token: Option<Lease<Token>>,
+    /// In which the token was made.
+    pub(super) namespace: Namespace,
+    /// Whether the request was allowed with `sudo`.
+    pub(super) has_sudo: bool,
+    /// `None`: everything.
+    acl: Option<Arc<Acl>>,
+    asked: Option<Arc<Question>>,
+}
+
+impl<S: Sync> FromRequestParts<S> for Bearer {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let bearer = parts.extensions.remove();
+        Ok(bearer.expect("the table of routes lets nobody else in"))
+    }
+}
+
+/// `None`: whoever asks presented no token, where nobody needs one.
+impl<S: Sync> OptionalFromRequestParts<S> for Bearer {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Option<Self>, Infallible> {
+        Ok(parts.extensions.remove())
+    }
+}
+
+impl Bearer {
+    pub(super) fn of_development() -> Self {
+        Self {
+            token: None,
+            namespace: Namespace::root(),
+            has_sudo: true,
+            acl: None,
+            asked: None,
+        }
+    }
+
+    /// That of a key without policies, of whose holder grants say all. No route that asks more of it lets it in.
+    pub(super) fn of_key(namespace: Namespace) -> Self {
+        Self {
+            namespace,
+            has_sudo: false,
+            ..Self::of_development()
+        }
+    }
+
+    /// The policies that it has.
+    pub(super) fn policies(&self) -> Vec<String> {
+        match &self.token {
+            Some(token) => token.content.policies.clone(),
+            None => vec![policies::ROOT.to_owned()],
+        }
+    }
+
+    /// Whether it may do anything at all in what is mounted there, in the request's namespace.
+    pub(super) fn reaches(&self, mount: &str) -> bool {
+        let asked = self.asked.as_ref();
+        asked.is_none_or(|asked| self.reaches_in(asked.namespace(), mount))
+    }
+
+    /// The same in any namespace. An empty path stands for all that is mounted there.
+    pub(super) fn reaches_in(&self, namespace: &NamespacePath, mount: &str) -> bool {
+        let acl = self.acl.as_ref();
+        acl.is_none_or(|acl| acl.reaches(namespace, mount))
+    }
+
+    /// What its policies come to. `None`: everything.
+    pub(super) fn rules(&self) -> Option<&Acl> {
+        self.acl.as_deref()
+    }
+
+    /// Leaves of a list what it may be shown.
+    pub(super) fn retain_shown(&self, keys: &mut Vec<String>) {
+        let (Some(acl), Some(asked)) = (&self.acl, &self.asked) else {
+            return;
+        };
+        let list = Request {
+            parameters: Parameters::None,
+            ..asked.request(asked.asked.operation)
+        };
+        if let Some(filter) = acl.decide(&list).and_then(|allowed| allowed.keys) {
+            keys.retain(|key| acl.shows(filter, &list, key));
+        }
+    }
+}
+
+/// Judges a request, and spends one of its token's uses where these are counted. `held`: `None` for whoever may do what it
+/// asks for without one.
+pub(super) async fn judge(
+    edge: &Arc<Edge>,
+    caller: &mut Caller,
+    parts: &mut Parts,
+    way: Arc<Way>,
+    held: Option<Held>,
+    asked: Asked,
+) -> Result<Bearer, Refusal> {
+    let question = Arc::new(Question::read(edge, parts, way, held.as_ref(), asked).await?);
+    let deadline = edge.deadline();
+    let judge = Arc::new(PolicyJudge {
+        edge: edge.clone(),
+        question: question.clone(),
+        held,
+        is_use_spent: AtomicBool::new(false),
+        lives_by: Mutex::default(),
+        permission: OnceLock::new(),
+    });
+    let leads_there = question.way.by.clone();
+    let mut decision = judge.decide(leads_there, By::Namespaces, deadline).await?;
+    if decision.permission.is_none() || asked.terms.leaves_no_record {
+        decision = judge.decide_now(By::Namespaces, deadline).await?;
+    }
+    let Some(permission) = decision.permission else {
+        let denied = edge
+            .operations
+            .deny(caller, asked.action, question.subject(), deadline);
+        return Err(match denied.await {
+            OperationError::Denied if decision.is_token_invalid => Refusal::InvalidToken,
+            error => error.into(),
+        });
+    };
+    if let Some(limit) = permission.limit {
+        parts.uri = query::with_limit(&parts.uri, limit)?;
+    }
+    let _ = judge.permission.set(permission);
+    caller.basis = Basis::new(judge.clone(), decision.by);
+    let (Some(mut token), Some(held)) = (decision.token, &judge.held) else {
+        return Ok(Bearer {
+            asked: Some(question),
+            ..Bearer::of_development()
+        });
+    };
+    // What clients ask before they begin spends none.
+    if token.uses_left.is_some() && !asked.terms.is_for_all {
+        caller.basis = std::mem::take(&mut caller.basis).spending(token.id);
+        if asked.terms.leaves_no_record {
+            let subject = question.subject();
+            token.uses_left = edge.operations.spend_use(caller, subject, deadline).await?;
+        }
+    }
+    Ok(Bearer {
+        token: Some(token),
+        namespace: held.namespace.clone(),
+        has_sudo: permission.has_sudo,
+        acl: decision.acl,
+        asked: Some(question),
+    })
+}
+
+/// What a request asks for.
+struct Question {
+    asked: Asked,
+    way: Arc<Way>,
+    /// As policies see it.
+    path: Arc<str>,
+    parameters: RequestParameters,
+    /// For how long its answer is to be wrapped.
+    wrap_for: Option<Duration>,
+    /// The secret that it is about.
+    secret: Option<FullName>,
+}
+
+/// The parameters that the handler will read. A write ignores its query, and a read ignores its body.
+enum RequestParameters {
+    /// There are none, or no policy looks at them.
+    None,
+    Query(String),
+    Body {
+        object: Arc<Object>,
+        declared: Arc<[Field]>,
+    },
+}
+
+impl Question {
+    async fn read(
+        edge: &Edge,
+        parts: &mut Parts,
+        way: Arc<Way>,
+        held: Option<&Held>,
+        asked: Asked,
+    ) -> Result<Self, Refusal> {
+        let wrap_for = wrapping::wanted(&parts.headers)?;
+        let is_write = matches!(asked.operation, Operation::Update | Operation::Patch);
+        let is_ruled = held.is_some_and(|held| !held.token.content.is_root());
+        let parameters = if !is_write {
+            let query = parts.uri.query().map(query::without_listing);
+            query.map_or(RequestParameters::None, RequestParameters::Query)
+        } else if is_ruled && !asked.terms.takes_a_file {
+            let object = Body::read_early(edge, &mut parts.extensions).await?.to_object()?;
+            let format = parts.extensions.get::<BodyFormat>();
+            let declared = format
+                .and_then(|format| format.declared.clone())
+                .unwrap_or_default();
+            object.map_or(RequestParameters::None, |object| RequestParameters::Body {
+                object,
+                declared,
+            })
+        } else {
+            RequestParameters::None
+        };
+        Ok(Self {
+            asked,
+            secret: secret_at(&way),
+            path: paths::judged(&way.path, asked.operation),
+            way,
+            parameters,
+            wrap_for,
+        })
+    }
+
+    fn namespace(&self) -> &NamespacePath {
+        &self.way.namespace.path
+    }
+
+    fn request(&self, operation: Operation) -> Request<'_> {
+        let parameters = match &self.parameters {
+            RequestParameters::None => Parameters::None,
+            RequestParameters::Query(query) => Parameters::Query(query),
+            RequestParameters::Body { object, declared } => Parameters::Typed(TypedBody { object, declared }),
+        };
+        Request {
+            namespace: self.namespace(),
+            path: &self.path,
+            operation,
+            parameters,
+            wrap_for: self.wrap_for,
+        }
+    }
+
+    /// The path without its trailing slash, if the handler may ignore that slash: `DELETE sys/mounts/kv/` removes
+    /// `sys/mounts/kv`. In the name of a secret the slash is significant.
+    fn path_without_slash(&self) -> Option<&str> {
+        let engine = self.way.mounted.as_ref()?.mount.engine;
+        let names_secret = matches!(engine, Engine::KvV1 | Engine::KvV2 | Engine::Cubbyhole);
+        let is_single = matches!(self.asked.operation, Operation::Read | Operation::Delete);
+        self.path.strip_suffix('/').filter(|_| is_single && !names_secret)
+    }
+
+    fn subject(&self) -> Subject<'_> {
+        match &self.secret {
+            Some(secret) => Subject::Secret(secret),
+            None => Subject::Other("a path of Vault's API that is no secret's"),
+        }
+    }
+}
+
+/// The secret that lies where a request goes.
+fn secret_at(way: &Way) -> Option<FullName> {
+    let mounted = way.mounted.as_ref()?;
+    let name = kv::secret_in(mounted.mount.engine, way.rest()?)?;
+    Some(mounted.store().secret(SecretName::new(name).ok()?))
+}
+
+/// Whether the secret is there that a request's path names.
+pub(super) fn is_secret_there<'a>(
+    edge: &'a Edge,
+    way: &'a Way,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<bool, OperationError>> {
+    Box::pin(async move {
+        match secret_at(way) {
+            Some(secret) => edge.operations.is_there(&secret, deadline).await,
+            // What cannot be named is refused in words.
+            None => Ok(true),
+        }
+    })
+}
+
+/// The judge of one request.
+struct PolicyJudge {
+    edge: Arc<Edge>,
+    question: Arc<Question>,
+    /// `None`: it may do what it asks for, as long as that still leads there.
+    held: Option<Held>,
+    /// The request has spent a use of its token: that may have been the last one, and the request goes on.
+    is_use_spent: AtomicBool,
+    /// On what its token hangs, as long as that lives, where uses are counted.
+    lives_by: Mutex<Option<LeaseId>>,
+    /// What the request was allowed: less would be another request.
+    permission: OnceLock<Permission>,
+}
+
+/// What is allowed beside the operation itself.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Permission {
+    has_sudo: bool,
+    /// How much is listed at once, in place of what was asked.
+    limit: Option<u64>,
+}
+
+struct Decision {
+    permission: Option<Permission>,
+    /// As it was found for this.
+    token: Option<Lease<Token>>,
+    /// The token turned out to be revoked or expired.
+    is_token_invalid: bool,
+    acl: Option<Arc<Acl>>,
+    by: Vec<Precondition>,
+}
+
+impl PolicyJudge {
+    /// Decides by what this node has applied. `leads_there`: by what the path leads where it does.
+    async fn decide(
+        &self,
+        leads_there: Vec<Precondition>,
+        by: By,
+        deadline: Instant,
+    ) -> Result<Decision, OperationError> {
+        let mut by_what = self.living()?;
+        by_what.extend(leads_there);
+        let mut decision = Decision {
+            permission: Some(Permission {
+                has_sudo: true,
+                limit: None,
+            }),
+            token: self.held.as_ref().map(|held| held.token.clone()),
+            is_token_invalid: false,
+            acl: None,
+            by: by_what,
+        };
+        let is_ruled = |held: &&Held| !held.token.content.is_root();
+        if let Some(Held { token, namespace }) = self.held.as_ref().filter(is_ruled) {
+            let rights = policies::rights(&self.edge, namespace, &token.content, by, deadline);
+            let (acl, unchanged) = rights.await?;
+            decision.permission = self.allowed(&acl, deadline).await?;
+            decision.acl = Some(acl);
+            decision.by.extend(unchanged);
+        }
+        Ok(decision)
+    }
+
+    /// Decides by all that was committed before this.
+    async fn decide_now(&self, by: By, deadline: Instant) -> Result<Decision, OperationError> {
+        let (edge, way) = (&self.edge, &self.question.way);
+        let found = match &self.held {
+            Some(Held { token, namespace }) => {
+                let id = leases::By::Id(token.id);
+                edge.leases.find_now(&namespace.home, id, deadline).await?
+            }
+            None => {
+                edge.cluster.read_barrier(deadline).await?;
+                None
+            }
+        };
+        let leads_there = way.look_again(edge, by, deadline).await?;
+        let mut decision = self.decide(leads_there, by, deadline).await?;
+        match found {
+            Some(token) => decision.token = Some(token),
+            None if self.held.is_none() || self.is_use_spent.load(Ordering::Acquire) => {}
+            None => {
+                decision.permission = None;
+                decision.is_token_invalid = true;
+            }
+        }
+        Ok(decision)
+    }
+
+    /// What has to live on: the token, or once its use was spent, what it hangs on.
+    fn living(&self) -> io::Result<Vec<Precondition>> {
+        let Some(Held { token, .. }) = &self.held else {
+            return Ok(Vec::new());
+        };
+        let is_own_left = !self.is_use_spent.load(Ordering::Acquire);
+        let mut lives_by = self.lives_by.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_own_left {
+            // Where that has ended and the token has not, it hangs on nothing any more.
+            let above = token.parent.filter(|_| token.uses_left.is_some());
+            *lives_by = match above {
+                Some(above) => {
+                    let view = self.edge.cluster.view();
+                    let found = view.lease(above, view.time_ms())?;
+                    found.filter(|found| found.is_living).map(|_| above)
+                }
+                None => None,
+            };
+        }
+        let own = Some(token.id).filter(|_| is_own_left);
+        let living = |lease| Precondition::Living { lease };
+        Ok(own.into_iter().chain(*lives_by).map(living).collect())
+    }
+
+    async fn allowed(&self, acl: &Acl, deadline: Instant) -> Result<Option<Permission>, OperationError> {
+        let Asked { operation, terms, .. } = self.question.asked;
+        let ordinary = Permission {
+            has_sudo: false,
+            limit: None,
+        };
+        if terms.is_for_all {
+            return Ok(Some(ordinary));
+        }
+        if operation == Operation::Help {
+            return Ok(self.may_do_anything(acl).then_some(ordinary));
+        }
+        let allowed = |operation| {
+            let request = self.question.request(operation);
+            let mut allowed = acl.decide(&request)?;
+            if let Some(path) = self.question.path_without_slash() {
+                allowed.with_sudo &= acl.decide(&Request { path, ..request })?.with_sudo;
+            }
+            (allowed.with_sudo || !terms.want_sudo_to(self.question.asked.operation)).then_some(Permission {
+                has_sudo: allowed.with_sudo,
+                limit: allowed.limit,
+            })
+        };
+        let permission = allowed(operation);
+        if let (Some(is_there), Operation::Update) = (terms.is_there, operation) {
+            let to_make = allowed(Operation::Create);
+            // Mostly both are allowed, or neither: then nobody has to look.
+            if to_make != permission && !is_there(&self.edge, &self.question.way, deadline).await? {
+                return Ok(to_make);
+            }
+        }
+        Ok(permission)
+    }
+
+    /// At the path or below it: then it is told what it is for.
+    fn may_do_anything(&self, acl: &Acl) -> bool {
+        let (namespace, path) = (
+            self.question.namespace(),
+            self.question.path.trim_end_matches('/'),
+        );
+        let can = acl.capabilities(namespace, path);
+        can != ["deny"] || acl.reaches(namespace, &format!("{path}/"))
+    }
+}
+
+impl Judge for PolicyJudge {
+    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+        Box::pin(async move {
+            let decision = self.decide_now(by, deadline).await?;
+            Ok(Judgement {
+                is_allowed: decision.permission.is_some()
+                    && decision.permission.as_ref() == self.permission.get(),
+                by: decision.by,
+            })
+        })
+    }
+
+    fn note_use_spent(&self) {
+        self.is_use_spent.store(true, Ordering::Release);
+    }
+}

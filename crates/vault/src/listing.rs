@@ -1,0 +1,62 @@
+//! Lists of names.
+
+use super::{call::Call, envelope, errors::Refusal, query};
+use conclave_api::Answer;
+use conclave_service::leases::Kept;
+use conclave_types::name::NamespacePath;
+use serde::Serialize;
+
+/// The most names in one answer.
+pub(super) const LISTED_MAX: usize = 100_000;
+
+/// Answers with these names: in order, after one of them and so many where that is asked, and without those that the token is
+/// not to be shown.
+///
+/// # Errors
+/// Nothing: there is none.
+pub(super) fn answer(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
+    let after = query::parameter(call.query(), "after").unwrap_or_default();
+    keys.retain(|key| *key > after);
+    keys.sort_unstable();
+    keys.truncate(limit(call)?.unwrap_or(usize::MAX));
+    answer_as_they_are(call, keys)
+}
+
+/// Refuses a list with too many names.
+pub(super) fn too_many() -> Refusal {
+    let reason = format!("there are more than {LISTED_MAX}: ask for so many, and after which one (`after`)");
+    Refusal::field("limit", reason)
+}
+
+/// Answers with the handles of all leases of a kind, in an order that says nothing, or so many after one of them.
+pub(super) async fn handles<T: Kept>(call: &Call, namespace: &NamespacePath) -> Result<Answer, Refusal> {
+    let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
+    let (wanted, leases) = (limit(call)?, &call.edge.leases);
+    let most = wanted.unwrap_or(LISTED_MAX).min(LISTED_MAX);
+    leases.record_listing::<T>(&call.caller, call.deadline()).await?;
+    let page = leases.page::<T>(namespace, after.as_deref(), most, call.deadline());
+    let page = page.await?;
+    if page.has_more && wanted.is_none() {
+        return Err(too_many());
+    }
+    answer_as_they_are(call, page.handles)
+}
+
+/// Returns these names in the given order, without those that the token may not see.
+pub(super) fn answer_as_they_are(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
+    #[derive(Serialize)]
+    struct Keys {
+        keys: Vec<String>,
+    }
+    call.bearer.retain_shown(&mut keys);
+    if keys.is_empty() {
+        return Err(Refusal::Nothing);
+    }
+    Ok(envelope::answer(&call.caller, &Keys { keys }))
+}
+
+/// How many are asked for. `None`: all.
+pub(super) fn limit(call: &Call) -> Result<Option<usize>, Refusal> {
+    let limit = query::number_in(call.query(), "limit")?.unwrap_or(0);
+    Ok(usize::try_from(limit).ok().filter(|limit| *limit > 0))
+}

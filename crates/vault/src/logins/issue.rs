@@ -1,0 +1,253 @@
+//! The token of whoever logged in, and the record of whoever failed to.
+
+use super::{LoggedIn, TokenParameters};
+use crate::{
+    address::Address,
+    belonging::token_names,
+    envelope,
+    errors::{Refusal, invalid},
+    identity::{self, Met},
+    tokens::{Auth, MountTtls, Terms, cleaned_policies, identity_policies},
+};
+use conclave_api::{Answer, Edge};
+use conclave_audit::Subject;
+use conclave_cluster::model::Action;
+use conclave_service::{
+    leases::{NewLease, Role, Subgroup, Token},
+    operations::{Basis, Caller, OperationError},
+};
+use conclave_types::grants::{Principal, PrincipalKind};
+use ipnet::IpNet;
+use std::time::Duration;
+
+/// The most bytes of what a method says of a login, in all its pairs.
+const SAID_BYTES_MAX: usize = 16 * 1024;
+/// The longest name of a token's holder, in bytes.
+const NAME_BYTES_MAX: usize = 512;
+
+/// Gives whoever logged in a token. It hangs on the mount: disabling that ends it.
+pub(crate) async fn issue(
+    edge: &Edge,
+    caller: &Caller,
+    address: &Address,
+    who: LoggedIn,
+) -> Result<Answer, Refusal> {
+    let mount = &address.mounted.mount;
+    let policies = policies(&who.parameters)?;
+    let said = who.metadata.iter().chain(&who.alias_metadata);
+    if said.map(|(key, value)| key.len() + value.len()).sum::<usize>() > SAID_BYTES_MAX {
+        let reason = format!("what is said of the login has more than {SAID_BYTES_MAX} bytes");
+        return Err(invalid(reason));
+    }
+    let deadline = edge.deadline();
+    let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, Some(&mount.accessor)).await?;
+    let allowed = terms(&who.parameters, mount_ttls);
+    let mut lifetime = allowed.of_new(false);
+    if who.parameters.wants_batch || mount.config.wants_batch_tokens() {
+        lifetime.warnings.push(TokenParameters::BATCH_WARNING.to_owned());
+    }
+    let ttl_ms = ms(lifetime.ttl.unwrap_or_default());
+    let display_name = display_name(address.mount_path(), &who.display_name);
+    let account = format!("{}/{}", mount.accessor, plain(&who.alias));
+    let named = |name: &str| {
+        let principal = Principal::new(PrincipalKind::Token, name);
+        principal.expect("names are made short and plain")
+    };
+    let caller = Caller {
+        principal: named(&display_name),
+        account: Some(named(&account)),
+        ..caller.clone()
+    };
+    let met = Met {
+        mount_accessor: &mount.accessor,
+        name: &who.alias,
+        metadata: &who.alias_metadata,
+        role_metadata: &who.parameters.alias_metadata,
+        groups: &who.groups,
+    };
+    // Whoever comes for the first time is made known, whatever becomes of the login.
+    let newcomer = without_basis(&caller);
+    let entity = match identity::entity(edge, &newcomer, address.home(), met, deadline).await {
+        Err(OperationError::Denied) => {
+            let denied = OperationError::Denied.into();
+            let alias = identity::audit_alias(&mount.accessor, &who.alias);
+            return Err(refused(edge, &caller, address, alias, denied).await);
+        }
+        entity => entity?,
+    };
+    let new = NewLease {
+        parent: mount.logins,
+        lifetime_ms: Some(ttl_ms),
+        last_ms: lifetime.last.map(ms),
+        uses: Some(who.parameters.num_uses).filter(|uses| *uses > 0),
+        content: Token {
+            policies,
+            display_name,
+            path: address.path.to_string(),
+            meta: Some(who.metadata),
+            is_orphan: true,
+            is_renewable: true,
+            ttl_ms,
+            period_ms: who.parameters.period_ms,
+            explicit_max_ms: who.parameters.explicit_max_ttl_ms,
+            max_ms: ms(allowed.max()),
+            renewal_ttl_ms: None,
+            bound_to: bound_to(&who.parameters, &caller),
+            role: Some(Role {
+                method: mount.engine.name().to_owned(),
+                accessor: mount.accessor.clone(),
+                name: who.role,
+            }),
+            entity: Some(entity),
+            account: Some(account),
+        },
+    };
+    let (names, home) = (token_names(&address.namespace), address.home());
+    let subgroup = Subgroup::by_segment(&new.content);
+    let granting = edge
+        .leases
+        .grant_indexed(&caller, Action::Login, (home, &subgroup), names, new, deadline);
+    let granted = match granting.await {
+        // All who logged in there were just logged out: whoever asks again comes after that.
+        Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
+        granted => granted?,
+    };
+    let of_identity = identity_policies(edge, home, &granted.lease.content).await;
+    let of_identity = of_identity.unwrap_or_default();
+    let auth = Auth::new(&granted.lease, &granted.bearer, &of_identity);
+    Ok(envelope::of_token(&caller, &auth, &lifetime.warnings))
+}
+
+/// Records that somebody failed to log in, alone or with others from the same address. `who`: as whom, in the caller's own
+/// words. Answers `refusal`, or why it could not be recorded.
+pub(crate) async fn refused(
+    edge: &Edge,
+    caller: &Caller,
+    address: &Address,
+    who: &str,
+    refusal: Refusal,
+) -> Refusal {
+    let what = format!("{}login as {}", address.mount_path(), plain(who));
+    let caller = without_basis(caller);
+    let (subject, deadline) = (Subject::Other(&what), edge.deadline());
+    match edge
+        .operations
+        .deny(&caller, Action::Login, subject, deadline)
+        .await
+    {
+        OperationError::Denied => refusal,
+        error => error.into(),
+    }
+}
+
+/// The same caller, for what is done whatever became of what the login was judged by.
+fn without_basis(caller: &Caller) -> Caller {
+    Caller {
+        basis: Basis::default(),
+        ..caller.clone()
+    }
+}
+
+/// Those of a token that a login gets. What allows everything is never among them.
+pub(super) fn policies(parameters: &TokenParameters) -> Result<Vec<String>, Refusal> {
+    let mut policies = parameters.policies.clone();
+    if !parameters.no_default_policy {
+        policies.push("default".to_owned());
+    }
+    let policies = cleaned_policies(policies);
+    match policies
+        .iter()
+        .find(|policy| matches!(policy.as_str(), "root" | "response-wrapping"))
+    {
+        Some(root) if root == "root" => Err(invalid("auth methods cannot create root tokens")),
+        Some(other) => Err(invalid(format!("cannot assign policy {other:?}"))),
+        None => Ok(policies),
+    }
+}
+
+/// How long tokens live that are made by these, where such a mount allows it.
+fn terms(parameters: &TokenParameters, mount: MountTtls) -> Terms {
+    let ms = Duration::from_millis;
+    Terms {
+        ttl: ms(parameters.ttl_ms),
+        period: ms(parameters.period_ms),
+        explicit_max: ms(parameters.explicit_max_ttl_ms),
+        max: ms(parameters.max_ttl_ms),
+        mount,
+    }
+}
+
+fn bound_to(parameters: &TokenParameters, caller: &Caller) -> Vec<IpNet> {
+    if parameters.strictly_bind_ip {
+        vec![caller.remote.ip().to_canonical().into()]
+    } else {
+        parameters.bound_cidrs.clone()
+    }
+}
+
+/// What records call the holder: after the mount, and perhaps after the name by which somebody logged in.
+fn display_name(mount: &str, name: &str) -> String {
+    let mount = mount.strip_prefix("auth/").unwrap_or(mount).replace('/', "-");
+    match plain(&format!("{mount}{name}")).trim_end_matches('-') {
+        "" => "login".to_owned(),
+        name => name.to_owned(),
+    }
+}
+
+/// A name that fits into records: short, on one line.
+fn plain(name: &str) -> String {
+    let plain = |character: char| if character.is_control() { '-' } else { character };
+    let mut name: String = name.chars().map(plain).collect();
+    let mut ends = (0..=name.len().min(NAME_BYTES_MAX)).rev();
+    let end = ends.find(|end| name.is_char_boundary(*end));
+    name.truncate(end.unwrap_or_default());
+    name
+}
+
+fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn holders_are_named_after_their_mount() {
+        for (mount, name, expected) in [
+            ("auth/userpass/", "alice", "userpass-alice"),
+            ("auth/team/approle/", "", "team-approle"),
+            ("auth/jwt/", "a\nb", "jwt-a-b"),
+            ("auth/-/", "", "login"),
+        ] {
+            assert_eq!(display_name(mount, name), expected);
+        }
+        assert_eq!(plain(&"ü".repeat(300)).len(), NAME_BYTES_MAX);
+    }
+
+    #[test]
+    fn no_login_gives_everything() {
+        let given = |policies: &[&str], no_default_policy| {
+            let parameters = TokenParameters {
+                policies: policies.iter().map(|&policy| policy.to_owned()).collect(),
+                no_default_policy,
+                ..TokenParameters::default()
+            };
+            super::policies(&parameters).ok()
+        };
+        let some = |policies: &[&str]| {
+            Some(
+                policies
+                    .iter()
+                    .map(|&policy| policy.to_owned())
+                    .collect::<Vec<_>>(),
+            )
+        };
+        assert_eq!(given(&[], false), some(&["default"]));
+        assert_eq!(given(&["B", "a", "b"], false), some(&["a", "b", "default"]));
+        assert_eq!(given(&["a"], true), some(&["a"]));
+        for refused in ["root", "Root", "response-wrapping"] {
+            assert_eq!(given(&["a", refused], false), None, "{refused}");
+        }
+    }
+}

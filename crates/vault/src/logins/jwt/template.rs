@@ -1,0 +1,96 @@
+//! Names of policies with places in them that claims are filled into: `team-{{ .team }}`, `{{.realm.name}}`.
+
+use conclave_identity::jwt::Claims;
+use serde_json::Value;
+
+/// Such a name, read.
+#[derive(PartialEq, Debug)]
+pub(super) struct Template<'a>(Vec<Part<'a>>);
+
+#[derive(PartialEq, Debug)]
+enum Part<'a> {
+    Text(&'a str),
+    /// A claim, or one within others.
+    Claim(Vec<&'a str>),
+}
+
+/// It is no such name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "failed to parse template policy: between {{{{ and }}}} stands the name of a claim after a point, and nothing else"
+)]
+pub(super) struct NoTemplate;
+
+impl<'a> Template<'a> {
+    pub(super) fn parse(mut text: &'a str) -> Result<Self, NoTemplate> {
+        let mut parts = Vec::new();
+        while let Some((before, rest)) = text.split_once("{{") {
+            let (place, after) = rest.split_once("}}").ok_or(NoTemplate)?;
+            let claim = place.trim().strip_prefix('.').ok_or(NoTemplate)?;
+            let names: Vec<&str> = claim.split('.').collect();
+            let is_name = |name: &&str| {
+                let is_word = |character: char| character.is_alphanumeric() || character == '_';
+                !name.is_empty() && name.chars().all(is_word)
+            };
+            if !names.iter().all(is_name) {
+                return Err(NoTemplate);
+            }
+            parts.extend([Part::Text(before), Part::Claim(names)]);
+            text = after;
+        }
+        parts.push(Part::Text(text));
+        Ok(Self(parts))
+    }
+
+    /// With the claims filled in. `None`: one of them is not there, or no text or number.
+    pub(super) fn filled(&self, claims: &Claims) -> Option<String> {
+        let filled = self.0.iter().map(|part| match part {
+            Part::Text(text) => Some((*text).to_owned()),
+            Part::Claim(names) => {
+                let (first, within) = names.split_first()?;
+                let claim = within
+                    .iter()
+                    .try_fold(claims.named(first)?, |claim, name| claim.get(name))?;
+                match claim {
+                    Value::String(text) => Some(text.clone()),
+                    Value::Number(_) | Value::Bool(_) => Some(claim.to_string()),
+                    _ => None,
+                }
+            }
+        });
+        filled.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn claims_are_filled_in() {
+        let claims = Claims::new(json!({"team": "a", "realm": {"id": 7}, "list": ["x"]})).unwrap();
+        let filled = |text| Template::parse(text).unwrap().filled(&claims);
+        for (text, expected) in [
+            ("app", Some("app")),
+            ("team-{{ .team }}", Some("team-a")),
+            ("{{.team}}/{{.realm.id}}.", Some("a/7.")),
+            ("{{.nobody}}", None),
+            ("{{.list}}", None),
+            ("{{.team.x}}", None),
+        ] {
+            assert_eq!(filled(text).as_deref(), expected, "{text}");
+        }
+        for wrong in [
+            "{{",
+            "{{}}",
+            "{{team}}",
+            "{{ . }}",
+            "{{.a | upper}}",
+            "{{.a..b}}",
+            "{{ env \"A\" }}",
+        ] {
+            assert_eq!(Template::parse(wrong), Err(NoTemplate), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Whose JWT it is. Pods have got two forms of them: the present one names the service account in an object, the former one
+//! in claims of its own.
+
+use conclave_identity::jwt::Claims;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// A service account.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub(super) struct Account {
+    pub(super) namespace: String,
+    pub(super) name: String,
+    pub(super) uid: String,
+    /// Of the former form.
+    pub(super) secret: String,
+    /// The alias metadata from its annotations, once the API server was asked for them.
+    pub(super) annotated_metadata: BTreeMap<String, String>,
+}
+
+impl Account {
+    /// `None`: it is no service account's.
+    pub(super) fn of(claims: &Claims) -> Option<Self> {
+        let text = |value: Option<&Value>| {
+            value
+                .and_then(Value::as_str)
+                .map(str::to_owned)
+                .unwrap_or_default()
+        };
+        let account = match claims.named("kubernetes.io") {
+            Some(present) => {
+                let account = present.get("serviceaccount")?;
+                Self {
+                    namespace: text(present.get("namespace")),
+                    name: text(account.get("name")),
+                    uid: text(account.get("uid")),
+                    ..Self::default()
+                }
+            }
+            None => {
+                let former = |what: &str| text(claims.named(&format!("kubernetes.io/serviceaccount/{what}")));
+                Self {
+                    namespace: former("namespace"),
+                    name: former("service-account.name"),
+                    uid: former("service-account.uid"),
+                    secret: former("secret.name"),
+                    ..Self::default()
+                }
+            }
+        };
+        account.is_plain().then_some(account)
+    }
+
+    /// Whether it can be one: its names go into paths and records.
+    fn is_plain(&self) -> bool {
+        let is_plain = |name: &str, others: &[char]| {
+            let is_in_names = |character: char| {
+                character.is_ascii_lowercase() || character.is_ascii_digit() || others.contains(&character)
+            };
+            (1..=253).contains(&name.len()) && name.chars().all(is_in_names)
+        };
+        is_plain(&self.namespace, &['-']) && is_plain(&self.name, &['-', '.']) && !self.uid.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn both_forms_name_it() {
+        let of = |claims| Account::of(&Claims::new(claims).unwrap());
+        let present = json!({"kubernetes.io": {
+            "namespace": "team-a", "serviceaccount": {"name": "web", "uid": "u"}, "pod": {"name": "p", "uid": "v"},
+        }});
+        let former = json!({
+            "kubernetes.io/serviceaccount/namespace": "team-a",
+            "kubernetes.io/serviceaccount/service-account.name": "web",
+            "kubernetes.io/serviceaccount/service-account.uid": "u",
+            "kubernetes.io/serviceaccount/secret.name": "web-token",
+        });
+        let (present, former) = (of(present).unwrap(), of(former).unwrap());
+        assert_eq!(
+            (&*present.namespace, &*present.name, &*present.uid),
+            ("team-a", "web", "u")
+        );
+        assert_eq!(former.secret, "web-token");
+        assert_eq!((present.name, present.uid), (former.name, former.uid));
+        for none in [
+            json!({}),
+            json!({"kubernetes.io": {"namespace": "a"}}),
+            json!({"kubernetes.io": {"namespace": "../a", "serviceaccount": {"name": "web", "uid": "u"}}}),
+            json!({"kubernetes.io": {"namespace": "a", "serviceaccount": {"name": "a:b", "uid": "u"}}}),
+            json!({"kubernetes.io": {"namespace": "a", "serviceaccount": {"name": "a"}}}),
+        ] {
+            assert_eq!(of(none.clone()), None, "{none}");
+        }
+    }
+}

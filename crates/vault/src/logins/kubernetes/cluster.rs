@@ -1,0 +1,157 @@
+//! What a cluster says: whether a JWT counts there still, and which labels a namespace has.
+
+use super::{account::Account, config::Asked};
+use bytes::Bytes;
+use conclave_identity::jwt::{Answered, Calls, ProviderError};
+use conclave_types::plaintext;
+use reqwest::{Method, RequestBuilder, StatusCode, header::CONTENT_TYPE};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::cluster";
+
+/// Whether a JWT is still that of this account, and made out for one of these, if there are any
+/// ([TokenReview](https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/)).
+pub(super) async fn confirms(
+    calls: &Calls,
+    asked: &Asked,
+    jwt: &str,
+    (account, audiences): (&Account, &[String]),
+    deadline: Instant,
+) -> Result<bool, ProviderError> {
+    let site = asked.site.below("apis/authentication.k8s.io/v1/tokenreviews");
+    let review = plaintext::json(&Asking {
+        kind: "TokenReview",
+        api_version: "authentication.k8s.io/v1",
+        spec: Spec {
+            token: jwt,
+            audiences,
+        },
+    });
+    let bearer = asked.reviewer.as_ref().map_or(jwt, |reviewer| reviewer.as_str());
+    let with = |request: RequestBuilder| {
+        let request = request
+            .header(CONTENT_TYPE, "application/json")
+            .bearer_auth(bearer);
+        request.body(Bytes::from_owner(review))
+    };
+    let answer = calls.ask(&site, Method::POST, with, deadline).await?;
+    if is_refused(&answer) {
+        // So it is too where the account was deleted with whose own JWT we ask.
+        return Ok(false);
+    }
+    let review: Review = answer.read(&site)?;
+    let status = review.status;
+    let is_for = |audience: &String| status.audiences.contains(audience);
+    let is_meant = audiences.is_empty() || audiences.iter().any(is_for);
+    let username = format!("system:serviceaccount:{}:{}", account.namespace, account.name);
+    let is_same = status.user.username == username && status.user.uid == account.uid;
+    Ok(status.authenticated && status.error.is_empty() && is_meant && is_same)
+}
+
+/// The labels of a namespace. `None`: we may not know them, or there is none.
+pub(super) async fn labels(
+    calls: &Calls,
+    asked: &Asked,
+    namespace: &str,
+    deadline: Instant,
+) -> Result<Option<BTreeMap<String, String>>, ProviderError> {
+    let Some(reviewer) = &asked.reviewer else {
+        tracing::warn!(
+            target: LOG_TARGET,
+            "a role selects namespaces by labels, and its mount has no token_reviewer_jwt to ask for them"
+        );
+        return Ok(None);
+    };
+    let site = asked.site.below(&format!("api/v1/namespaces/{namespace}"));
+    let with = |request: RequestBuilder| request.bearer_auth(reviewer.as_str());
+    let answer = calls.ask(&site, Method::GET, with, deadline).await?;
+    if is_refused(&answer) || answer.status == StatusCode::NOT_FOUND {
+        return Ok(None);
+    }
+    let namespace: ApiObject = answer.read(&site)?;
+    Ok(Some(namespace.metadata.labels))
+}
+
+/// The annotations of a service account. `None`: it does not exist, or the token may not read it.
+pub(super) async fn annotations(
+    calls: &Calls,
+    asked: &Asked,
+    jwt: &str,
+    account: &Account,
+    deadline: Instant,
+) -> Result<Option<BTreeMap<String, String>>, ProviderError> {
+    let site = asked.site.below(&format!(
+        "api/v1/namespaces/{}/serviceaccounts/{}",
+        account.namespace, account.name
+    ));
+    let bearer = asked.reviewer.as_ref().map_or(jwt, |reviewer| reviewer.as_str());
+    let with = |request: RequestBuilder| request.bearer_auth(bearer);
+    let answer = calls.ask(&site, Method::GET, with, deadline).await?;
+    if is_refused(&answer) || answer.status == StatusCode::NOT_FOUND {
+        return Ok(None);
+    }
+    let object: ApiObject = answer.read(&site)?;
+    Ok(Some(object.metadata.annotations))
+}
+
+fn is_refused(answer: &Answered) -> bool {
+    let is_refused = matches!(answer.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+    if is_refused {
+        tracing::warn!(target: LOG_TARGET, status = %answer.status, "a Kubernetes cluster does not let us ask about a service account");
+    }
+    is_refused
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Asking<'a> {
+    kind: &'static str,
+    api_version: &'static str,
+    spec: Spec<'a>,
+}
+
+#[derive(Serialize)]
+struct Spec<'a> {
+    token: &'a str,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    audiences: &'a [String],
+}
+
+#[derive(Deserialize)]
+struct Review {
+    status: Status,
+}
+
+#[derive(Deserialize)]
+struct Status {
+    #[serde(default)]
+    authenticated: bool,
+    #[serde(default)]
+    user: User,
+    #[serde(default)]
+    audiences: Vec<String>,
+    #[serde(default)]
+    error: String,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct User {
+    username: String,
+    uid: String,
+}
+
+#[derive(Deserialize)]
+struct ApiObject {
+    metadata: Metadata,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    #[serde(default)]
+    labels: BTreeMap<String, String>,
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
+}

@@ -1,0 +1,134 @@
+//! Who is locked out, and letting them in again: `sys/locked-users`.
+
+use super::{
+    super::super::{
+        address::Address,
+        envelope,
+        errors::{Refusal, invalid},
+        holder::Holder,
+        query,
+        routes::{At, Kind, field},
+    },
+    Failures, handle,
+};
+use axum::extract::{Path, RawQuery, State};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_service::{
+    leases::{By, Lease},
+    operations::OperationError,
+};
+use serde::Serialize;
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
+
+/// The most that are shown.
+const SHOWN_MAX: usize = 10_000;
+
+/// Where those who are locked out are shown, and let in again.
+pub(crate) fn routes() -> Vec<(&'static str, At)> {
+    vec![
+        (
+            "/sys/locked-users",
+            At::new("Who cannot log in now, because somebody failed to as them.")
+                .read(Action::Info, show)
+                .fields(&[field("mount_accessor", Kind::Text, "Only those of this mount.")]),
+        ),
+        (
+            "/sys/locked-users/{accessor}/unlock/{*alias}",
+            At::new("Lets somebody log in again.").write(Action::Revoke, unlock),
+        ),
+    ]
+}
+
+async fn show(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    RawQuery(query): RawQuery,
+) -> Result<Answer, Refusal> {
+    #[derive(Serialize)]
+    struct Mount<'a> {
+        mount_accessor: &'a str,
+        counts: usize,
+        alias_identifiers: Vec<&'a str>,
+    }
+    #[derive(Serialize)]
+    struct Namespace<'a> {
+        namespace_id: &'a str,
+        namespace_path: String,
+        counts: usize,
+        mount_accessors: Vec<Mount<'a>>,
+    }
+    #[derive(Serialize)]
+    struct Shown<'a> {
+        by_namespace: [Namespace<'a>; 1],
+        total: usize,
+    }
+    let deadline = edge.deadline();
+    let only = query::parameter(query.as_deref(), "mount_accessor").filter(|only| !only.is_empty());
+    edge.leases.record_listing::<Failures>(&caller, deadline).await?;
+    let mut locked_out: Vec<Arc<str>> = Vec::new();
+    let take = |failures: Lease<Failures>| {
+        if failures.content.lock_out() {
+            locked_out.push(failures.handle);
+        }
+        match locked_out.len() < SHOWN_MAX {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(()),
+        }
+    };
+    edge.leases.each(address.home(), None, take, deadline).await?;
+    let mut by_mount: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (accessor, alias) in locked_out.iter().filter_map(|handle| handle.split_once('/')) {
+        if only.as_ref().is_none_or(|only| only == accessor) {
+            by_mount.entry(accessor).or_default().push(alias);
+        }
+    }
+    let mut mounts: Vec<Mount<'_>> = by_mount
+        .into_iter()
+        .map(|(mount_accessor, mut alias_identifiers)| {
+            alias_identifiers.sort_unstable();
+            Mount {
+                mount_accessor,
+                counts: alias_identifiers.len(),
+                alias_identifiers,
+            }
+        })
+        .collect();
+    mounts.sort_by_key(|mount| std::cmp::Reverse(mount.counts));
+    let total = mounts.iter().map(|mount| mount.counts).sum();
+    let namespace = &address.namespace;
+    let by_namespace = [Namespace {
+        namespace_id: namespace.id(),
+        namespace_path: match namespace.path.as_str() {
+            "" => String::new(),
+            path => format!("{path}/"),
+        },
+        counts: total,
+        mount_accessors: mounts,
+    }];
+    Ok(envelope::answer(&caller, &Shown { by_namespace, total }))
+}
+
+async fn unlock(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    Path((accessor, alias)): Path<(String, String)>,
+) -> Result<Answer, Refusal> {
+    if alias.contains(char::is_control) {
+        return Err(invalid("an alias has no control characters"));
+    }
+    let (handle, deadline) = (handle(&accessor, &alias), edge.deadline());
+    let failures = edge
+        .leases
+        .find_now::<Failures>(address.home(), By::Handle(&handle), deadline);
+    if let Some(failures) = failures.await? {
+        match edge.leases.revoke(&caller, &failures, false, deadline).await {
+            // Its time was over.
+            Ok(()) | Err(OperationError::NotFound) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(envelope::done(&caller, &[]))
+}

@@ -1,0 +1,74 @@
+//! The roles of a method that has nothing special about them: made, changed, shown and taken away.
+
+use super::{
+    super::{
+        body::Body,
+        call::Call,
+        envelope,
+        errors::Refusal,
+        fields::Fields,
+        paths::Rest,
+        routes::{At, Field, Terms},
+    },
+    TokenParameters,
+    names::named,
+    records,
+};
+use conclave_api::Answer;
+use conclave_catalog::registry::Record;
+use conclave_cluster::model::Action;
+use serde_json::Value;
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+};
+
+/// A role that is kept under its name.
+pub(crate) trait MethodRole: Record + Clone + Default {
+    /// What bodies say of it.
+    fn fields() -> Vec<Field>;
+
+    /// Takes over what a request says. Answers what its caller should know.
+    fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal>;
+
+    /// As a reading shows it.
+    fn shown(&self) -> BTreeMap<&'static str, Value>;
+}
+
+/// At the paths of all, with and without a slash, and at that of one.
+pub(crate) fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    let of_all = || At::new("The names of all roles.").list(List, records::list::<R>);
+    let of_one = At::new("A role, as which somebody logs in.")
+        .read(Info, read::<R>)
+        .write(Put, write::<R>)
+        .delete(Delete, delete::<R>)
+        .fields(&R::fields())
+        .on(Terms::making(records::is_there::<R>));
+    vec![(all, of_all()), (all_too, of_all()), (one, of_one)]
+}
+
+async fn read<R: MethodRole>(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let role = records::look::<R>(&call, &named(&name)?).await?;
+    Ok(envelope::answer(&call.caller, &role.shown()))
+}
+
+async fn write<R: MethodRole>(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let (name, fields) = (named(&name)?, Fields::read(&body)?);
+    TokenParameters::require_upgraded_nodes(&call, &fields).await?;
+    let told = Mutex::new(Vec::new());
+    let made = |present: Option<&R>| {
+        let mut role = present.cloned().unwrap_or_default();
+        let warnings = role.update(&fields)?;
+        *told.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
+        Ok(role)
+    };
+    records::change(&call, &name, made).await?;
+    let mut warnings = told.into_inner().unwrap_or_else(PoisonError::into_inner);
+    warnings.extend(fields.warnings(&R::fields()));
+    Ok(envelope::done(&call.caller, &warnings))
+}
+
+async fn delete<R: MethodRole>(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    records::delete::<R>(&call, &named(&name)?).await
+}

@@ -1,0 +1,70 @@
+//! Ways to log in: whoever proves to be somebody gets a token.
+//!
+//! | file         | idea                                                                    |
+//! |--------------|-------------------------------------------------------------------------|
+//! | `parameters` | what each method lets be said of the tokens that it gives               |
+//! | `networks`   | from which addresses somebody may come                                  |
+//! | `names`      | how users and roles are called                                          |
+//! | `records`    | the same found, made, changed, listed and taken away                    |
+//! | `standing`   | what a login was judged by, which has to stand when its token is made   |
+//! | `issue`      | the token of whoever logged in, the record of whoever failed to         |
+//! | `renewal`    | what a user or a role has to say when its tokens are renewed            |
+//! | `lockout`    | who fails too often is kept out for a while                             |
+//! | `userpass`   | by name and password                                                    |
+//! | `approle`    | programs, by the id of a role and a secret one                          |
+//! | `jwt`        | by what somebody else says who they are                                 |
+//! | `kubernetes` | pods, by what their cluster says                                        |
+//! | `cert`       | by a client certificate                                                 |
+//! | `method_roles` | the roles of the last two                                             |
+
+pub(crate) mod approle;
+pub(crate) mod cert;
+mod issue;
+pub(crate) mod jwt;
+pub(crate) mod kubernetes;
+pub(crate) mod lockout;
+mod method_roles;
+pub(crate) mod names;
+pub(crate) mod networks;
+mod parameters;
+pub(crate) mod records;
+mod renewal;
+pub(crate) mod standing;
+pub(crate) mod userpass;
+
+pub(in crate::api::vault) use cert::Shown;
+pub(in crate::api::vault) use issue::{issue, refused};
+pub(in crate::api::vault) use parameters::{Former, TokenParameters};
+pub(in crate::api::vault) use renewal::renewed_by;
+
+use super::errors::Refusal;
+use conclave_service::operations::OperationError;
+use std::collections::BTreeMap;
+
+/// Who proved to be somebody, in the words of a method.
+pub(crate) struct LoggedIn {
+    /// By which the method knows them, for good: a user's name, a role's id, a claim.
+    pub(crate) alias: String,
+    /// What the method says of that, for templates in policies.
+    pub(crate) alias_metadata: BTreeMap<String, String>,
+    /// The record of the method that decided: the name of a user or a role. While there is none any more, the token is not
+    /// renewed.
+    pub(crate) role: String,
+    /// What follows the mount's path in the name of the token's holder. Often nothing.
+    pub(crate) display_name: String,
+    /// What is said of the token.
+    pub(crate) metadata: BTreeMap<String, String>,
+    /// What the role or the user says of its tokens.
+    pub(crate) parameters: TokenParameters,
+    /// The groups that the method says they are in, by the names that it gives these.
+    pub(crate) groups: Vec<String>,
+}
+
+/// The same refusal for those who change records, and know no dialect.
+pub(crate) fn within_change(refusal: Refusal) -> OperationError {
+    match refusal {
+        Refusal::Operation(error) => error,
+        Refusal::Field { name, reason } => OperationError::Invalid(format!("{name}: {reason}")),
+        other => OperationError::Invalid(format!("{other:?}")),
+    }
+}

@@ -1,0 +1,99 @@
+//! From which addresses somebody may come: single ones, or networks like `10.0.0.0/8`.
+
+use super::super::{errors::Refusal, fields::Fields};
+use ipnet::IpNet;
+use std::net::IpAddr;
+
+/// The most networks in one list.
+const COUNT_MAX: usize = 256;
+
+/// The networks that a field names.
+pub(crate) fn read(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
+    let Some(texts) = fields.strings(name)? else {
+        return Ok(None);
+    };
+    if texts.len() > COUNT_MAX {
+        let reason = format!("it has more than {COUNT_MAX} networks");
+        return Err(Refusal::field(name, reason));
+    }
+    let networks = texts.iter().map(|text| network(text));
+    let wrong = || {
+        Refusal::field(
+            name,
+            "it must be a list of addresses, or networks like 10.0.0.0/8",
+        )
+    };
+    networks.collect::<Option<_>>().map(Some).ok_or_else(wrong)
+}
+
+fn network(text: &str) -> Option<IpNet> {
+    let address = || text.parse::<IpAddr>().ok().map(IpNet::from);
+    text.parse().ok().or_else(address)
+}
+
+/// As they are shown: a single address without a mask.
+pub(crate) fn written(networks: &[IpNet]) -> Vec<String> {
+    let written = networks.iter().map(|network| {
+        if network.prefix_len() == network.max_prefix_len() {
+            network.addr().to_string()
+        } else {
+            network.to_string()
+        }
+    });
+    written.collect()
+}
+
+/// Whether an address lies in one of them. Where there are none, it does.
+pub(crate) fn include(networks: &[IpNet], address: IpAddr) -> bool {
+    let address = address.to_canonical();
+    networks.is_empty() || networks.iter().any(|network| network.contains(&address))
+}
+
+/// Whether each of these lies in one of those. Where there are none of those, anything does.
+pub(crate) fn are_within(networks: &[IpNet], whole: &[IpNet]) -> bool {
+    let is_within = |network: &IpNet| whole.iter().any(|whole| whole.contains(network));
+    whole.is_empty() || networks.iter().all(is_within)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn networks(text: &str) -> Vec<IpNet> {
+        let fields = Fields::read(format!("{{\"a\":{text:?}}}").as_bytes());
+        let read = fields.and_then(|fields| read(&fields, "a"));
+        read.unwrap_or_else(|refusal| panic!("{text}: {refusal:?}"))
+            .unwrap()
+    }
+
+    #[test]
+    fn they_read_back_as_they_came() {
+        for text in ["10.0.0.0/8", "127.0.0.1", "::1", "fd00::/8", "10.1.2.3/8"] {
+            assert_eq!(written(&networks(text)), [text]);
+        }
+        assert_eq!(written(&networks("127.0.0.1/32")), ["127.0.0.1"]);
+        for text in ["10.0.0.0/33", "localhost", "/tmp/socket", "1.2.3"] {
+            let fields = Fields::read(format!("{{\"a\":[{text:?}]}}").as_bytes());
+            let read = read(&fields.unwrap_or_else(|refusal| panic!("{refusal:?}")), "a");
+            assert!(matches!(read, Err(Refusal::Field { name: "a", .. })), "{text}");
+        }
+    }
+
+    #[test]
+    fn smaller_ones_lie_within_larger_ones() {
+        for (parts, whole, expected) in [
+            ("10.1.0.0/16,10.2.3.4", "10.0.0.0/8", true),
+            ("10.1.0.0/16,11.2.3.4", "10.0.0.0/8", false),
+            ("10.0.0.0/8", "10.1.0.0/16", false),
+            ("::1", "127.0.0.1", false),
+            ("1.2.3.4", "", true),
+            ("", "1.2.3.4", true),
+        ] {
+            assert_eq!(
+                are_within(&networks(parts), &networks(whole)),
+                expected,
+                "{parts}"
+            );
+        }
+    }
+}

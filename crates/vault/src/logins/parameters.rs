@@ -1,0 +1,410 @@
+//! The token settings that all auth methods and token roles share: `token_ttl`, `token_policies` and so on.
+
+use super::{
+    super::{
+        call::Call,
+        errors::Refusal,
+        fields::{
+            Field, Fields, Kind, Setting, Table,
+            codec::{Codec, Count, Flag, Metadata, Millis},
+            field, setting,
+        },
+    },
+    networks,
+};
+use conclave_cluster::apply::CHECKED_RETENTION;
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a role or a user says of its tokens. It is part of their records: what a later build adds has a default.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct TokenParameters {
+    /// Milliseconds that a token lives, and lives on when it is renewed; 0: nothing is said.
+    pub(crate) ttl_ms: u64,
+    /// So many at most in all, as the role says it when the token is renewed; 0: nothing is said.
+    pub(crate) max_ttl_ms: u64,
+    /// So many at most in all, as the role said it when the token was made; 0: nothing is said.
+    pub(crate) explicit_max_ttl_ms: u64,
+    /// It can be renewed for ever, for so many each time; 0: it cannot.
+    pub(crate) period_ms: u64,
+    pub(crate) policies: Vec<String>,
+    /// It does not have `default` unless `policies` names it.
+    pub(crate) no_default_policy: bool,
+    /// 0: they are not counted.
+    pub(crate) num_uses: u32,
+    /// Whether it was said that they are service tokens. There are no others.
+    pub(super) is_service: bool,
+    /// The role asks for batch tokens. It gets service tokens, and reads back what was written.
+    pub(crate) wants_batch: bool,
+    /// The custom metadata that a login sets on its entity alias, for policy templates.
+    pub(crate) alias_metadata: BTreeMap<String, String>,
+    /// From where they can be used; none: from everywhere.
+    pub(crate) bound_cidrs: Vec<IpNet>,
+    /// They can be used only from where their holder logged in.
+    pub(crate) strictly_bind_ip: bool,
+    /// What was said by its former name, and is shown by that too.
+    pub(super) former: BTreeSet<Former>,
+}
+
+/// The names that some parameters had before they began with `token_`. Each method knows some of them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Former {
+    BoundCidrs,
+    ExplicitMaxTtl,
+    MaxTtl,
+    NumUses,
+    Period,
+    Policies,
+    Ttl,
+}
+
+impl Former {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::BoundCidrs => "bound_cidrs",
+            Self::ExplicitMaxTtl => "explicit_max_ttl",
+            Self::MaxTtl => "max_ttl",
+            Self::NumUses => "num_uses",
+            Self::Period => "period",
+            Self::Policies => "policies",
+            Self::Ttl => "ttl",
+        }
+    }
+
+    /// The name that replaces it.
+    fn current_name(self) -> &'static str {
+        match self {
+            Self::BoundCidrs => BOUND_CIDRS,
+            Self::ExplicitMaxTtl => EXPLICIT_MAX_TTL,
+            Self::MaxTtl => MAX_TTL,
+            Self::NumUses => NUM_USES,
+            Self::Period => PERIOD,
+            Self::Policies => POLICIES,
+            Self::Ttl => TTL,
+        }
+    }
+}
+
+const ALIAS_METADATA: &str = "alias_metadata";
+const BOUND_CIDRS: &str = "token_bound_cidrs";
+const EXPLICIT_MAX_TTL: &str = "token_explicit_max_ttl";
+const MAX_TTL: &str = "token_max_ttl";
+const NO_DEFAULT_POLICY: &str = "token_no_default_policy";
+const NUM_USES: &str = "token_num_uses";
+const PERIOD: &str = "token_period";
+const POLICIES: &str = "token_policies";
+const STRICTLY_BIND_IP: &str = "token_strictly_bind_ip";
+const TTL: &str = "token_ttl";
+const TYPE: &str = "token_type";
+
+const SETTINGS: Table<TokenParameters> = Table::new(&[
+    setting!(
+        ALIAS_METADATA,
+        Metadata,
+        TokenParameters.alias_metadata,
+        "Custom metadata that each login sets on its entity alias, for policy templates."
+    ),
+    setting!(
+        BOUND_CIDRS,
+        Networks,
+        TokenParameters.bound_cidrs,
+        "The networks from which a token can be used."
+    ),
+    setting!(
+        EXPLICIT_MAX_TTL,
+        Millis,
+        TokenParameters.explicit_max_ttl_ms,
+        "A token's maximum lifetime, fixed when the token is created."
+    ),
+    setting!(
+        MAX_TTL,
+        Millis,
+        TokenParameters.max_ttl_ms,
+        "A token's maximum lifetime, read from the role again at each renewal."
+    ),
+    setting!(
+        NO_DEFAULT_POLICY,
+        Flag,
+        TokenParameters.no_default_policy,
+        "Whether tokens are created without the `default` policy."
+    ),
+    setting!(
+        NUM_USES,
+        Count,
+        TokenParameters.num_uses,
+        "How many requests a token can make; 0 means no limit."
+    ),
+    setting!(
+        PERIOD,
+        Millis,
+        TokenParameters.period_ms,
+        "Makes tokens periodic: each renewal gives this TTL, with no maximum."
+    ),
+    setting!(
+        POLICIES,
+        PolicyNames,
+        TokenParameters.policies,
+        "A token's policies."
+    ),
+    setting!(
+        STRICTLY_BIND_IP,
+        Flag,
+        TokenParameters.strictly_bind_ip,
+        "Whether a token can be used only from the address that logged in."
+    ),
+    setting!(TTL, Millis, TokenParameters.ttl_ms, "A token's initial TTL."),
+    Setting::new(
+        field(
+            TYPE,
+            Kind::Text,
+            "`service` or `default`. `batch` gives service tokens and a warning.",
+        )
+        .informational()
+        .warns(batch_warning),
+        TokenParameters::update_type,
+        TokenParameters::render_type,
+    ),
+]);
+
+impl TokenParameters {
+    /// The warning for a role or a mount that asks for batch tokens.
+    pub(crate) const BATCH_WARNING: &'static str =
+        "batch tokens are not supported: service tokens are issued instead";
+
+    /// The request fields. `known` lists the deprecated names that the auth method also accepts.
+    pub(crate) fn fields(known: &[Former]) -> Vec<Field> {
+        const DEPRECATED: &str = "Deprecated name of the same field with the prefix `token_`.";
+        let mut fields = SETTINGS.fields();
+        for former in known {
+            let current = fields.iter().find(|field| field.name == former.current_name());
+            let deprecated = current.map(|current| field(former.name(), current.kind, DEPRECATED));
+            fields.extend(deprecated);
+        }
+        fields
+    }
+
+    /// Fails a write that sets `alias_metadata` while nodes of an older release are running. They would log in
+    /// without the metadata, which a deny rule may depend on.
+    pub(super) async fn require_upgraded_nodes(call: &Call, fields: &Fields) -> Result<(), Refusal> {
+        if fields
+            .key_values(ALIAS_METADATA)?
+            .is_some_and(|pairs| !pairs.is_empty())
+        {
+            let operations = &call.edge.operations;
+            operations
+                .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Stores what the request sets and leaves the rest unchanged.
+    pub(crate) fn update(&mut self, fields: &Fields, known: &[Former]) -> Result<(), Refusal> {
+        // The deprecated names come first, so that the current name wins if a request has both.
+        for former in known {
+            self.update_by(fields, *former)?;
+        }
+        SETTINGS.update(self, fields)?;
+        self.check()
+    }
+
+    /// Like [`Self::update`], for the policies alone.
+    pub(crate) fn update_policies(&mut self, fields: &Fields) -> Result<(), Refusal> {
+        self.update_by(fields, Former::Policies)?;
+        SETTINGS.update_one(self, POLICIES, fields, POLICIES)
+    }
+
+    /// Stores a value given under a deprecated name. Reads show that name until the current one is written.
+    fn update_by(&mut self, fields: &Fields, former: Former) -> Result<(), Refusal> {
+        if fields.has(former.name()) {
+            self.former.insert(former);
+        } else if fields.has(former.current_name()) {
+            self.former.remove(&former);
+        }
+        SETTINGS.update_one(self, former.current_name(), fields, former.name())
+    }
+
+    fn update_type(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        let Some(token_type) = fields.string(name)? else {
+            return Ok(());
+        };
+        (self.is_service, self.wants_batch) = match token_type.as_str() {
+            "" | "default" => (false, false),
+            "service" | "default-service" => (true, false),
+            "batch" | "default-batch" => (false, true),
+            _ => return Err(Refusal::field(name, "invalid 'token_type' value")),
+        };
+        Ok(())
+    }
+
+    fn render_type(&self) -> Value {
+        match (self.wants_batch, self.is_service) {
+            (true, _) => json!("batch"),
+            (false, true) => json!("service"),
+            (false, false) => json!("default"),
+        }
+    }
+
+    /// The warning that accompanies each token of a role that asks for batch tokens.
+    pub(crate) fn token_type_warning(&self) -> Option<String> {
+        self.wants_batch.then(|| Self::BATCH_WARNING.to_owned())
+    }
+
+    fn check(&self) -> Result<(), Refusal> {
+        if self.max_ttl_ms > 0 && self.ttl_ms > self.max_ttl_ms {
+            let reason = "'token_ttl' cannot be greater than 'token_max_ttl'";
+            return Err(Refusal::field(TTL, reason));
+        }
+        if self.strictly_bind_ip && !self.bound_cidrs.is_empty() {
+            let reason = "'token_strictly_bind_ip' conflicts with 'token_bound_cidrs'; set only one";
+            return Err(Refusal::field(STRICTLY_BIND_IP, reason));
+        }
+        Ok(())
+    }
+
+    /// As a reading of the role or the user shows them, to be [flattened](https://serde.rs/attr-flatten.html) into it.
+    pub(crate) fn shown(&self) -> BTreeMap<&'static str, Value> {
+        let mut shown = SETTINGS.render(self);
+        for former in &self.former {
+            let value = shown[former.current_name()].clone();
+            if value != json!(0) && value != json!([]) {
+                shown.insert(former.name(), value);
+            }
+        }
+        shown
+    }
+}
+
+/// The longest name of a policy, in bytes, and the most of them.
+const POLICY_BYTES_MAX: usize = 512;
+const POLICIES_MAX: usize = 256;
+
+/// A list of policy names.
+struct PolicyNames;
+
+impl Codec for PolicyNames {
+    type Stored = Vec<String>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+        let policies = fields.strings(name)?;
+        let is_invalid =
+            |policy: &String| policy.len() > POLICY_BYTES_MAX || policy.contains(char::is_control);
+        match &policies {
+            Some(policies) if policies.len() > POLICIES_MAX || policies.iter().any(is_invalid) => {
+                let reason = "a token has at most 256 policies, with names of at most 512 bytes and no control \
+                              characters";
+                Err(Refusal::field(name, reason))
+            }
+            _ => Ok(policies),
+        }
+    }
+
+    fn render(stored: &Vec<String>) -> Value {
+        json!(stored)
+    }
+}
+
+/// A list of networks. A single address is rendered without a prefix length.
+struct Networks;
+
+impl Codec for Networks {
+    type Stored = Vec<IpNet>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
+        networks::read(fields, name)
+    }
+
+    fn render(stored: &Vec<IpNet>) -> Value {
+        networks::written(stored).into()
+    }
+}
+
+fn batch_warning(fields: &Fields, field: &Field) -> Option<String> {
+    let mut parameters = TokenParameters::default();
+    parameters.update_type(fields, field.name).ok()?;
+    parameters.token_type_warning()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn updated(parameters: &mut TokenParameters, body: &str) -> Result<(), Refusal> {
+        let known = [Former::Ttl, Former::Policies];
+        parameters.update(&Fields::read(body.as_bytes())?, &known)
+    }
+
+    #[test]
+    fn what_is_not_said_stays() {
+        let mut parameters = TokenParameters::default();
+        let body = r#"{"token_ttl":"1h","token_max_ttl":7200,"token_policies":"a, b","token_num_uses":3,
+            "token_bound_cidrs":["10.0.0.0/8"],"token_no_default_policy":true}"#;
+        updated(&mut parameters, body).unwrap();
+        updated(&mut parameters, r#"{"token_ttl":"30m","token_policies":null}"#).unwrap();
+        let shown = serde_json::to_value(parameters.shown()).unwrap();
+        let expected = json!({
+            "token_bound_cidrs": ["10.0.0.0/8"], "token_explicit_max_ttl": 0, "token_max_ttl": 7200,
+            "token_no_default_policy": true, "token_num_uses": 3, "token_period": 0, "token_policies": ["a", "b"],
+            "token_strictly_bind_ip": false, "token_ttl": 1800, "token_type": "default",
+            "alias_metadata": {},
+        });
+        assert_eq!(shown, expected);
+        let written = serde_json::to_vec(&parameters).unwrap();
+        assert!(serde_json::from_slice::<TokenParameters>(&written).unwrap() == parameters);
+        assert!(serde_json::from_str::<TokenParameters>("{}").unwrap() == TokenParameters::default());
+    }
+
+    #[test]
+    fn former_names_are_shown_where_they_were_used() {
+        let mut parameters = TokenParameters::default();
+        let shows = |parameters: &TokenParameters, name: &str| parameters.shown().get(name).cloned();
+        updated(&mut parameters, r#"{"policies":["a"],"ttl":60,"period":60}"#).unwrap();
+        assert_eq!(shows(&parameters, "token_policies"), Some(json!(["a"])));
+        assert_eq!(shows(&parameters, "policies"), Some(json!(["a"])));
+        assert_eq!(shows(&parameters, "ttl"), Some(json!(60)));
+        // This method does not know that one.
+        assert_eq!(shows(&parameters, "token_period"), Some(json!(0)));
+        updated(&mut parameters, r#"{"token_policies":["b"]}"#).unwrap();
+        assert_eq!(shows(&parameters, "policies"), None);
+        updated(&mut parameters, r#"{"token_policies":["c"],"policies":["d"]}"#).unwrap();
+        assert_eq!(shows(&parameters, "policies"), Some(json!(["c"])));
+    }
+
+    #[test]
+    fn each_wrong_field_is_named() {
+        for (name, values) in [
+            (TTL, &["-1", "\"long\"", "[]"][..]),
+            (MAX_TTL, &["\"-1h\"", "\"9999999h\""]),
+            (EXPLICIT_MAX_TTL, &["{}"]),
+            (PERIOD, &["-5"]),
+            (NUM_USES, &["-1", "\"many\"", "4294967296"]),
+            (POLICIES, &["{}", "[[]]", "[\"a\\u0000\"]"]),
+            (BOUND_CIDRS, &["\"here\"", "[{}]"]),
+            (NO_DEFAULT_POLICY, &["2"]),
+            (STRICTLY_BIND_IP, &["[]"]),
+            (TYPE, &["\"x\"", "{}"]),
+        ] {
+            for value in values {
+                let refused = updated(&mut TokenParameters::default(), &format!("{{{name:?}:{value}}}"));
+                assert!(
+                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
+                    "{name}: {value}: {refused:?}"
+                );
+            }
+        }
+        for both in [
+            r#"{"token_ttl":61,"token_max_ttl":60}"#,
+            r#"{"token_strictly_bind_ip":true,"token_bound_cidrs":["::1"]}"#,
+        ] {
+            assert!(updated(&mut TokenParameters::default(), both).is_err());
+        }
+    }
+}

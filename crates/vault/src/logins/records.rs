@@ -1,0 +1,96 @@
+//! The users or roles of a mount: found, made, changed, listed and taken away.
+
+use super::{
+    super::{
+        address::Way,
+        call::Call,
+        envelope,
+        errors::Refusal,
+        listing::{self, LISTED_MAX},
+    },
+    names::record,
+    standing, within_change,
+};
+use conclave_api::{Answer, Edge};
+use conclave_catalog::registry::Record;
+use conclave_service::{
+    mounts::Engine,
+    operations::{ChangeRecord, OperationError},
+};
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// Whether there is the record that a path names: the part after the first one, as in `users/alice`.
+pub(crate) fn is_there<'a, R: Record>(
+    edge: &'a Edge,
+    way: &'a Way,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<bool, OperationError>> {
+    Box::pin(async move {
+        let (Some(mounted), Some(rest)) = (&way.mounted, way.rest()) else {
+            return Ok(false);
+        };
+        let name = rest.split('/').nth(1).unwrap_or_default();
+        // Only token roles have case-sensitive names.
+        let name = match mounted.mount.engine {
+            Engine::Token => name.to_owned(),
+            _ => name.to_lowercase(),
+        };
+        let record = format!("{}/{name}", mounted.mount.accessor);
+        let found = standing::find_now::<R>(edge, &way.namespace.home, record, deadline);
+        Ok(found.await?.is_some())
+    })
+}
+
+/// The record of this name, once it is recorded that somebody looks at it.
+pub(crate) async fn look<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, Refusal> {
+    let name = record(&call.address, name);
+    call.look(&format!("{} {name}", R::KIND)).await?;
+    let registry = call.edge.operations.registry();
+    let seen = registry.look::<R>(call.home(), &name, call.deadline()).await;
+    seen.map_err(OperationError::from)?.record.ok_or(Refusal::Nothing)
+}
+
+/// Makes the record of this name, or changes it. `change` is given the present one, and asked again where somebody else
+/// changed that meanwhile.
+pub(crate) async fn change<R: Record>(
+    call: &Call,
+    name: &str,
+    change: impl Fn(Option<&R>) -> Result<R, Refusal> + Send + Sync,
+) -> Result<(), Refusal> {
+    let change = |present: Result<Option<Arc<R>>, _>| {
+        // What does not open any more can be written anew.
+        let present = present.ok().flatten();
+        change(present.as_deref()).map(Some).map_err(within_change)
+    };
+    write(call, name, &change).await
+}
+
+/// Takes the record of this name away, if there is one.
+pub(crate) async fn delete<R: Record>(call: &Call, name: &str) -> Result<Answer, Refusal> {
+    write::<R>(call, name, &|_| Ok(None)).await?;
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+async fn write<R: Record>(call: &Call, name: &str, change: &ChangeRecord<'_, R>) -> Result<(), Refusal> {
+    let (name, operations) = (record(&call.address, name), &call.edge.operations);
+    let changing = operations.change_record::<R>(&call.caller, call.home(), &name, change, call.deadline());
+    Ok(changing.await?)
+}
+
+/// The names of all records of a kind that belong to a mount, in order.
+pub(crate) async fn list<R: Record>(call: Call) -> Result<Answer, Refusal> {
+    call.look(&format!("all {}s", R::KIND)).await?;
+    let (mount, registry) = (
+        &call.address.mounted.mount.accessor,
+        call.edge.operations.registry(),
+    );
+    let pick = |name: &str, _| Some(name.split_once('/')?.1.to_owned());
+    let page = registry.page::<R, _>(call.home(), mount, None, LISTED_MAX, pick, call.deadline());
+    let page = page.await.map_err(OperationError::from)?;
+    if page.has_more {
+        return Err(listing::too_many());
+    }
+    listing::answer(&call, page.picked)
+}

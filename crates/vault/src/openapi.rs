@@ -1,0 +1,203 @@
+//! `sys/internal/specs/openapi`: what can be done at each mount that the caller reaches, for programs.
+
+use super::{
+    address::{self, Address},
+    errors::Refusal,
+    fields::{Field, Kind, Location, field},
+    help::{Described, Help},
+    judge::Bearer,
+    policy::Operation,
+    query,
+    system::standing,
+};
+use axum::{
+    Extension,
+    extract::{RawQuery, State},
+};
+use conclave_api::{Answer, Edge};
+use conclave_service::mounts::Engine;
+use hyper::StatusCode;
+use serde_json::{Map, Value, json};
+use std::sync::Arc;
+
+/// Where it is. It is told there of all others.
+pub(super) const ROUTE: &str = "/sys/internal/specs/openapi";
+
+pub(super) const FIELDS: [Field; 2] = [
+    field(
+        "generic_mount_paths",
+        Kind::Flag,
+        "Whether mount paths are replaced by parameters.",
+    )
+    .in_query(),
+    field(
+        "context",
+        Kind::Text,
+        "Vault appends it to operation IDs; this document has none.",
+    )
+    .informational()
+    .in_query(),
+];
+
+pub(super) async fn read(
+    State(edge): State<Arc<Edge>>,
+    bearer: Bearer,
+    address: Address,
+    Extension(help): Extension<Arc<Help>>,
+    RawQuery(query): RawQuery,
+) -> Result<Answer, Refusal> {
+    let is_generic = query::flag_in(query.as_deref(), "generic_mount_paths")?;
+    let mounts = edge.mounts.all(&address.namespace, edge.deadline()).await?;
+    let mut paths = Map::new();
+    for mounted in mounts.iter().filter(|mounted| bearer.reaches(&mounted.path)) {
+        let described = help.of_engine(address::prefix(mounted.mount.engine));
+        let parameter = parameter(&mounted.path).filter(|_| is_generic && !is_alone(mounted.mount.engine));
+        paths.extend(self::paths(&described, &mounted.path, parameter.as_deref()));
+    }
+    Ok(Answer::json(StatusCode::OK, &document(paths)))
+}
+
+/// Whether there is just one in each namespace.
+fn is_alone(engine: Engine) -> bool {
+    matches!(
+        engine,
+        Engine::System | Engine::Identity | Engine::Cubbyhole | Engine::Token
+    )
+}
+
+/// What a mount's path is called where it stands for any.
+fn parameter(mount: &str) -> Option<String> {
+    let name = mount.trim_end_matches('/').rsplit('/').next()?;
+    Some(format!("{}_mount_path", name.replace('-', "_")))
+}
+
+/// A whole document.
+pub(super) fn document(paths: Map<String, Value>) -> Value {
+    json!({
+        "openapi": "3.0.2",
+        "info": {
+            "title": "Vault's API, as Conclave serves it",
+            "description": "All paths are prefixed with `/v1/`.",
+            "version": standing::VERSION,
+        },
+        "paths": paths,
+        "components": { "schemas": {} },
+    })
+}
+
+/// These paths at a mount. `parameter`: what stands in the place of the mount's path.
+pub(super) fn paths(described: &[&Described], mount: &str, parameter: Option<&str>) -> Map<String, Value> {
+    let mount = match parameter {
+        Some(parameter) => mounted_at(mount, parameter),
+        None => mount.to_owned(),
+    };
+    let paths = described.iter().map(|path| {
+        let (_, route) = path.parts();
+        (
+            format!("/{mount}{route}"),
+            described_path(path, &route, parameter),
+        )
+    });
+    paths.collect()
+}
+
+/// Login methods stay below `auth/`.
+fn mounted_at(mount: &str, parameter: &str) -> String {
+    let auth = if mount.starts_with("auth/") { "auth/" } else { "" };
+    format!("{auth}{{{parameter}}}/")
+}
+
+fn described_path(path: &Described, route: &str, mount: Option<&str>) -> Value {
+    let in_route = route.split('{').skip(1).filter_map(|part| part.split('}').next());
+    let parameters = mount
+        .into_iter()
+        .chain(in_route)
+        .map(|name| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } }));
+    let mut item = Map::from_iter([
+        ("description".to_owned(), path.about.into()),
+        ("parameters".to_owned(), parameters.collect()),
+    ]);
+    if path.wants_sudo {
+        item.insert("x-vault-sudo".to_owned(), true.into());
+    }
+    if path.is_for_anybody {
+        item.insert("x-vault-unauthenticated".to_owned(), true.into());
+    }
+    let can = |operation| path.operations.contains(&operation);
+    let lists = [(Operation::List, "list"), (Operation::Scan, "scan")];
+    let lists = lists.into_iter().filter(|(operation, _)| can(*operation));
+    // A list is a `GET` that says so.
+    let lists: Vec<Value> = lists
+        .map(|(_, name)| {
+            json!({
+                "name": name, "in": "query", "required": false,
+                "schema": { "type": "string", "enum": ["true"] },
+            })
+        })
+        .collect();
+    if can(Operation::Read) || !lists.is_empty() {
+        let in_query = path
+            .fields
+            .iter()
+            .filter(|field| field.location == Location::Query);
+        let in_query = in_query.map(
+            |field| json!({ "name": field.name, "in": "query", "required": false, "schema": schema(field) }),
+        );
+        let parameters = lists.into_iter().chain(in_query).collect();
+        item.insert("get".to_owned(), operation(path, Some(parameters), false));
+    }
+    for (asked, method, has_body) in [
+        (Operation::Update, "post", true),
+        (Operation::Patch, "patch", true),
+        (Operation::Delete, "delete", false),
+    ] {
+        if can(asked) {
+            item.insert(method.to_owned(), operation(path, None, has_body));
+        }
+    }
+    item.into()
+}
+
+fn operation(path: &Described, parameters: Option<Vec<Value>>, has_body: bool) -> Value {
+    let mut operation = json!({ "summary": path.about, "responses": { "200": { "description": "OK" } } });
+    if let Some(parameters) = parameters {
+        operation["parameters"] = parameters.into();
+    }
+    let in_body = path
+        .fields
+        .iter()
+        .filter(|field| field.location == Location::Body);
+    let properties: Map<String, Value> = in_body
+        .map(|field| (field.name.to_owned(), schema(field)))
+        .collect();
+    if has_body && !properties.is_empty() {
+        let schema = json!({ "type": "object", "properties": properties });
+        operation["requestBody"] = json!({ "content": { "application/json": { "schema": schema } } });
+    }
+    operation
+}
+
+fn schema(field: &Field) -> Value {
+    let mut schema = field.kind.schema();
+    schema["description"] = field.about.into();
+    schema["x-conclave-class"] = field.class.name().into();
+    schema
+}
+
+impl Kind {
+    fn schema(self) -> Value {
+        match self {
+            Self::Text => json!({ "type": "string" }),
+            Self::Texts => json!({ "type": "array", "items": { "type": "string" } }),
+            Self::Integer => json!({ "type": "integer" }),
+            Self::Flag => json!({ "type": "boolean" }),
+            Self::Duration => json!({ "type": "string", "format": "duration" }),
+            Self::Pairs | Self::KeyValues => {
+                json!({ "type": "object", "additionalProperties": { "type": "string" } })
+            }
+            Self::Object => json!({ "type": "object" }),
+            Self::Versions => json!({ "type": "array", "items": { "type": "integer" } }),
+            Self::Any => json!({}),
+        }
+    }
+}

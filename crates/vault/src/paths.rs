@@ -1,0 +1,204 @@
+//! Paths as Vault has them: parts between single slashes, none of them `.` or `..`. Others are sent to the path that they
+//! stand for, as Go's servers do it. An encoded slash is a slash.
+
+use super::{
+    errors::{self, Refusal},
+    policies,
+    policy::Operation,
+};
+use axum::extract::{FromRequestParts, Path};
+use conclave_api::Answer;
+use hyper::{
+    StatusCode, Uri,
+    header::{HeaderValue, LOCATION},
+    http::request::Parts,
+};
+use percent_encoding::{AsciiSet, CONTROLS, PercentEncode, percent_decode_str, utf8_percent_encode};
+use std::{borrow::Cow, sync::Arc};
+
+/// Where the clean form of an address is, if it has another: whoever asks is sent there. The method and the body stay as they
+/// are.
+pub(super) fn elsewhere(uri: &Uri) -> Option<Answer> {
+    let path = cleaned(uri.path())?;
+    let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
+    let location = format!("/v1{}{query}", encoded(&path));
+    // What is in the query came as it is, and need not be ASCII.
+    Some(match HeaderValue::from_bytes(location.as_bytes()) {
+        Ok(location) => Answer::empty(StatusCode::TEMPORARY_REDIRECT).with_header(LOCATION, location),
+        Err(_) => errors::refuse(StatusCode::BAD_REQUEST, "path: it has empty or relative parts"),
+    })
+}
+
+/// A path as an address has it.
+pub(super) fn encoded(path: &str) -> PercentEncode<'_> {
+    utf8_percent_encode(path, ENCODED)
+}
+
+/// An address' path in clear, without the slash before it.
+pub(super) fn decoded(encoded: &str) -> Result<Cow<'_, str>, Refusal> {
+    let path = encoded.strip_prefix('/').unwrap_or(encoded);
+    let path = percent_decode_str(path).decode_utf8();
+    path.map_err(|_| Refusal::field("path", "it is not UTF-8"))
+}
+
+/// What has a meaning of its own in an address, or none at all.
+const ENCODED: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'#')
+    .add(b'%')
+    .add(b'<')
+    .add(b'>')
+    .add(b'?')
+    .add(b'`')
+    .add(b'{')
+    .add(b'}');
+
+/// The clean form of a path that has another.
+fn cleaned(encoded: &str) -> Option<String> {
+    if !encoded.contains('%') && is_clean(encoded) {
+        return None;
+    }
+    // What is no text is refused later, in words.
+    let path = percent_decode_str(encoded).decode_utf8().ok()?;
+    if is_clean(&path) {
+        return None;
+    }
+    let mut parts: Vec<&str> = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => {
+                parts.pop();
+            }
+            part => parts.push(part),
+        }
+    }
+    let mut cleaned = format!("/{}", parts.join("/"));
+    if path.ends_with('/') && !parts.is_empty() {
+        cleaned.push('/');
+    }
+    Some(cleaned)
+}
+
+/// Whether a whole path, which begins with a slash, is clean.
+fn is_clean(path: &str) -> bool {
+    let mut parts = path.split('/').skip(1).peekable();
+    while let Some(part) = parts.next() {
+        let ends_in_slash = part.is_empty() && parts.peek().is_none();
+        if !(is_name(part) || ends_in_slash) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Whether a path can have such a part.
+pub(super) fn is_name(part: &str) -> bool {
+    !matches!(part, "" | "." | "..")
+}
+
+/// A path within a namespace as policies name it. What is listed ends in a slash.
+pub(super) fn judged(path: &Arc<str>, operation: Operation) -> Arc<str> {
+    // A policy's name has several spellings: none leads round a rule for it.
+    for policies in ["sys/policies/acl/", "sys/policy/"] {
+        if let Some(name) = path.strip_prefix(policies) {
+            return listed(
+                &format!("{policies}{}", policies::cleaned(name)).into(),
+                operation,
+            );
+        }
+    }
+    listed(path, operation)
+}
+
+fn listed(path: &Arc<str>, operation: Operation) -> Arc<str> {
+    if matches!(operation, Operation::List | Operation::Scan) && !path.ends_with('/') {
+        format!("{path}/").into()
+    } else {
+        path.clone()
+    }
+}
+
+/// The rest of a route's path.
+pub(super) struct Rest(String);
+
+impl Rest {
+    /// The path, as it was asked for.
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Rest {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
+        let path = Path::<String>::from_request_parts(parts, state).await;
+        let Path(path) = path.map_err(|_| Refusal::field("path", "it is not UTF-8"))?;
+        if path.contains(char::is_control) {
+            return Err(Refusal::field("path", "it contains a control character"));
+        }
+        Ok(Self(path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn paths_are_cleaned_as_go_cleans_them() {
+        for (path, clean) in [
+            ("/secret/data//a", "/secret/data/a"),
+            ("/secret/data/a/../b", "/secret/data/b"),
+            ("/secret/data/./a/", "/secret/data/a/"),
+            ("/secret/data/a%2F%2Fb", "/secret/data/a/b"),
+            ("/secret/data/%2e%2E/x y%3F", "/secret/x y?"),
+            ("/../..", "/"),
+            ("//evil.example/a", "/evil.example/a"),
+        ] {
+            assert_eq!(cleaned(path).as_deref(), Some(clean), "{path}");
+        }
+        for path in [
+            "/",
+            "/secret/data/a/",
+            "/secret/data/a%2Fb",
+            "/secret/data/..a/.b",
+            "/a%FF//",
+        ] {
+            assert_eq!(cleaned(path), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn policies_see_plain_paths() {
+        let judged = |path: &str, operation| {
+            let path = decoded(path).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            super::judged(&path.into(), operation).to_string()
+        };
+        for (path, operation, seen) in [
+            ("/secret/data/a%2Fb%20c", Operation::Read, "secret/data/a/b c"),
+            ("/secret/metadata/a", Operation::List, "secret/metadata/a/"),
+            ("/secret/metadata/a/", Operation::Scan, "secret/metadata/a/"),
+            ("/sys/policy/%20Admin", Operation::Update, "sys/policy/admin"),
+            ("/sys/policies/acl/A/", Operation::List, "sys/policies/acl/a/"),
+        ] {
+            assert_eq!(judged(path, operation), seen);
+        }
+        assert!(decoded("/secret/data/%FF").is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn nobody_is_sent_round_in_circles(path in "(/|\\.|\\.\\.|%2F|%2e|a|é| |%|\\?){0,12}") {
+            if let Some(clean) = cleaned(&format!("/{path}")) {
+                prop_assert!(clean.starts_with('/') && !clean.starts_with("//"));
+                let encoded = utf8_percent_encode(&clean, ENCODED).to_string();
+                prop_assert!(HeaderValue::from_str(&encoded).is_ok());
+                prop_assert_eq!(cleaned(&encoded), None);
+            }
+        }
+    }
+}

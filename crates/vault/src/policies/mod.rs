@@ -1,0 +1,406 @@
+//! Policies, as administrators see and change them, at today's path and at the former one. The text of each reads back as
+//! it came.
+
+mod rights;
+mod stored;
+mod wanted;
+
+pub(super) use rights::rights;
+pub(super) use stored::{ROOT, missing, present_ms};
+pub(super) use wanted::plain;
+
+use super::{
+    Body,
+    address::Address,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    judge::Bearer,
+    paths::Rest,
+    policy::Policy,
+    routes::At,
+    times,
+};
+use axum::extract::State;
+use conclave_api::{Answer, Edge};
+use conclave_catalog::registry::{DamagedRecord, Record};
+use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
+use conclave_service::operations::{Caller, OperationError};
+use serde::Serialize;
+use std::sync::Arc;
+use stored::{DEFAULT, Kept, RESPONSE_WRAPPING, Stored};
+use wanted::Wanted;
+
+/// Their paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    const ALL: &str = "The names of all policies.";
+    const ONE: &str = "A policy: what tokens that have it may do.";
+    let all = || At::new(ALL).list(List, list);
+    let formerly_all = || At::new(ALL).read(List, list_as_before).list(List, list_as_before);
+    vec![
+        ("/sys/policies/acl", all()),
+        ("/sys/policies/acl/", all()),
+        (
+            "/sys/policies/acl/{*name}",
+            At::new(ONE)
+                .read(Info, read)
+                .list(List, list_from)
+                .write(Put, write)
+                .patch(Put, patch)
+                .delete(Delete, delete)
+                .fields(&wanted::FIELDS),
+        ),
+        ("/sys/policy", formerly_all()),
+        ("/sys/policy/", formerly_all()),
+        (
+            "/sys/policy/{*name}",
+            At::new(ONE)
+                .read(Info, read_as_before)
+                .list(List, list_from_as_before)
+                .write(Put, write_as_before)
+                .delete(Delete, delete)
+                .fields(&wanted::FIELDS),
+        ),
+    ]
+}
+
+/// The longest name, in bytes.
+const NAME_BYTES_MAX: usize = 512;
+
+/// By which path policies are asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route {
+    /// `sys/policies/acl`.
+    Present,
+    /// `sys/policy`. It calls a policy's text by another name, and says everything twice.
+    Former,
+}
+
+pub(super) async fn list(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    bearer: Bearer,
+) -> Result<Answer, Refusal> {
+    Route::Present.list(&edge, &caller, &address, &bearer, "").await
+}
+
+pub(super) async fn list_as_before(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    bearer: Bearer,
+) -> Result<Answer, Refusal> {
+    Route::Former.list(&edge, &caller, &address, &bearer, "").await
+}
+
+/// Those whose names begin with a folder's.
+pub(super) async fn list_from(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    bearer: Bearer,
+    path: Rest,
+) -> Result<Answer, Refusal> {
+    let folder = format!("{}/", path.as_str().trim_end_matches('/'));
+    Route::Present
+        .list(&edge, &caller, &address, &bearer, &folder)
+        .await
+}
+
+pub(super) async fn list_from_as_before(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    bearer: Bearer,
+    path: Rest,
+) -> Result<Answer, Refusal> {
+    let folder = format!("{}/", path.as_str().trim_end_matches('/'));
+    Route::Former
+        .list(&edge, &caller, &address, &bearer, &folder)
+        .await
+}
+
+pub(super) async fn read(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+) -> Result<Answer, Refusal> {
+    Route::Present.read(&edge, &caller, &address, path.as_str()).await
+}
+
+pub(super) async fn read_as_before(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+) -> Result<Answer, Refusal> {
+    Route::Former.read(&edge, &caller, &address, path.as_str()).await
+}
+
+pub(super) async fn write(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    Route::Present
+        .write(&edge, &caller, &address, path.as_str(), &body)
+        .await
+}
+
+pub(super) async fn write_as_before(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    Route::Former
+        .write(&edge, &caller, &address, path.as_str(), &body)
+        .await
+}
+
+/// Replaces only what is given.
+pub(super) async fn patch(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let mut warnings = Vec::new();
+    let name = name_to_write(path.as_str(), &mut warnings)?;
+    let fields = Fields::read(&body)?;
+    let wanted = Wanted::read(&fields, fields.string("policy")?)?;
+    let make = |present: Option<&Kept>| wanted.patched(present.ok_or(OperationError::NotFound)?);
+    store(&edge, &caller, &address, &name, &make).await?;
+    warnings.extend(fields.unknown(&wanted::KNOWN));
+    Ok(envelope::done(&caller, &warnings))
+}
+
+pub(super) async fn delete(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+) -> Result<Answer, Refusal> {
+    let name = cleaned(path.as_str());
+    match name.as_str() {
+        ROOT | RESPONSE_WRAPPING => return Err(invalid(format!("cannot delete {name:?} policy"))),
+        DEFAULT => return Err(invalid("cannot delete default policy")),
+        _ => {}
+    }
+    let (operations, home) = (&edge.operations, address.home());
+    operations
+        .change_record::<Stored>(&caller, home, &name, &|_| Ok(None), edge.deadline())
+        .await?;
+    Ok(envelope::done(&caller, &[]))
+}
+
+impl Route {
+    async fn list(
+        self,
+        edge: &Edge,
+        caller: &Caller,
+        address: &Address,
+        bearer: &Bearer,
+        folder: &str,
+    ) -> Result<Answer, Refusal> {
+        #[derive(Serialize)]
+        struct Names<'a> {
+            keys: &'a [String],
+            #[serde(skip_serializing_if = "Option::is_none")]
+            policies: Option<&'a [String]>,
+        }
+        let what = "the names of vault policies";
+        let (operations, home) = (&edge.operations, address.home());
+        let records = operations
+            .see_records(caller, home, what, edge.deadline())
+            .await?;
+        let mut names = stored::names(&records, stored::present_ms(edge));
+        names.retain(|name| name.starts_with(folder));
+        if folder.is_empty() && address.namespace.is_root() {
+            names.push(ROOT.to_owned());
+        }
+        bearer.retain_shown(&mut names);
+        if names.is_empty() {
+            return Err(Refusal::Nothing);
+        }
+        let names = Names {
+            keys: &names,
+            policies: (self == Self::Former).then_some(&names),
+        };
+        Ok(self.answer(caller, &names))
+    }
+
+    async fn read(
+        self,
+        edge: &Edge,
+        caller: &Caller,
+        address: &Address,
+        name: &str,
+    ) -> Result<Answer, Refusal> {
+        let name = cleaned(name);
+        let what = format!("{} {name}", Stored::KIND);
+        let (operations, home) = (&edge.operations, address.home());
+        let records = operations
+            .see_records(caller, home, &what, edge.deadline())
+            .await?;
+        if name == ROOT {
+            return Ok(self.answer(caller, &Shown::new(&name, &Kept::default(), self)));
+        }
+        let found = stored::find(&records, &name, stored::present_ms(edge))?.ok_or(Refusal::Nothing)?;
+        Ok(self.answer(caller, &Shown::new(&name, found.kept(), self)))
+    }
+
+    async fn write(
+        self,
+        edge: &Edge,
+        caller: &Caller,
+        address: &Address,
+        name: &str,
+        body: &Body,
+    ) -> Result<Answer, Refusal> {
+        let mut warnings = Vec::new();
+        let name = name_to_write(name, &mut warnings)?;
+        let fields = Fields::read(body)?;
+        let mut text = fields.string("policy")?.filter(|text| !text.is_empty());
+        if text.is_none() && self == Self::Former {
+            text = fields.string("rules")?.filter(|text| !text.is_empty());
+            warnings.push("'rules' is deprecated, please use 'policy' instead".to_owned());
+        }
+        if text.is_none() {
+            return Err(invalid("'policy' parameter not supplied or empty"));
+        }
+        let wanted = Wanted::read(&fields, text)?;
+        store(edge, caller, address, &name, &|present| wanted.made(present)).await?;
+        // Where nothing else is to be said, clients expect no body.
+        if !warnings.is_empty() {
+            warnings.extend(fields.unknown(&wanted::KNOWN));
+        }
+        Ok(envelope::done(caller, &warnings))
+    }
+
+    fn answer(self, caller: &Caller, data: &impl Serialize) -> Answer {
+        match self {
+            Self::Present => envelope::answer(caller, data),
+            Self::Former => envelope::answer_on_top(caller, data),
+        }
+    }
+}
+
+async fn store(
+    edge: &Edge,
+    caller: &Caller,
+    address: &Address,
+    name: &str,
+    make: &(dyn Fn(Option<&Kept>) -> Result<Kept, OperationError> + Send + Sync),
+) -> Result<(), OperationError> {
+    let built_in = stored::built_in(name);
+    let (operations, home) = (&edge.operations, address.home());
+    let is_upgrading = edge.cluster.view().meta().rules_version < CHECKED_RETENTION;
+    let change = |present: Result<Option<Arc<Stored>>, DamagedRecord>| {
+        // What does not open any more can be written anew.
+        let present = present.ok().flatten();
+        let present = present.as_ref().or(built_in.as_ref());
+        let kept = make(present.map(|present| present.kept()))?;
+        // An older node could not parse it, and would fail every request of the tokens that have it.
+        if is_upgrading && Policy::parse(&kept.text).is_ok_and(|policy| policy.has_unsupported_grants()) {
+            return Err(OperationError::NeedsUpgrade);
+        }
+        Ok(Some(Stored::from(kept)))
+    };
+    operations
+        .change_record::<Stored>(caller, home, name, &change, edge.deadline())
+        .await
+}
+
+/// Names have no capitals, and no space around them. Who may do what is decided by the name that is meant.
+pub(super) fn cleaned(name: &str) -> String {
+    name.to_lowercase().trim().to_owned()
+}
+
+fn name_to_write(said: &str, warnings: &mut Vec<String>) -> Result<String, Refusal> {
+    let name = cleaned(said);
+    if name.is_empty() {
+        return Err(invalid("policy name must be provided in the URL"));
+    }
+    if name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+        return Err(invalid(
+            "a policy's name has at most 512 bytes and no control characters",
+        ));
+    }
+    if matches!(name.as_str(), ROOT | RESPONSE_WRAPPING) {
+        return Err(invalid(format!("cannot update {name:?} policy")));
+    }
+    if name != said {
+        warnings.push(format!("policy name was converted to {name}"));
+    }
+    Ok(name)
+}
+
+/// A policy, as it is shown.
+#[derive(Serialize)]
+struct Shown<'a> {
+    allow_slashes_in_identity_templates: bool,
+    allow_wildcards_in_identity_templates: bool,
+    cas_required: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expiration: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    modified: Option<String>,
+    name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rules: Option<&'a str>,
+    version: i64,
+}
+
+impl<'a> Shown<'a> {
+    fn new(name: &'a str, kept: &'a Kept, route: Route) -> Self {
+        let text = kept.text.as_str();
+        Self {
+            allow_slashes_in_identity_templates: kept.allows_slashes,
+            allow_wildcards_in_identity_templates: kept.allows_wildcards,
+            cas_required: kept.cas_required,
+            expiration: kept.expires_ms.map(times::time),
+            modified: kept.modified_ms.map(times::time),
+            name,
+            policy: (route == Route::Present).then_some(text),
+            rules: (route == Route::Former).then_some(text),
+            version: kept.version,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_cleaned_and_some_cannot_be_written() {
+        let mut warnings = Vec::new();
+        assert_eq!(name_to_write("team/app", &mut warnings).unwrap(), "team/app");
+        assert!(warnings.is_empty());
+        assert_eq!(name_to_write("App", &mut warnings).unwrap(), "app");
+        assert_eq!(warnings, ["policy name was converted to app"]);
+        for name in [
+            "",
+            " ",
+            "root",
+            "Root",
+            "response-wrapping",
+            "a\0b",
+            &"a".repeat(513),
+        ] {
+            assert!(name_to_write(name, &mut Vec::new()).is_err(), "{name}");
+        }
+        assert!(name_to_write("default", &mut Vec::new()).is_ok());
+    }
+}

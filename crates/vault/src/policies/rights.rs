@@ -1,0 +1,177 @@
+//! What a token may do: its own policies, with those of who holds it and of their groups.
+
+use super::{
+    super::{
+        identity::Known,
+        policy::{Acl, Identity},
+    },
+    stored::{Stored, find, in_force, present_ms},
+};
+use conclave_api::Edge;
+use conclave_catalog::registry::{ComputedCache, Records};
+use conclave_cluster::command::Precondition;
+use conclave_identity::By;
+use conclave_service::{leases::Token, mounts::Namespace, operations::OperationError};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// With more policies than this a token is judged by whether any changed, not by whether its own did.
+const JUDGED_ONE_BY_ONE_MAX: usize = 32;
+/// Estimated memory of one compiled rule, without its path and parameters.
+const RULE_BYTES: usize = 256;
+/// An upper estimate of how much longer a policy's text gets when its templates are filled in.
+const TEMPLATE_GROWTH: usize = 16;
+
+/// What a token of this namespace may do, and by what that was judged. `root` does not count here.
+pub(crate) async fn rights(
+    edge: &Edge,
+    namespace: &Namespace,
+    token: &Token,
+    by: By,
+    deadline: Instant,
+) -> Result<(Arc<Acl>, Vec<Precondition>), OperationError> {
+    let (registry, home, now_ms) = (edge.operations.registry(), &namespace.home, present_ms(edge));
+    let (mut holder, mut unchanged) = (None, Vec::new());
+    if let Some(id) = &token.entity {
+        let known = Known::find(edge, home, id, deadline).await?;
+        unchanged.push(known.unchanged);
+        if by == By::Records {
+            unchanged.push(Known::groups_unchanged(edge, home, deadline).await?);
+        }
+        if !known.is_admitted() {
+            let nothing = Acl::of([], &Identity::default(), now_ms);
+            return Ok((nothing.into(), unchanged));
+        }
+        holder = Some(known);
+    }
+    let records = registry.records(home, deadline).await?;
+    let holder_version = match &holder {
+        Some(holder) => Some(HolderVersion {
+            entity: holder.unchanged,
+            groups: Known::groups_generation(&records)?,
+        }),
+        None => None,
+    };
+    let compiler = Compiler {
+        cache: registry.computed(),
+        records: &records,
+        namespace,
+        holder: holder.as_ref().zip(holder_version),
+        now_ms,
+    };
+    let names = compiler.names(token)?;
+    if by == By::Records && names.len() <= JUDGED_ONE_BY_ONE_MAX {
+        let mut found = Vec::new();
+        for name in names.iter() {
+            let seen = registry.look::<Stored>(home, name, deadline).await?;
+            unchanged.push(seen.unchanged);
+            found.extend(in_force(seen.record, name, now_ms));
+        }
+        return Ok((compiler.acl(&found)?, unchanged));
+    }
+    unchanged.push(records.unchanged());
+    let found = names.iter().map(|name| find(&records, name, now_ms));
+    let found: Vec<_> = found.filter_map(Result::transpose).collect::<Result<_, _>>()?;
+    Ok((compiler.acl(&found)?, unchanged))
+}
+
+/// Compiles a token's policies into an ACL, or finds the result in the node's cache.
+struct Compiler<'a> {
+    cache: &'a ComputedCache,
+    records: &'a Records,
+    namespace: &'a Namespace,
+    holder: Option<(&'a Known, HolderVersion)>,
+    now_ms: u64,
+}
+
+/// Changes whenever an entity or any group of its namespace does.
+#[derive(Clone, Copy, PartialEq)]
+struct HolderVersion {
+    entity: Precondition,
+    groups: u64,
+}
+
+/// The policies of a token, its entity and the entity's groups.
+struct PolicyNames {
+    names: Arc<[String]>,
+    holder: HolderVersion,
+}
+
+struct CompiledPolicies {
+    acl: Arc<Acl>,
+    is_templated: bool,
+    /// The entity that the templates were filled in for.
+    holder: Option<HolderVersion>,
+}
+
+impl Compiler<'_> {
+    fn names(&self, token: &Token) -> Result<Arc<[String]>, OperationError> {
+        let Some((holder, version)) = self.holder else {
+            return Ok(token.policies.as_slice().into());
+        };
+        let build = || {
+            let mut names = holder.policies(self.records)?;
+            names.extend(token.policies.iter().cloned());
+            names.sort_unstable();
+            names.dedup();
+            let bytes: usize = names.iter().map(|name| size_of::<String>() + name.len()).sum();
+            let names = PolicyNames {
+                names: names.into(),
+                holder: version,
+            };
+            Ok::<_, OperationError>((names, bytes))
+        };
+        // Debug formatting quotes the names, so different lists never share a key.
+        let key = format!("names {:?} {:?}", holder.id(), token.policies);
+        let is_current = |names: &PolicyNames| names.holder == version;
+        Ok(self.cache.get_or_build(&key, 0, is_current, build)?.names.clone())
+    }
+
+    /// The cache key names the policies that exist, so tokens that differ only in unknown names share an ACL, and
+    /// writing another policy does not invalidate it.
+    fn acl(&self, policies: &[Arc<Stored>]) -> Result<Arc<Acl>, OperationError> {
+        let instances: Vec<u64> = policies.iter().map(|policy| policy.instance).collect();
+        let key = format!("acl {:?} {instances:?}", self.namespace.path.as_str());
+        let mut compiled = self.cached(&key, policies, None)?;
+        if let Some((holder, _)) = self.holder.filter(|_| compiled.is_templated) {
+            compiled = self.cached(&format!("{key} {:?}", holder.id()), policies, self.holder)?;
+        }
+        Ok(compiled.acl.clone())
+    }
+
+    fn cached(
+        &self,
+        key: &str,
+        policies: &[Arc<Stored>],
+        holder: Option<(&Known, HolderVersion)>,
+    ) -> Result<Arc<CompiledPolicies>, OperationError> {
+        let version = holder.map(|(_, version)| version);
+        let is_current = |compiled: &CompiledPolicies| {
+            let until_ms = compiled.acl.valid_until_ms();
+            compiled.holder == version && until_ms.is_none_or(|until_ms| self.now_ms < until_ms)
+        };
+        let text_bytes: usize = policies.iter().map(|policy| policy.kept().text.len()).sum();
+        let build = || {
+            let namespace = &self.namespace.path;
+            let (identity, filled_bytes) = match holder {
+                Some((holder, _)) => (
+                    holder.identity(self.records, namespace)?,
+                    TEMPLATE_GROWTH * text_bytes,
+                ),
+                None => (Identity::default(), text_bytes),
+            };
+            let granted = policies.iter().map(|policy| policy.granted(namespace));
+            let granted = granted.collect::<Result<Vec<_>, _>>()?;
+            let rules: usize = granted.iter().map(|granted| granted.policy.rule_count()).sum();
+            // An ACL can hold each rule twice: as written, and with lowercase names.
+            let bytes = 2 * (filled_bytes + rules * (RULE_BYTES + namespace.as_str().len()));
+            let compiled = CompiledPolicies {
+                is_templated: granted.iter().any(|granted| granted.policy.is_templated()),
+                acl: Arc::new(Acl::of(granted, &identity, self.now_ms)),
+                holder: version,
+            };
+            Ok::<_, OperationError>((compiled, bytes))
+        };
+        self.cache.get_or_build(key, text_bytes, is_current, build)
+    }
+}

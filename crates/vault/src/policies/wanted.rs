@@ -1,0 +1,285 @@
+//! What a request wants of a policy, and what becomes of the present one.
+
+use super::{
+    super::{
+        errors::Refusal,
+        fields::Fields,
+        policy::Policy,
+        routes::{Field, Kind, field},
+    },
+    invalid,
+    stored::{Kept, now_ms},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use conclave_service::operations::OperationError;
+use jiff::Timestamp;
+use zeroize::Zeroizing;
+
+/// The fields that have a meaning.
+pub(super) const KNOWN: [&str; 9] = [
+    "name",
+    "policy",
+    "rules",
+    EXPIRATION,
+    TTL,
+    CAS,
+    CAS_REQUIRED,
+    ALLOWS_SLASHES,
+    ALLOWS_WILDCARDS,
+];
+/// The same, for whoever asks.
+pub(super) const FIELDS: [Field; 8] = [
+    field(
+        "policy",
+        Kind::Text,
+        "Its text, in HCL or JSON, or that in base64.",
+    ),
+    field(
+        "rules",
+        Kind::Text,
+        "The former name of `policy`, at the former path.",
+    ),
+    field(EXPIRATION, Kind::Text, "When it ends, as a time."),
+    field(TTL, Kind::Duration, "After how long it ends."),
+    field(
+        CAS,
+        Kind::Integer,
+        "The version that has to be there; -1 for none.",
+    ),
+    field(CAS_REQUIRED, Kind::Flag, "Whether each write has to say that."),
+    field(
+        ALLOWS_SLASHES,
+        Kind::Flag,
+        "Whether what is filled into paths may have slashes.",
+    ),
+    field(
+        ALLOWS_WILDCARDS,
+        Kind::Flag,
+        "Whether what is filled into paths may have `*` and `+`.",
+    ),
+];
+const EXPIRATION: &str = "expiration";
+const TTL: &str = "ttl";
+const CAS: &str = "cas";
+const CAS_REQUIRED: &str = "cas_required";
+const ALLOWS_SLASHES: &str = "allow_slashes_in_identity_templates";
+const ALLOWS_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
+
+/// What stands for "there is none yet".
+const NONE_YET: i64 = -1;
+
+/// What is said of a policy. `None`: nothing.
+pub(super) struct Wanted {
+    text: Option<String>,
+    cas: Option<i64>,
+    cas_required: Option<bool>,
+    allows_slashes: Option<bool>,
+    allows_wildcards: Option<bool>,
+    expires_ms: Option<u64>,
+}
+
+impl Wanted {
+    /// Reads what is said beside the text, and checks that.
+    pub(super) fn read(fields: &Fields, text: Option<Zeroizing<String>>) -> Result<Self, Refusal> {
+        let text = text.map(|text| plain(&text)).transpose()?;
+        if let Some(text) = &text {
+            Policy::parse(text).map_err(|error| invalid(format!("failed to parse policy: {error}")))?;
+        }
+        Ok(Self {
+            text,
+            cas: fields.integer(CAS)?,
+            cas_required: fields.flag(CAS_REQUIRED)?,
+            allows_slashes: fields.flag(ALLOWS_SLASHES)?,
+            allows_wildcards: fields.flag(ALLOWS_WILDCARDS)?,
+            expires_ms: end(fields)?,
+        })
+    }
+
+    /// A new one in the place of what is there: what is not said is not so.
+    pub(super) fn made(&self, present: Option<&Kept>) -> Result<Kept, OperationError> {
+        let kept = self.said_of(&Kept::default(), present.map_or(0, |present| present.version));
+        let is_required = kept.cas_required || present.is_some_and(|present| present.cas_required);
+        match self.cas {
+            None if is_required => Err(OperationError::CheckAndSetRequired),
+            None => Ok(kept),
+            Some(cas) => self.check(cas, present).map(|()| kept),
+        }
+    }
+
+    /// What is there, but for what is said.
+    pub(super) fn patched(&self, present: &Kept) -> Result<Kept, OperationError> {
+        if let Some(cas) = self.cas {
+            self.check(cas, Some(present))?;
+        }
+        Ok(self.said_of(present, present.version))
+    }
+
+    fn said_of(&self, before: &Kept, version: i64) -> Kept {
+        Kept {
+            text: self.text.clone().unwrap_or_else(|| before.text.clone()),
+            version: version.saturating_add(1),
+            cas_required: self.cas_required.unwrap_or(before.cas_required),
+            allows_slashes: self.allows_slashes.unwrap_or(before.allows_slashes),
+            allows_wildcards: self.allows_wildcards.unwrap_or(before.allows_wildcards),
+            modified_ms: Some(now_ms()),
+            expires_ms: self.expires_ms.or(before.expires_ms),
+        }
+    }
+
+    fn check(&self, cas: i64, present: Option<&Kept>) -> Result<(), OperationError> {
+        match present {
+            None if cas == NONE_YET => Ok(()),
+            Some(_) if cas == NONE_YET => Err(OperationError::Invalid(
+                "check-and-set parameter set to -1 on existing entry".to_owned(),
+            )),
+            present if cas == present.map_or(0, |present| present.version) => Ok(()),
+            _ => Err(OperationError::CheckAndSet),
+        }
+    }
+}
+
+/// The text, which may come in base64.
+pub(crate) fn plain(text: &str) -> Result<String, Refusal> {
+    let encoded: Zeroizing<String> = text
+        .chars()
+        .filter(|at| !matches!(at, '\r' | '\n'))
+        .collect::<String>()
+        .into();
+    match STANDARD.decode(encoded.as_bytes()) {
+        Ok(decoded) => {
+            String::from_utf8(decoded).map_err(|_| invalid("failed to parse policy: it is not UTF-8"))
+        }
+        Err(_) => Ok(text.to_owned()),
+    }
+}
+
+/// When it ends, by a time or after a duration.
+fn end(fields: &Fields) -> Result<Option<u64>, Refusal> {
+    let now_ms = now_ms();
+    let ends_ms = match (fields.string(EXPIRATION)?, fields.duration(TTL)?) {
+        (Some(_), Some(_)) => {
+            return Err(invalid("cannot supply both 'expiration' and 'ttl' for policies"));
+        }
+        (Some(time), None) => time_ms(&time).ok_or_else(|| {
+            Refusal::field(
+                EXPIRATION,
+                "it must be a time like 2030-01-31T12:00:00Z, or one in seconds since 1970",
+            )
+        })?,
+        (None, Some((true, _))) => 0,
+        (None, Some((false, duration))) => {
+            now_ms.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+        }
+        (None, None) => return Ok(None),
+    };
+    if ends_ms <= now_ms {
+        return Err(invalid(
+            "refusing to update policy as expiration time has already elapsed",
+        ));
+    }
+    Ok(Some(ends_ms))
+}
+
+/// Times before 1970 are as long ago as that.
+fn time_ms(text: &str) -> Option<u64> {
+    let time = match text.parse::<i64>() {
+        Ok(seconds) => Timestamp::from_second(seconds).ok()?,
+        Err(_) => text.parse().ok()?,
+    };
+    Some(u64::try_from(time.as_millisecond()).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "path \"secret/data/app\" {\n  capabilities = [\"read\"]\n}\n";
+
+    fn wanted(body: &str) -> Result<Wanted, Refusal> {
+        let fields = Fields::read(body.as_bytes())?;
+        let text = fields.string("policy")?;
+        Wanted::read(&fields, text)
+    }
+
+    fn made(body: &str, present: Option<&Kept>) -> Result<Kept, OperationError> {
+        let wanted = wanted(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        wanted.made(present)
+    }
+
+    #[test]
+    fn a_text_is_kept_as_it_came_or_as_base64_says() {
+        let said = serde_json::json!({ "policy": TEXT }).to_string();
+        assert_eq!(made(&said, None).unwrap().text, TEXT);
+        let said = serde_json::json!({ "policy": STANDARD.encode(TEXT) }).to_string();
+        assert_eq!(made(&said, None).unwrap().text, TEXT);
+    }
+
+    #[test]
+    fn a_faulty_text_is_refused_with_its_place() {
+        let refused = wanted(r#"{"policy":"path \"a\" {\n  capabilities = [\"fly\"]\n}"}"#);
+        let Err(Refusal::Operation(OperationError::Invalid(said))) = refused else {
+            panic!("it is no policy");
+        };
+        assert!(
+            said.starts_with("failed to parse policy: line 2, column "),
+            "{said}"
+        );
+    }
+
+    #[test]
+    fn check_and_set_names_the_version_that_is_there() {
+        let present = Kept {
+            version: 3,
+            ..Kept::default()
+        };
+        for (cas, present, is_allowed) in [
+            (-1, None, true),
+            (0, None, true),
+            (1, None, false),
+            (3, Some(&present), true),
+            (2, Some(&present), false),
+            (-1, Some(&present), false),
+        ] {
+            let made = made(&format!("{{\"cas\":{cas}}}"), present);
+            assert_eq!(made.is_ok(), is_allowed, "{cas}");
+        }
+        assert_eq!(made("{}", Some(&present)).unwrap().version, 4);
+        let strict = Kept {
+            cas_required: true,
+            ..present
+        };
+        assert!(matches!(
+            made("{}", Some(&strict)),
+            Err(OperationError::CheckAndSetRequired)
+        ));
+        assert!(matches!(
+            made(r#"{"cas_required":true}"#, None),
+            Err(OperationError::CheckAndSetRequired)
+        ));
+        // A patch is made of what is there, which it has seen.
+        assert!(wanted("{}").unwrap().patched(&strict).unwrap().cas_required);
+    }
+
+    #[test]
+    fn an_end_is_a_time_or_a_duration_to_come() {
+        let ends = |body: &str| wanted(body).map(|wanted| wanted.expires_ms);
+        assert_eq!(
+            ends(r#"{"expiration":"2999-01-01T00:00:00Z"}"#).unwrap(),
+            Some(32_472_144_000_000)
+        );
+        assert_eq!(
+            ends(r#"{"expiration":32472144000}"#).unwrap(),
+            Some(32_472_144_000_000)
+        );
+        assert!(ends(r#"{"ttl":"1h"}"#).unwrap() > Some(now_ms()));
+        for body in [
+            r#"{"expiration":"2001-01-01T00:00:00Z"}"#,
+            r#"{"expiration":"soon"}"#,
+            r#"{"ttl":0}"#,
+            r#"{"ttl":"-1h"}"#,
+            r#"{"ttl":"1h","expiration":"2999-01-01T00:00:00Z"}"#,
+        ] {
+            assert!(ends(body).is_err(), "{body}");
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! Who asks, filled into paths that name them: `secret/data/{{identity.entity.name}}/*`.
+
+use conclave_types::name::NamespacePath;
+use std::{borrow::Cow, collections::BTreeMap};
+
+/// What is known of somebody.
+#[derive(Clone, Default)]
+pub struct Identity {
+    pub entity: Option<Entity>,
+    /// All groups that the entity is in, also by way of others.
+    pub groups: Vec<Group>,
+}
+
+/// Somebody, however they log in.
+#[derive(Clone, Default)]
+pub struct Entity {
+    pub id: String,
+    pub name: String,
+    pub metadata: BTreeMap<String, String>,
+    pub aliases: Vec<Alias>,
+}
+
+/// How one way to log in calls them.
+#[derive(Clone, Default)]
+pub struct Alias {
+    /// The accessor of that way's mount.
+    pub mount_accessor: String,
+    pub id: String,
+    pub name: String,
+    pub metadata: BTreeMap<String, String>,
+    pub custom_metadata: BTreeMap<String, String>,
+}
+
+/// Several of them.
+#[derive(Clone)]
+pub struct Group {
+    pub namespace: NamespacePath,
+    pub id: String,
+    pub name: String,
+    pub metadata: BTreeMap<String, String>,
+}
+
+/// What may be filled into a policy's paths. A name with a slash or a wildcard in it would reach other paths than meant.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Filling {
+    pub slashes: bool,
+    pub wildcards: bool,
+}
+
+/// A path that may have gaps for what is known of somebody.
+#[derive(Clone)]
+pub(super) struct Template {
+    beginning: String,
+    /// What is looked up, and the text after it.
+    gaps: Vec<(String, String)>,
+}
+
+impl Template {
+    /// `None`: its braces do not match.
+    pub(super) fn parse(path: &str) -> Option<Self> {
+        let mut pieces = path.split("{{");
+        let beginning = pieces.next().filter(|beginning| !beginning.contains("}}"))?;
+        let gap = |piece: &str| {
+            let (selector, text) = piece.split_once("}}")?;
+            (!text.contains("}}")).then(|| (selector.trim().to_owned(), text.to_owned()))
+        };
+        Some(Self {
+            beginning: beginning.to_owned(),
+            gaps: pieces.map(gap).collect::<Option<_>>()?,
+        })
+    }
+
+    pub(super) fn is_templated(&self) -> bool {
+        !self.gaps.is_empty()
+    }
+
+    /// The path with its templates unfilled.
+    pub(super) fn to_text(&self) -> String {
+        let gaps = self.gaps.iter();
+        gaps.fold(self.beginning.clone(), |path, (selector, text)| {
+            format!("{path}{{{{{selector}}}}}{text}")
+        })
+    }
+
+    /// The path for somebody. `None`: it is no path for them, since something is not known, or must not be filled in.
+    pub(super) fn filled(
+        &self,
+        identity: &Identity,
+        namespace: &NamespacePath,
+        filling: Filling,
+    ) -> Option<Cow<'_, str>> {
+        if !self.is_templated() {
+            return Some(Cow::Borrowed(&self.beginning));
+        }
+        let mut path = self.beginning.clone();
+        for (selector, text) in &self.gaps {
+            let known = identity.find(selector, namespace)?;
+            if (known.contains('/') && !filling.slashes) || (known.contains(['*', '+']) && !filling.wildcards)
+            {
+                return None;
+            }
+            path.push_str(known);
+            path.push_str(text);
+        }
+        Some(Cow::Owned(path))
+    }
+}
+
+impl Identity {
+    /// Groups have names only in the policy's namespace, and ids everywhere.
+    fn find(&self, selector: &str, namespace: &NamespacePath) -> Option<&str> {
+        if let Some(selector) = selector.strip_prefix("identity.entity.") {
+            return self.entity.as_ref()?.find(selector);
+        }
+        let (kind, selector) = selector.strip_prefix("identity.groups.")?.split_once('.')?;
+        let (which, selector) = selector.split_once('.')?;
+        let group = self.groups.iter().find(|group| match kind {
+            "ids" => group.id == which,
+            "names" => group.namespace == *namespace && group.name == which,
+            _ => false,
+        })?;
+        found(selector, &group.id, &group.name, &group.metadata)
+    }
+}
+
+impl Entity {
+    fn find(&self, selector: &str) -> Option<&str> {
+        let Some(selector) = selector.strip_prefix("aliases.") else {
+            return found(selector, &self.id, &self.name, &self.metadata);
+        };
+        let (accessor, selector) = selector.split_once('.')?;
+        let alias = self
+            .aliases
+            .iter()
+            .find(|alias| alias.mount_accessor == accessor)?;
+        match selector.strip_prefix("custom_metadata.") {
+            Some(key) => alias.custom_metadata.get(key).map(String::as_str),
+            None => found(selector, &alias.id, &alias.name, &alias.metadata),
+        }
+    }
+}
+
+/// What all of them have.
+fn found<'a>(
+    selector: &str,
+    id: &'a str,
+    name: &'a str,
+    metadata: &'a BTreeMap<String, String>,
+) -> Option<&'a str> {
+    match selector {
+        "id" => Some(id).filter(|id| !id.is_empty()),
+        "name" => Some(name).filter(|name| !name.is_empty()),
+        _ => metadata
+            .get(selector.strip_prefix("metadata.")?)
+            .map(String::as_str),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pairs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+        let pairs = pairs.iter();
+        pairs
+            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+            .collect()
+    }
+
+    fn ada() -> Identity {
+        let alias = Alias {
+            mount_accessor: "auth_kubernetes_1".to_owned(),
+            id: "alias-1".to_owned(),
+            name: "web".to_owned(),
+            metadata: pairs(&[("service_account_namespace", "shop")]),
+            custom_metadata: pairs(&[("a.b", "c")]),
+        };
+        let group = |namespace: &str, id: &str, name: &str| Group {
+            namespace: NamespacePath::new(namespace).unwrap(),
+            id: id.to_owned(),
+            name: name.to_owned(),
+            metadata: pairs(&[("floor", "3")]),
+        };
+        Identity {
+            entity: Some(Entity {
+                id: "e-1".to_owned(),
+                name: "ada".to_owned(),
+                metadata: pairs(&[("team", "core"), ("path", "a/b"), ("star", "a*"), ("none", "")]),
+                aliases: vec![alias],
+            }),
+            groups: vec![group("", "g-1", "ops"), group("team", "g-2", "dev")],
+        }
+    }
+
+    fn filled(path: &str, identity: &Identity, filling: Filling) -> Option<String> {
+        let template = Template::parse(path).unwrap_or_else(|| panic!("{path}"));
+        let path = template.filled(identity, &NamespacePath::root(), filling);
+        path.map(Cow::into_owned)
+    }
+
+    #[test]
+    fn what_is_known_is_filled_in() {
+        for (path, expected) in [
+            ("secret/*", "secret/*"),
+            (
+                "a/{{identity.entity.id}}/{{ identity.entity.name }}/*",
+                "a/e-1/ada/*",
+            ),
+            ("{{identity.entity.metadata.team}}", "core"),
+            ("a{{identity.entity.metadata.none}}b", "ab"),
+            ("{{identity.entity.aliases.auth_kubernetes_1.id}}", "alias-1"),
+            ("{{identity.entity.aliases.auth_kubernetes_1.name}}", "web"),
+            (
+                "{{identity.entity.aliases.auth_kubernetes_1.metadata.service_account_namespace}}",
+                "shop",
+            ),
+            (
+                "{{identity.entity.aliases.auth_kubernetes_1.custom_metadata.a.b}}",
+                "c",
+            ),
+            ("{{identity.groups.ids.g-1.name}}", "ops"),
+            ("{{identity.groups.names.ops.id}}", "g-1"),
+            ("{{identity.groups.ids.g-2.metadata.floor}}", "3"),
+        ] {
+            assert_eq!(
+                filled(path, &ada(), Filling::default()).as_deref(),
+                Some(expected)
+            );
+            assert_eq!(Template::parse(path).unwrap().is_templated(), path.contains('{'));
+        }
+    }
+
+    #[test]
+    fn a_path_that_cannot_be_filled_is_none() {
+        for selector in [
+            "identity.entity.metadata.unknown",
+            "identity.entity.metadata",
+            "identity.entity.metadata.path",
+            "identity.entity.metadata.star",
+            "identity.entity.aliases.auth_jwt_1.name",
+            "identity.entity.groups.names",
+            "identity.groups.names.dev.id",
+            "identity.groups.names.ops",
+            "identity.groups.ids.g-3.name",
+            "time.now",
+            "",
+        ] {
+            assert_eq!(
+                filled(&format!("a/{{{{{selector}}}}}"), &ada(), Filling::default()),
+                None,
+                "{selector}"
+            );
+        }
+        assert_eq!(
+            filled("{{identity.entity.id}}", &Identity::default(), Filling::default()),
+            None
+        );
+        let filling = Filling {
+            slashes: true,
+            wildcards: true,
+        };
+        assert_eq!(
+            filled("{{identity.entity.metadata.path}}", &ada(), filling).as_deref(),
+            Some("a/b")
+        );
+        assert_eq!(
+            filled("{{identity.entity.metadata.star}}", &ada(), filling).as_deref(),
+            Some("a*")
+        );
+    }
+
+    #[test]
+    fn braces_match() {
+        for path in ["a{{b", "a}}b", "{{a}}}}", "{{a{{b}}", "{{a}}b}}"] {
+            assert!(Template::parse(path).is_none(), "{path}");
+        }
+        assert!(Template::parse("a{b}").is_some());
+    }
+}

@@ -1,0 +1,438 @@
+//! A policy's text, a token at a time. Vault's policies are HCL in its first version, which other programs left long
+//! ago: its strings have C's escapes, and no quotation mark ends them within `${…}`. What begins with a brace is JSON.
+
+use super::Fault;
+use conclave_types::{name::is_format_character, object};
+
+/// Takes a text apart.
+pub(super) struct Lexer<'t> {
+    text: &'t str,
+    /// How far it was read, in bytes.
+    at: usize,
+    is_json: bool,
+}
+
+#[derive(PartialEq, Debug)]
+pub(super) enum Token {
+    /// A name without quotation marks.
+    Word(String),
+    Text(String),
+    Number(Number),
+    Bool(bool),
+    /// Only JSON has it.
+    Null,
+    /// One of `{}[],=`. JSON's colon is an `=` too.
+    Sign(char),
+    End,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Number {
+    Whole(i64),
+    Real(f64),
+}
+
+const BLANK: [char; 3] = [' ', '\t', '\n'];
+
+impl<'t> Lexer<'t> {
+    pub(super) fn new(text: &'t str) -> Self {
+        Self {
+            text,
+            at: 0,
+            is_json: text.trim_start().starts_with('{'),
+        }
+    }
+
+    pub(super) fn is_json(&self) -> bool {
+        self.is_json
+    }
+
+    /// The next token, and where it begins.
+    pub(super) fn next(&mut self) -> Result<(usize, Token), Fault> {
+        self.skip_blank()?;
+        let (at, rest) = (self.at, self.rest());
+        let token = match rest.chars().next() {
+            None => Token::End,
+            Some('"') if self.is_json => self.json_text()?,
+            Some('"') => self.text()?,
+            Some('<') if rest.starts_with("<<") && !self.is_json => self.heredoc()?,
+            Some('-' | '0'..='9') => self.number()?,
+            Some(first) if first.is_alphabetic() || first == '_' => self.word()?,
+            Some(sign @ ('{' | '}' | '[' | ']' | ',')) => self.sign(sign),
+            Some('=') if !self.is_json => self.sign('='),
+            Some(':') if self.is_json => self.sign('='),
+            Some(other) => return Err(Fault::at(at, unexpected(other))),
+        };
+        Ok((at, token))
+    }
+
+    fn sign(&mut self, sign: char) -> Token {
+        self.at += 1;
+        Token::Sign(sign)
+    }
+
+    fn rest(&self) -> &'t str {
+        &self.text[self.at..]
+    }
+
+    /// Skips white space and comments.
+    fn skip_blank(&mut self) -> Result<(), Fault> {
+        loop {
+            self.at = self.text.len() - self.rest().trim_start_matches(BLANK).len();
+            let rest = self.rest();
+            let length = if self.is_json {
+                0
+            } else if rest.starts_with('#') || rest.starts_with("//") {
+                rest.find('\n').unwrap_or(rest.len())
+            } else if let Some(comment) = rest.strip_prefix("/*") {
+                let end = comment.find("*/");
+                end.ok_or_else(|| Fault::at(self.at, "the comment that begins here has no end"))? + 4
+            } else {
+                0
+            };
+            if length == 0 {
+                return Ok(());
+            }
+            self.at += length;
+        }
+    }
+
+    fn word(&mut self) -> Result<Token, Fault> {
+        let (at, rest) = (self.at, self.rest());
+        let end = rest.find(|character: char| !character.is_alphanumeric() && !"_-.".contains(character));
+        let word = &rest[..end.unwrap_or(rest.len())];
+        self.at += word.len();
+        match word {
+            "true" => Ok(Token::Bool(true)),
+            "false" => Ok(Token::Bool(false)),
+            "null" if self.is_json => Ok(Token::Null),
+            _ if self.is_json => Err(Fault::at(at, UNQUOTED)),
+            word => Ok(Token::Word(word.to_owned())),
+        }
+    }
+
+    fn number(&mut self) -> Result<Token, Fault> {
+        let (at, rest) = (self.at, self.rest());
+        // A sign belongs to it at the beginning, and in an exponent.
+        let mut before = 'e';
+        let end = rest.find(|character: char| {
+            let is_sign = matches!(character, '+' | '-') && matches!(before, 'e' | 'E');
+            before = character;
+            !(is_sign || character == '.' || character.is_ascii_alphanumeric())
+        });
+        let text = &rest[..end.unwrap_or(rest.len())];
+        self.at += text.len();
+        let number = number(text, self.is_json);
+        number
+            .map(Token::Number)
+            .ok_or_else(|| Fault::at(at, "this is no number, or too large a one"))
+    }
+
+    fn json_text(&mut self) -> Result<Token, Fault> {
+        let (at, rest) = (self.at, self.rest());
+        let mut is_escaped = true;
+        let end = rest.bytes().position(|byte| {
+            let is_end = byte == b'\n' || (byte == b'"' && !is_escaped);
+            is_escaped = byte == b'\\' && !is_escaped;
+            is_end
+        });
+        let end = end.filter(|end| rest.as_bytes()[*end] == b'"');
+        let string = &rest[..=end.ok_or_else(|| Fault::at(at, UNENDED))?];
+        self.at += string.len();
+        let text = object::text_of(string)
+            .ok_or_else(|| Fault::at(at, "this text has an escape that JSON does not know"))?;
+        Ok(Token::Text(text.to_string()))
+    }
+
+    fn text(&mut self) -> Result<Token, Fault> {
+        let begin = self.at;
+        let unended = || Fault::at(begin, UNENDED);
+        self.at += 1;
+        // Bytes, for a character may be written as several escapes.
+        let mut text = Vec::new();
+        loop {
+            let rest = &self.text.as_bytes()[self.at..];
+            match rest {
+                [b'"', ..] => break,
+                [] | [b'\n', ..] => return Err(unended()),
+                [b'\\', ..] => {
+                    let (length, what) = escape(rest).ok_or_else(|| {
+                        Fault::at(
+                            self.at,
+                            "unknown escape; a backslash itself is written as two of them",
+                        )
+                    })?;
+                    self.at += length;
+                    text.extend(what);
+                }
+                [b'$', b'{', ..] => {
+                    let length = braced(rest).ok_or_else(unended)?;
+                    text.extend_from_slice(&rest[..length]);
+                    self.at += length;
+                }
+                [byte, ..] => {
+                    text.push(*byte);
+                    self.at += 1;
+                }
+            }
+        }
+        self.at += 1;
+        let text = String::from_utf8(text);
+        text.map(Token::Text)
+            .map_err(|_| Fault::at(begin, "the escapes of this text make no UTF-8"))
+    }
+
+    /// Lines up to one that has nothing but the word after `<<`. After `<<-` all lose the white space that is before
+    /// that word, if all have it.
+    fn heredoc(&mut self) -> Result<Token, Fault> {
+        let begin = self.at;
+        let opening = &self.rest()[2..];
+        let indented = opening.strip_prefix('-');
+        let (word, body) = indented
+            .unwrap_or(opening)
+            .split_once('\n')
+            .filter(|(word, _)| !word.is_empty() && word.chars().all(belongs_to_heredocs))
+            .ok_or_else(|| Fault::at(begin, "expected a word after `<<`, and then the end of the line"))?;
+        let mut length = 0;
+        for line in body.split_inclusive('\n') {
+            let closing = line.trim_start();
+            if closing.trim_end_matches('\n') != word {
+                length += line.len();
+                continue;
+            }
+            self.at = self.text.len() - body.len() + length + line.trim_end_matches('\n').len();
+            let (lines, indentation) = (&body[..length], &line[..line.len() - closing.len()]);
+            let text = if indented.is_none() {
+                lines.to_owned() + indentation
+            } else if lines
+                .split_inclusive('\n')
+                .all(|line| line.starts_with(indentation))
+            {
+                let lines = lines.split_inclusive('\n');
+                lines.map(|line| &line[indentation.len()..]).collect()
+            } else {
+                lines.to_owned()
+            };
+            return Ok(Token::Text(text));
+        }
+        Err(Fault::at(
+            begin,
+            "the text that begins here has no line with only its closing word",
+        ))
+    }
+}
+
+fn belongs_to_heredocs(character: char) -> bool {
+    character.is_alphanumeric() || character == '_'
+}
+
+const UNQUOTED: &str = "text stands between quotation marks (\")";
+const UNENDED: &str = "the text that begins here has no closing quotation mark on its line";
+
+/// What a character says of how a file came about.
+fn unexpected(character: char) -> &'static str {
+    match character {
+        '\'' => "text stands between double quotation marks (\"), not between single ones",
+        ':' => "expected `=` or `{`: colons are only in JSON, which begins with a brace",
+        '=' => "expected a colon: what begins with a brace is JSON",
+        '\0' | '\u{fffd}' => "unreadable character: the file has to be saved as UTF-8",
+        other if other.is_whitespace() || is_format_character(other) => {
+            "a character that looks like a space or like nothing, but is no plain space"
+        }
+        _ => "unexpected character",
+    }
+}
+
+/// As C writes them: `0x1f` and `017` are whole numbers too, but not in JSON.
+fn number(text: &str, is_json: bool) -> Option<Number> {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    let whole = |digits: &str, radix| {
+        let sign = if text.starts_with('-') { "-" } else { "" };
+        i64::from_str_radix(&format!("{sign}{digits}"), radix)
+            .map(Number::Whole)
+            .ok()
+    };
+    let hexadecimal = digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X"));
+    if let Some(digits) = hexadecimal.filter(|_| !is_json) {
+        return whole(digits, 16);
+    }
+    if !digits.bytes().all(|digit| digit.is_ascii_digit()) {
+        let real = text.parse().ok().filter(|real: &f64| real.is_finite());
+        return real.map(Number::Real);
+    }
+    let is_octal = digits.len() > 1 && digits.starts_with('0');
+    match (is_octal, is_json) {
+        (true, true) => None,
+        (true, false) => whole(digits, 8),
+        (false, _) => whole(digits, 10),
+    }
+}
+
+/// How long an escape is, and the bytes that it stands for.
+fn escape(text: &[u8]) -> Option<(usize, Vec<u8>)> {
+    let number = |at: usize, digits: usize, radix: u32| {
+        let digits = std::str::from_utf8(text.get(at..at + digits)?).ok()?;
+        let is_number = digits.chars().all(|digit| digit.is_digit(radix));
+        u32::from_str_radix(digits, radix).ok().filter(|_| is_number)
+    };
+    let byte = |value: u32| u8::try_from(value).ok().map(|byte| vec![byte]);
+    let character = |value: u32| char::from_u32(value).map(|character| character.to_string().into_bytes());
+    let simple = |byte: u8| Some((2, vec![byte]));
+    match *text.get(1)? {
+        b'a' => simple(7),
+        b'b' => simple(8),
+        b't' => simple(b'\t'),
+        b'n' => simple(b'\n'),
+        b'v' => simple(11),
+        b'f' => simple(12),
+        b'r' => simple(b'\r'),
+        same @ (b'\\' | b'"') => simple(same),
+        b'0'..=b'7' => Some((4, byte(number(1, 3, 8)?)?)),
+        b'x' => Some((4, byte(number(2, 2, 16)?)?)),
+        b'u' => Some((6, character(number(2, 4, 16)?)?)),
+        b'U' => Some((10, character(number(2, 8, 16)?)?)),
+        _ => None,
+    }
+}
+
+/// How long `${…}` is, braces within it counted.
+fn braced(text: &[u8]) -> Option<usize> {
+    let mut depth = 0_usize;
+    for (at, byte) in text.iter().enumerate() {
+        match byte {
+            b'{' => depth += 1,
+            b'}' if depth == 1 => return Some(at + 1),
+            b'}' => depth -= 1,
+            _ => {}
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tokens(text: &str) -> Result<Vec<Token>, String> {
+        let mut lexer = Lexer::new(text);
+        let mut tokens = Vec::new();
+        loop {
+            match lexer.next().map_err(|fault| fault.reason.into_owned())?.1 {
+                Token::End => return Ok(tokens),
+                token => tokens.push(token),
+            }
+        }
+    }
+
+    fn only(text: &str) -> Token {
+        let mut tokens = tokens(text).unwrap_or_else(|reason| panic!("{text}: {reason}"));
+        assert_eq!(tokens.len(), 1, "{text}: {tokens:?}");
+        tokens.remove(0)
+    }
+
+    #[test]
+    fn texts_have_the_escapes_of_the_first_version() {
+        for (text, meaning) in [
+            (r#""secret/*""#, "secret/*"),
+            (r#""a\"\\\n\t""#, "a\"\\\n\t"),
+            (r#""\a\b\f\r\v""#, "\u{7}\u{8}\u{c}\r\u{b}"),
+            (r#""\x41\101\u00e9\U0001F511""#, "AAé🔑"),
+            (r#""\xc3\xa9""#, "é"),
+            (r#""{{identity.entity.id}}""#, "{{identity.entity.id}}"),
+            (r#""a${b["c\n"]{}}d\n""#, "a${b[\"c\\n\"]{}}d\n"),
+            ("\"${\n}\"", "${\n}"),
+            ("\"$\"", "$"),
+        ] {
+            assert_eq!(only(text), Token::Text(meaning.to_owned()), "{text}");
+        }
+        for text in [
+            "\"a",
+            "\"a\nb\"",
+            "\"a\\\"",
+            "\"${a\"",
+            r#""\q""#,
+            r#""\x4""#,
+            r#""\xff""#,
+            r#""\400""#,
+            r#""\ud800""#,
+            "'a'",
+            "“a”",
+            "a\u{a0}b",
+            "\0",
+            "/",
+            "/* a",
+            "/*/",
+        ] {
+            assert!(tokens(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn heredocs_end_with_their_word() {
+        for (text, meaning) in [
+            ("<<EOF\na\n b\nEOF\n", "a\n b\n"),
+            ("<<EOF\nEOF", ""),
+            ("<<EOF\n  a\n  EOF\n", "  a\n  "),
+            ("<<-EOF\n    a\n      b\n    EOF\n", "a\n  b\n"),
+            ("<<-EOF\n  a\n b\n  EOF\n", "  a\n b\n"),
+            ("<<-EOF\na EOF\nEOF\n", "a EOF\n"),
+        ] {
+            assert_eq!(only(text), Token::Text(meaning.to_owned()), "{text}");
+        }
+        for text in ["<<EOF", "<<\na\n", "<<EOF x\nEOF\n", "<<EOF\nEOF x\n", "<a"] {
+            assert!(tokens(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn numbers_are_whole_or_real() {
+        for (text, number) in [
+            ("0", Number::Whole(0)),
+            ("-12", Number::Whole(-12)),
+            ("0x1F", Number::Whole(31)),
+            ("0755", Number::Whole(493)),
+            ("1.5", Number::Real(1.5)),
+            ("2e-1", Number::Real(0.2)),
+            ("-9223372036854775808", Number::Whole(i64::MIN)),
+        ] {
+            assert_eq!(only(text), Token::Number(number), "{text}");
+        }
+        for text in [
+            "1a",
+            "08",
+            "--1",
+            "-",
+            "0x",
+            "1e999",
+            "9223372036854775808",
+            "1..2",
+            "{ 01",
+        ] {
+            assert!(tokens(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn comments_are_skipped_but_in_json() {
+        let text = "a # b\n// c \"\n/* d\n * e */ b.c-d = 1/**/";
+        let word = |word: &str| Token::Word(word.to_owned());
+        let expected = [
+            word("a"),
+            word("b.c-d"),
+            Token::Sign('='),
+            Token::Number(Number::Whole(1)),
+        ];
+        assert_eq!(tokens(text).unwrap(), expected);
+        for text in ["{ # a\n}", "{ // a\n}", "{ a }", "{ = }", "a : b"] {
+            assert!(tokens(text).is_err(), "{text}");
+        }
+        let expected = [
+            Token::Sign('{'),
+            Token::Text("a\"/😀".to_owned()),
+            Token::Sign('='),
+            Token::Null,
+            Token::Sign('}'),
+        ];
+        assert_eq!(tokens(r#"{"a\"\/\ud83d\ude00":null}"#).unwrap(), expected);
+    }
+}

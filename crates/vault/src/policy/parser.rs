@@ -1,0 +1,248 @@
+//! The tokens of a policy as a tree. What stands between a name and its brace is a level of its own: `path "a" { … }` is
+//! `{"path": {"a": { … }}}`, so that both languages give the same tree.
+
+use super::{
+    Fault,
+    lexer::{Lexer, Number, Token},
+};
+
+/// A value, and where it begins.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Node {
+    pub(crate) at: usize,
+    pub(crate) value: Value,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Value {
+    Null,
+    Bool(bool),
+    Number(Number),
+    Text(String),
+    List(Vec<Node>),
+    /// In the order in which they stand. The same name may do so several times.
+    Object(Vec<Field>),
+}
+
+/// A named value, and where its name begins.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Field {
+    pub(crate) at: usize,
+    pub(crate) name: String,
+    pub(crate) node: Node,
+}
+
+/// How deep values may be nested, labels included.
+const DEPTH_MAX: usize = 32;
+
+/// Reads a whole text.
+pub(super) fn parse(text: &str) -> Result<Vec<Field>, Fault> {
+    let mut lexer = Lexer::new(text);
+    let next = lexer.next()?;
+    let mut parser = Parser {
+        lexer,
+        next,
+        depth: 0,
+    };
+    if !parser.lexer.is_json() {
+        return parser.fields(&Token::End);
+    }
+    parser.take()?;
+    let fields = parser.fields(&Token::Sign('}'))?;
+    match parser.take()? {
+        (_, Token::End) => Ok(fields),
+        (at, _) => Err(Fault::at(at, "expected nothing after the closing brace")),
+    }
+}
+
+struct Parser<'t> {
+    lexer: Lexer<'t>,
+    /// Not taken yet.
+    next: (usize, Token),
+    depth: usize,
+}
+
+impl Parser<'_> {
+    fn take(&mut self) -> Result<(usize, Token), Fault> {
+        // Behind the end there is nothing to be read.
+        if self.next.1 == Token::End {
+            return Ok((self.next.0, Token::End));
+        }
+        let next = self.lexer.next()?;
+        Ok(std::mem::replace(&mut self.next, next))
+    }
+
+    /// Fields up to their end, which is taken.
+    fn fields(&mut self, end: &Token) -> Result<Vec<Field>, Fault> {
+        let mut fields = Vec::new();
+        while self.next.1 != *end {
+            fields.push(self.field()?);
+            self.separated(end, self.lexer.is_json())?;
+        }
+        self.take()?;
+        Ok(fields)
+    }
+
+    /// Takes a comma, which may follow the last of several too.
+    fn separated(&mut self, end: &Token, is_needed: bool) -> Result<(), Fault> {
+        if self.next.1 == Token::Sign(',') {
+            self.take()?;
+        } else if is_needed && self.next.1 != *end {
+            return Err(Fault::at(
+                self.next.0,
+                "expected a comma, or the closing brace or bracket",
+            ));
+        }
+        Ok(())
+    }
+
+    fn field(&mut self) -> Result<Field, Fault> {
+        let (at, name) = match self.take()? {
+            (at, Token::Word(name) | Token::Text(name)) => (at, name),
+            (at, _) => return Err(Fault::at(at, "expected a name, or the closing brace")),
+        };
+        let is_json = self.lexer.is_json();
+        let node = match &self.next.1 {
+            Token::Sign('=') => {
+                self.take()?;
+                self.value()?
+            }
+            Token::Sign('{') if !is_json => self.value()?,
+            Token::Word(_) | Token::Text(_) if !is_json => self.deeper(|parser| {
+                let field = parser.field()?;
+                Ok(Node {
+                    at: field.at,
+                    value: Value::Object(vec![field]),
+                })
+            })?,
+            _ if is_json => return Err(Fault::at(self.next.0, "expected a colon")),
+            _ => return Err(Fault::at(self.next.0, "expected `=` or `{`")),
+        };
+        Ok(Field { at, name, node })
+    }
+
+    fn value(&mut self) -> Result<Node, Fault> {
+        let (at, token) = self.take()?;
+        let value = match token {
+            Token::Null => Value::Null,
+            Token::Bool(is_true) => Value::Bool(is_true),
+            Token::Number(number) => Value::Number(number),
+            Token::Text(text) => Value::Text(text),
+            Token::Sign('{') => Value::Object(self.deeper(|parser| parser.fields(&Token::Sign('}')))?),
+            Token::Sign('[') => Value::List(self.deeper(Self::list)?),
+            Token::Word(_) => {
+                return Err(Fault::at(
+                    at,
+                    "expected a value; text stands between quotation marks (\")",
+                ));
+            }
+            Token::Sign(_) | Token::End => return Err(Fault::at(at, "expected a value")),
+        };
+        Ok(Node { at, value })
+    }
+
+    fn list(&mut self) -> Result<Vec<Node>, Fault> {
+        const END: Token = Token::Sign(']');
+        let mut nodes = Vec::new();
+        while self.next.1 != END {
+            nodes.push(self.value()?);
+            self.separated(&END, true)?;
+        }
+        self.take()?;
+        Ok(nodes)
+    }
+
+    fn deeper<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
+        if self.depth == DEPTH_MAX {
+            let reason = format!("this is nested more than {DEPTH_MAX} levels deep");
+            return Err(Fault::at(self.next.0, reason));
+        }
+        self.depth += 1;
+        let read = read(self);
+        self.depth -= 1;
+        read
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Map, Value as Json, json};
+
+    /// Without places. Of a name that stands there several times, the last counts.
+    fn shown(value: &Value) -> Json {
+        match value {
+            Value::Null => Json::Null,
+            Value::Bool(is_true) => json!(is_true),
+            Value::Number(Number::Whole(number)) => json!(number),
+            Value::Number(Number::Real(number)) => json!(number),
+            Value::Text(text) => json!(text),
+            Value::List(nodes) => nodes.iter().map(|node| shown(&node.value)).collect(),
+            Value::Object(fields) => object(fields),
+        }
+    }
+
+    fn object(fields: &[Field]) -> Json {
+        let fields = fields
+            .iter()
+            .map(|field| (field.name.clone(), shown(&field.node.value)));
+        Json::Object(fields.collect::<Map<_, _>>())
+    }
+
+    fn read(text: &str) -> Result<Json, String> {
+        let fields = parse(text).map_err(|fault| format!("{} {}", fault.at, fault.reason))?;
+        Ok(object(&fields))
+    }
+
+    #[test]
+    fn labels_are_levels() {
+        for (text, tree) in [
+            ("", json!({})),
+            ("a = 1, b = true c = \"x\"", json!({"a": 1, "b": true, "c": "x"})),
+            ("path \"a\" { b = [] }", json!({"path": {"a": {"b": []}}})),
+            (
+                "path a { \"b\" { c = [1, [2], {d = 3},] }, }",
+                json!({"path": {"a": {"b": {"c": [1, [2], {"d": 3}]}}}}),
+            ),
+            ("a = <<X\nb\nX\nc = 1", json!({"a": "b\n", "c": 1})),
+        ] {
+            assert_eq!(read(text), Ok(tree), "{text}");
+        }
+    }
+
+    #[test]
+    fn what_is_expected_is_said() {
+        for (text, said) in [
+            ("a", "1 expected `=`"),
+            ("a =", "3 expected a value"),
+            ("a = b", "4 expected a value; text"),
+            ("a = [1 2]", "7 expected a comma"),
+            ("a = [,]", "5 expected a value"),
+            ("a = {", "5 expected a name"),
+            ("= 1", "0 expected a name"),
+            ("true = 1", "0 expected a name"),
+        ] {
+            let error = read(text).unwrap_err();
+            assert!(error.starts_with(said), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn json_is_read_as_others_read_it() {
+        for text in [
+            "{}",
+            r#" {"a": {"b": [1, -2.5, "c", null, true, {}]}, "a\n": "é\u00e9"} "#,
+            r#"{"a" {"b": 1}}"#,
+            r#"{"a": 1 "b": 2}"#,
+            r#"{"a": [1 2]}"#,
+            r#"{"a": 1"#,
+            r#"{"a": 1}}"#,
+            r#"{a: 1}"#,
+            r#"{"a" = 1}"#,
+        ] {
+            assert_eq!(read(text).ok(), serde_json::from_str(text).ok(), "{text}");
+        }
+        // As editors of JSON forget it, and OpenBao takes it.
+        assert_eq!(read(r#"{"a": [1,],}"#), Ok(json!({"a": [1]})));
+    }
+}

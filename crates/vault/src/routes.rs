@@ -1,0 +1,467 @@
+//! The table by which paths are routed, authorised, recorded and explained: what can be done at each, and as what the audit
+//! knows it.
+
+pub(super) use super::help::{Field, Kind, field};
+
+use super::{
+    address::{self, Way},
+    body::{Body, BodyFormat, BodyLimit},
+    errors::{Refusal, invalid},
+    fields::{Fields, Location},
+    help::Help,
+    holder,
+    judge::{self, Asked},
+    openapi,
+    policy::Operation,
+    query,
+    system::quotas,
+    wrapping,
+};
+use axum::{
+    Extension, Router,
+    extract::Request,
+    handler::Handler,
+    response::{IntoResponse, Response},
+    routing::any,
+};
+use conclave_api::Edge;
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use futures::future::BoxFuture;
+use hyper::{HeaderMap, Method, header::CONTENT_TYPE, http::request::Parts};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// One path.
+pub(super) struct At {
+    /// What it is for, in a sentence.
+    pub(super) about: &'static str,
+    /// What bodies say there.
+    pub(super) fields: Vec<Field>,
+    read: Option<Deed>,
+    list: Option<Deed>,
+    scan: Option<Deed>,
+    write: Option<Deed>,
+    patch: Option<Deed>,
+    delete: Option<Deed>,
+    terms: Terms,
+    /// It concerns the whole cluster: whoever may do everything in a namespace may not do it.
+    is_only_in_root: bool,
+    /// Nothing can be done there: whoever comes is told what the path should have been.
+    pub(super) leads_nowhere: bool,
+}
+
+/// What holds for a path beside its policies.
+#[derive(Clone, Copy)]
+pub(super) struct Terms {
+    pub(super) callers: Callers,
+    /// It wants `sudo`.
+    pub(super) wants_sudo: bool,
+    /// Only a list there does.
+    pub(super) listing_wants_sudo: bool,
+    /// Whoever holds a token may ask, and is shown what concerns it.
+    pub(super) is_for_all: bool,
+    /// Tells whether there is what a write changes. Where there is not, it is judged as making it.
+    pub(super) is_there: Option<IsThere>,
+    /// It is answered without a command, which else finds out whether the holder still has its rights.
+    pub(super) leaves_no_record: bool,
+    /// What is written there is a file: it has no fields that policies could look at.
+    pub(super) takes_a_file: bool,
+    /// Field names are case-insensitive. Vault decodes these bodies into Go structs, and its CLI relies on that.
+    pub(super) ignores_field_case: bool,
+}
+
+/// Looks, by all that was committed before, whether there is what a request's path names.
+pub(super) type IsThere =
+    for<'a> fn(&'a Edge, &'a Way, Instant) -> BoxFuture<'a, Result<bool, OperationError>>;
+
+/// Who may ask at all.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Callers {
+    /// Whoever holds a token.
+    Holders,
+    /// Anybody: a token that is presented does not count. The caller is whoever calls from that address.
+    Anybody,
+    /// Both: whoever presents no token, or only one that stands for an answer, is let in as anybody is.
+    WithOrWithoutToken,
+    /// Whoever has a share of the seal key needs no token for these operations: one that is presented all the same need not
+    /// allow them, nor live. The others want one that does.
+    ShareHolders(&'static [Operation]),
+}
+
+impl Terms {
+    const ORDINARY: Self = Self {
+        callers: Callers::Holders,
+        wants_sudo: false,
+        listing_wants_sudo: false,
+        is_for_all: false,
+        is_there: None,
+        leaves_no_record: false,
+        takes_a_file: false,
+        ignores_field_case: false,
+    };
+    pub(super) const WANTS_SUDO: Self = Self {
+        wants_sudo: true,
+        ..Self::ORDINARY
+    };
+    pub(super) const LISTING_WANTS_SUDO: Self = Self {
+        listing_wants_sudo: true,
+        ..Self::ORDINARY
+    };
+    pub(super) const MAKES_SECRETS: Self = Self {
+        is_there: Some(judge::is_secret_there),
+        ..Self::ORDINARY
+    };
+    /// Those of a path whose writes make things and change them.
+    pub(super) const fn making(is_there: IsThere) -> Self {
+        Self {
+            is_there: Some(is_there),
+            ..Self::ORDINARY
+        }
+    }
+    pub(super) const UNRECORDED: Self = Self {
+        leaves_no_record: true,
+        ..Self::ORDINARY
+    };
+    pub(super) const FOR_ALL: Self = Self {
+        is_for_all: true,
+        ..Self::UNRECORDED
+    };
+    pub(super) const SHOWN_TO_ALL: Self = Self {
+        callers: Callers::WithOrWithoutToken,
+        ..Self::FOR_ALL
+    };
+    pub(super) const UNWRAP: Self = Self {
+        callers: Callers::WithOrWithoutToken,
+        ..Self::ORDINARY
+    };
+    pub(super) const TAKES_A_FILE: Self = Self {
+        takes_a_file: true,
+        ..Self::ORDINARY
+    };
+    pub(super) const LOGIN: Self = Self {
+        callers: Callers::Anybody,
+        ..Self::ORDINARY
+    };
+
+    /// Whether this wants `sudo` there.
+    pub(super) fn want_sudo_to(&self, operation: Operation) -> bool {
+        let is_list = matches!(operation, Operation::List | Operation::Scan);
+        self.wants_sudo || (self.listing_wants_sudo && is_list)
+    }
+}
+
+/// The router of such paths, and of what leads to none.
+pub(super) fn table(paths: impl IntoIterator<Item = (&'static str, At)>) -> Router<Arc<Edge>> {
+    let paths: Vec<_> = paths.into_iter().collect();
+    let help = Arc::new(Help::of(&paths));
+    let routed = |route, at: At| {
+        let (help, declared) = (help.clone(), Arc::from(at.fields.as_slice()));
+        Routed(Arc::new(Route {
+            route,
+            at,
+            declared,
+            help,
+        }))
+    };
+    let add = |router: Router<_>, (route, at)| {
+        let routed = any(routed(Some(route), at));
+        let routed = match route {
+            openapi::ROUTE => routed.layer(Extension(help.clone())),
+            _ => routed,
+        };
+        router.route(route, routed)
+    };
+    let nowhere = At::anything("Nothing.", Action::Info, address::nowhere).on(Terms::UNRECORDED);
+    let router = paths.into_iter().fold(Router::new(), add);
+    router.fallback(routed(None, nowhere))
+}
+
+/// A path, as the router has it.
+struct Route {
+    /// `None`: no path of the table.
+    route: Option<&'static str>,
+    at: At,
+    /// The fields of `at`, shared with each request.
+    declared: Arc<[Field]>,
+    help: Arc<Help>,
+}
+
+/// Routes whose body is the caller's own JSON, which may have any number of values.
+const DATA_ROUTES: [&str; 4] = [
+    "/kv1/{*path}",
+    "/kv2/data/{*path}",
+    "/cubbyhole/{*path}",
+    "/sys/wrapping/wrap",
+];
+
+/// What is done at a path by one operation.
+#[derive(Clone)]
+struct Deed {
+    action: Action,
+    handler: Arc<dyn Fn(Request, Arc<Edge>) -> BoxFuture<'static, Response> + Send + Sync>,
+}
+
+impl Deed {
+    fn new<H, T>(action: Action, handler: H) -> Self
+    where
+        H: Handler<T, Arc<Edge>>,
+        T: 'static,
+    {
+        let handler = move |request, edge| -> BoxFuture<'static, Response> {
+            Box::pin(handler.clone().call(request, edge))
+        };
+        Self {
+            action,
+            handler: Arc::new(handler),
+        }
+    }
+}
+
+/// Names the setters by what they set.
+macro_rules! deeds {
+    ($($(#[$documentation:meta])* $name:ident;)*) => {$(
+        $(#[$documentation])*
+        pub(super) fn $name<H, T>(self, action: Action, handler: H) -> Self
+        where
+            H: Handler<T, Arc<Edge>>,
+            T: 'static,
+        {
+            Self { $name: Some(Deed::new(action, handler)), ..self }
+        }
+    )*};
+}
+
+impl At {
+    deeds! {
+        /// `GET`.
+        read;
+        /// `LIST`, and `GET` with `list=true`.
+        list;
+        /// `SCAN`, and `GET` with `scan=true`.
+        scan;
+        /// `POST` and `PUT`, which are one.
+        write;
+        /// `PATCH`.
+        patch;
+        /// `DELETE`.
+        delete;
+    }
+
+    /// A path at which nothing can be done yet. `about`: what it is for, in a sentence.
+    pub(super) fn new(about: &'static str) -> Self {
+        Self {
+            about,
+            fields: Vec::new(),
+            read: None,
+            list: None,
+            scan: None,
+            write: None,
+            patch: None,
+            delete: None,
+            terms: Terms::ORDINARY,
+            is_only_in_root: false,
+            leads_nowhere: false,
+        }
+    }
+
+    /// A path at which nothing can be done: whatever is asked has this answer.
+    pub(super) fn anything<H, T>(about: &'static str, action: Action, handler: H) -> Self
+    where
+        H: Handler<T, Arc<Edge>>,
+        T: 'static,
+    {
+        let deed = Some(Deed::new(action, handler));
+        Self {
+            read: deed.clone(),
+            list: deed.clone(),
+            scan: deed.clone(),
+            write: deed.clone(),
+            patch: deed.clone(),
+            delete: deed,
+            leads_nowhere: true,
+            ..Self::new(about)
+        }
+    }
+
+    /// The same path, whose bodies say this.
+    pub(super) fn fields(self, fields: &[Field]) -> Self {
+        let fields = fields.to_vec();
+        Self { fields, ..self }
+    }
+
+    /// The same path on these terms.
+    pub(super) fn on(self, terms: Terms) -> Self {
+        Self { terms, ..self }
+    }
+
+    /// The same path, for what concerns the whole cluster.
+    pub(super) fn only_in_root(self) -> Self {
+        Self {
+            is_only_in_root: true,
+            ..self
+        }
+    }
+
+    /// What can be done there.
+    pub(super) fn operations(&self) -> impl Iterator<Item = Operation> {
+        const ALL: [Operation; 6] = [
+            Operation::Read,
+            Operation::List,
+            Operation::Scan,
+            Operation::Update,
+            Operation::Patch,
+            Operation::Delete,
+        ];
+        ALL.into_iter()
+            .filter(|operation| self.deed(*operation).is_some())
+    }
+
+    /// Whether nobody needs a token there.
+    pub(super) fn is_for_anybody(&self) -> bool {
+        self.terms.callers != Callers::Holders
+    }
+
+    /// Whether it wants `sudo`.
+    pub(super) fn wants_sudo(&self) -> bool {
+        self.terms.wants_sudo
+    }
+
+    fn deed(&self, operation: Operation) -> Option<&Deed> {
+        match operation {
+            Operation::Read => self.read.as_ref(),
+            Operation::List => self.list.as_ref(),
+            Operation::Scan => self.scan.as_ref(),
+            Operation::Create | Operation::Update => self.write.as_ref(),
+            Operation::Patch => self.patch.as_ref(),
+            Operation::Delete => self.delete.as_ref(),
+            Operation::Help => None,
+        }
+    }
+}
+
+impl Route {
+    async fn answer(&self, request: Request, edge: Arc<Edge>) -> Result<Response, Refusal> {
+        let at = &self.at;
+        let (mut parts, body) = request.into_parts();
+        if at.is_only_in_root && !Way::of(&parts.extensions).namespace.is_root() {
+            return Err(invalid("operation only available in root namespace"));
+        }
+        let operation = operation(&parts)?;
+        let is_write = matches!(operation, Operation::Update | Operation::Patch);
+        // A handler that ignores the slash would write to a path that a policy denies.
+        if is_write && Way::of(&parts.extensions).path.ends_with('/') {
+            return Err(Refusal::WriteToFolder);
+        }
+        if operation == Operation::Patch {
+            check_patch(&parts.headers)?;
+        }
+        let deed = at.deed(operation);
+        let asked = Asked {
+            operation,
+            action: deed.map_or(Action::Info, |deed| deed.action),
+            terms: at.terms,
+        };
+        let is_for_anybody = match at.terms.callers {
+            Callers::Holders | Callers::ShareHolders(_) => false,
+            Callers::Anybody => true,
+            Callers::WithOrWithoutToken => {
+                holder::token(&parts.headers).is_none_or(wrapping::is_wrapping_token)
+            }
+        };
+        let format = self.body_format(&parts, operation, is_for_anybody);
+        parts.extensions.insert(format);
+        match at.terms.callers {
+            _ if is_for_anybody => {
+                holder::let_anybody_in(&edge, &mut parts, asked).await?;
+                quotas::take_by_role(&edge, &mut parts).await?;
+            }
+            Callers::ShareHolders(theirs) if theirs.contains(&operation) => {
+                holder::let_share_holder_in(&edge, &mut parts, asked).await?;
+            }
+            Callers::ShareHolders(_) => {
+                let let_in = holder::let_in(&edge, &mut parts, asked).await;
+                let_in.map_err(Refusal::where_tokens_are_lost)?;
+            }
+            _ => holder::let_in(&edge, &mut parts, asked).await?,
+        }
+        if operation == Operation::Help {
+            let way = Way::of(&parts.extensions);
+            return Ok(self.help.answer(self.route, way)?.into_response());
+        }
+        // Who has no rights to the path is not told what can be done there.
+        let deed = deed.ok_or(Refusal::UnsupportedOperation)?;
+        Fields::check_query(parts.uri.query(), &at.fields)?;
+        if is_write && at.fields.iter().any(|field| field.location == Location::Body) {
+            let body = Body::read_early(&edge, &mut parts.extensions).await?;
+            Fields::read(&body)?.check(&at.fields)?;
+        }
+        let wrap = wrapping::Wrap::wanted(&parts, asked.action)?;
+        if let Some(wrap) = &wrap {
+            wrap.check_quota(&edge).await?;
+        }
+        let response = (deed.handler)(Request::from_parts(parts, body), edge.clone()).await;
+        Ok(match wrap {
+            Some(wrap) => wrap.answer(&edge, response).await,
+            None => response,
+        })
+    }
+
+    fn body_format(&self, parts: &Parts, operation: Operation, is_for_anybody: bool) -> BodyFormat {
+        let terms = self.at.terms;
+        let is_for_key_holders =
+            matches!(terms.callers, Callers::ShareHolders(theirs) if theirs.contains(&operation));
+        let limit = if is_for_anybody || is_for_key_holders {
+            BodyLimit::Unauthenticated
+        } else if self.route.is_some_and(|route| DATA_ROUTES.contains(&route)) {
+            BodyLimit::Data
+        } else {
+            BodyLimit::Parameters
+        };
+        let mut format = BodyFormat::new(parts, limit);
+        format.ignores_case = terms.ignores_field_case;
+        format.declared = Some(self.declared.clone());
+        format
+    }
+}
+
+/// What a request asks to be done.
+pub(super) fn operation(parts: &Parts) -> Result<Operation, Refusal> {
+    match parts.method {
+        // `HEAD` is no reading: it would be recorded that a value left.
+        Method::GET => query::asked(parts.uri.query()),
+        Method::POST | Method::PUT => Ok(Operation::Update),
+        Method::PATCH => Ok(Operation::Patch),
+        Method::DELETE => Ok(Operation::Delete),
+        _ => Err(Refusal::UnsupportedOperation),
+    }
+}
+
+/// A patch has to say that it is one. What else bodies say of themselves does not count.
+fn check_patch(headers: &HeaderMap) -> Result<(), Refusal> {
+    let said = headers.get(CONTENT_TYPE).ok_or(Refusal::Untyped)?.to_str().ok();
+    let media_type = said.and_then(|said| said.split(';').next()).unwrap_or_default();
+    if media_type
+        .trim()
+        .eq_ignore_ascii_case("application/merge-patch+json")
+    {
+        Ok(())
+    } else {
+        Err(Refusal::NoPatch)
+    }
+}
+
+/// A path, as the router calls it.
+#[derive(Clone)]
+struct Routed(Arc<Route>);
+
+impl Handler<(), Arc<Edge>> for Routed {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, edge: Arc<Edge>) -> Self::Future {
+        Box::pin(async move {
+            let answer = self.0.answer(request, edge).await;
+            answer.unwrap_or_else(IntoResponse::into_response)
+        })
+    }
+}

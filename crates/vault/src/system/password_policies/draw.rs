@@ -1,0 +1,226 @@
+//! Draws a password: each that keeps the rules is as likely as any other.
+//!
+//! To draw characters until they happen to keep the rules comes to the same, but takes for ever where these are strict. So it
+//! is drawn first how many characters come from each group, by how many passwords there are of that kind; then which they are,
+//! and in what order.
+
+use conclave_types::random::random_bytes;
+use std::collections::BTreeMap;
+use zeroize::Zeroizing;
+
+/// Characters that are in the same sets.
+pub(super) struct Group {
+    /// These, by their numbers.
+    pub(super) sets: Vec<usize>,
+    pub(super) characters: Vec<char>,
+}
+
+/// A password of so many characters; `wanted` says of how many at least each set wants to have some. `None`: the sets overlap in
+/// too many ways.
+pub(super) fn password(length: usize, groups: &[Group], wanted: Vec<usize>) -> Option<Zeroizing<String>> {
+    let mut passwords = Passwords {
+        groups,
+        counted: BTreeMap::new(),
+    };
+    let mut characters = Zeroizing::new(Vec::with_capacity(length));
+    let mut missing = Missing {
+        group: 0,
+        characters: length,
+        of_sets: wanted,
+    };
+    for group in groups {
+        let taken = passwords.draw_taken(&missing)?;
+        for _ in 0..taken {
+            characters.push(group.characters[below(group.characters.len())]);
+        }
+        missing = missing.after(group, taken);
+    }
+    for last in (1..characters.len()).rev() {
+        characters.swap(last, below(last + 1));
+    }
+    // Four bytes a character: grown later it would leave copies.
+    let mut password = Zeroizing::new(String::with_capacity(4 * length));
+    password.extend(characters.iter());
+    Some(password)
+}
+
+/// What a password lacks of which some characters are there.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Missing {
+    /// The next group that some come from.
+    group: usize,
+    characters: usize,
+    /// How many more each set wants.
+    of_sets: Vec<usize>,
+}
+
+impl Missing {
+    /// What is missing once so many come from the next group.
+    fn after(&self, group: &Group, taken: usize) -> Self {
+        let mut of_sets = self.of_sets.clone();
+        for set in &group.sets {
+            of_sets[*set] = of_sets[*set].saturating_sub(taken);
+        }
+        Self {
+            group: self.group + 1,
+            characters: self.characters - taken,
+            of_sets,
+        }
+    }
+}
+
+/// How many passwords there are: up to 256^100, which `f64` holds, precisely enough that nobody sees a difference.
+struct Passwords<'g> {
+    groups: &'g [Group],
+    counted: BTreeMap<Missing, f64>,
+}
+
+impl Passwords<'_> {
+    /// What is counted at most. Sets that do not overlap need a hundred for each.
+    const COUNTED_MAX: usize = 4_000;
+
+    /// In how many ways the rest can be filled in.
+    fn count(&mut self, missing: &Missing) -> Option<f64> {
+        let later = self.groups.get(missing.group..).unwrap_or_default();
+        let is_lost = |(set, wanted): (usize, &usize)| {
+            *wanted > 0 && !later.iter().any(|group| group.sets.contains(&set))
+        };
+        if missing.of_sets.iter().enumerate().any(is_lost) {
+            return Some(0.0);
+        }
+        if later.is_empty() {
+            return Some(if missing.characters == 0 { 1.0 } else { 0.0 });
+        }
+        if let Some(counted) = self.counted.get(missing) {
+            return Some(*counted);
+        }
+        let mut count = 0.0;
+        for taken in 0..=missing.characters {
+            count += self.count_taking(missing, taken)?;
+        }
+        if self.counted.len() == Self::COUNTED_MAX {
+            return None;
+        }
+        self.counted.insert(missing.clone(), count);
+        Some(count)
+    }
+
+    /// The same where so many come from the next group.
+    fn count_taking(&mut self, missing: &Missing, taken: usize) -> Option<f64> {
+        let group = &self.groups[missing.group];
+        let rest = self.count(&missing.after(group, taken))?;
+        let mut ways = rest;
+        // Which of the places they have, and which they are.
+        for number in 0..taken {
+            ways *= (missing.characters - number) as f64 / (number + 1) as f64;
+            ways *= group.characters.len() as f64;
+        }
+        Some(ways)
+    }
+
+    /// Draws how many come from the next group.
+    fn draw_taken(&mut self, missing: &Missing) -> Option<usize> {
+        let mut drawn = fraction() * self.count(missing)?;
+        let mut last_possible = 0;
+        for taken in 0..=missing.characters {
+            let ways = self.count_taking(missing, taken)?;
+            if ways > 0.0 {
+                last_possible = taken;
+                if drawn < ways {
+                    break;
+                }
+            }
+            drawn -= ways;
+        }
+        Some(last_possible)
+    }
+}
+
+/// A random number below this one, each as likely.
+fn below(bound: usize) -> usize {
+    let bound = bound as u64;
+    // Beyond its last multiple a number would favour the first ones.
+    let fair = u64::MAX - u64::MAX % bound;
+    loop {
+        let drawn = u64::from_be_bytes(random_bytes());
+        if drawn < fair {
+            return (drawn % bound) as usize;
+        }
+    }
+}
+
+/// A random number from 0 to below 1.
+fn fraction() -> f64 {
+    const BITS: u32 = f64::MANTISSA_DIGITS;
+    let drawn = u64::from_be_bytes(random_bytes()) >> (u64::BITS - BITS);
+    drawn as f64 / (1_u64 << BITS) as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(sets: &[usize], characters: &str) -> Group {
+        Group {
+            sets: sets.to_vec(),
+            characters: characters.chars().collect(),
+        }
+    }
+
+    /// Against all that keep the rules, written out: "ab" wants one, "bc" wants one, and "d" is wanted by nobody.
+    #[test]
+    fn each_password_is_as_likely() {
+        let groups = [
+            group(&[0], "a"),
+            group(&[0, 1], "b"),
+            group(&[1], "c"),
+            group(&[], "d"),
+        ];
+        let letters = ['a', 'b', 'c', 'd'];
+        let all = (0..4_usize.pow(3)).map(|number| -> String {
+            let digits = (0..3).map(|at| letters[number / 4_usize.pow(at) % 4]);
+            digits.collect()
+        });
+        let mut counts: BTreeMap<String, u32> = all
+            .filter(|password| password.contains(['a', 'b']) && password.contains(['b', 'c']))
+            .map(|password| (password, 0))
+            .collect();
+        const EACH: u32 = 100;
+        let draws = EACH * u32::try_from(counts.len()).unwrap();
+        for _ in 0..draws {
+            let password = password(3, &groups, vec![1, 1]).unwrap();
+            *counts.get_mut(&*password).expect("it keeps the rules") += 1;
+        }
+        // Chi-squared, whose mean is the number of passwords less one and whose deviation the root of twice that: seven of
+        // these do not happen by chance.
+        let squares = counts.values().map(|count| {
+            let difference = f64::from(*count) - f64::from(EACH);
+            difference * difference / f64::from(EACH)
+        });
+        let freedom = counts.len() as f64 - 1.0;
+        let (sum, limit) = (squares.sum::<f64>(), freedom + 7.0 * (2.0 * freedom).sqrt());
+        assert!(sum < limit, "{sum} of {limit}");
+    }
+
+    #[test]
+    fn strict_rules_take_no_longer() {
+        let letters: String = ('a'..='z').collect();
+        let groups = [group(&[0], "-"), group(&[1], &letters)];
+        let password = password(100, &groups, vec![99, 1]).unwrap();
+        assert_eq!(password.matches('-').count(), 99);
+    }
+
+    /// Sixteen sets, of which each two have a character.
+    #[test]
+    fn what_overlaps_in_too_many_ways_is_given_up() {
+        let pairs = (0..16).flat_map(|one| (0..one).map(move |other| vec![other, one]));
+        let groups: Vec<Group> = pairs
+            .zip('!'..)
+            .map(|(sets, character)| Group {
+                sets,
+                characters: vec![character],
+            })
+            .collect();
+        assert!(password(100, &groups, vec![6; 16]).is_none());
+    }
+}

@@ -1,0 +1,165 @@
+//! How many requests there were of each source, at this node.
+
+use super::quota::Quota;
+use conclave_identity::source_of;
+use conclave_types::cache::BoundedCache;
+use hyper::{
+    HeaderMap,
+    header::{HeaderName, HeaderValue},
+};
+use std::{
+    net::IpAddr,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// Counts by quota and [source](source_of).
+pub(super) struct Counts(BoundedCache<(u64, IpAddr), Arc<Mutex<Counted>>>);
+
+impl Default for Counts {
+    fn default() -> Self {
+        Self(BoundedCache::new(Self::BYTES_MAX))
+    }
+}
+
+struct Counted {
+    interval_ends: Instant,
+    left: u64,
+    /// Until when everything is refused.
+    blocked_until: Option<Instant>,
+}
+
+/// What became of a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Taken {
+    /// `Some`: it is refused, until then.
+    pub(super) refused_for: Option<Duration>,
+    /// How many are served in an interval, and how many are left of this one. `None`: nothing is counted now.
+    of: Option<(u64, u64)>,
+    interval_left: Duration,
+}
+
+impl Counts {
+    /// Room for about 100,000 counters. Beyond that, the source that has been silent longest is forgotten.
+    const BYTES_MAX: usize = 16 << 20;
+
+    /// Counts a request from there.
+    pub(super) fn take(&self, quota: &Quota, from: IpAddr) -> Taken {
+        self.take_at(quota, from, Instant::now())
+    }
+
+    fn take_at(&self, quota: &Quota, from: IpAddr, now: Instant) -> Taken {
+        let (interval, block) = (
+            Duration::from_secs(quota.interval_s),
+            Duration::from_secs(quota.block_s),
+        );
+        let begun = || Counted {
+            interval_ends: now + interval,
+            left: quota.requests(),
+            blocked_until: None,
+        };
+        let (key, new) = ((quota.id, source_of(from)), || Arc::new(Mutex::new(begun())));
+        let counter = self.0.get_or_insert_with(key, size_of::<Mutex<Counted>>(), new);
+        let mut counted = counter.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(until) = counted.blocked_until.filter(|until| now < *until) {
+            return Taken {
+                refused_for: Some(until - now),
+                of: None,
+                interval_left: until - now,
+            };
+        }
+        if now >= counted.interval_ends || counted.blocked_until.is_some() {
+            *counted = begun();
+        }
+        let interval_left = counted.interval_ends - now;
+        let is_refused = counted.left == 0;
+        if is_refused && !block.is_zero() {
+            counted.blocked_until = Some(now + block);
+        }
+        counted.left = counted.left.saturating_sub(1);
+        Taken {
+            refused_for: is_refused.then_some(if block.is_zero() { interval_left } else { block }),
+            of: Some((quota.requests(), counted.left)),
+            interval_left,
+        }
+    }
+}
+
+impl Taken {
+    /// Tells it in headers.
+    pub(super) fn tell(&self, headers: &mut HeaderMap) {
+        let Some((limit, remaining)) = self.of else { return };
+        let reset_s = self.interval_left.as_millis().div_ceil(1000);
+        for (name, value) in [
+            ("x-ratelimit-limit", limit.to_string()),
+            ("x-ratelimit-remaining", remaining.to_string()),
+            ("x-ratelimit-reset", reset_s.to_string()),
+        ] {
+            let value = HeaderValue::from_str(&value).expect("digits are a header value");
+            headers.insert(HeaderName::from_static(name), value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::quota::tests::quota, *};
+
+    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
+    const THERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 2));
+
+    #[test]
+    fn so_many_are_served_in_an_interval_and_others_are_unhurt() {
+        let (counts, quota, began) = (Counts::default(), quota(2.0, 10, 0), Instant::now());
+        let refused_for = |from, after_s| {
+            let now = began + Duration::from_secs(after_s);
+            counts.take_at(&quota, from, now).refused_for
+        };
+        assert_eq!([refused_for(HERE, 0), refused_for(HERE, 1)], [None; 2]);
+        assert_eq!(refused_for(HERE, 4), Some(Duration::from_secs(6)));
+        assert_eq!(refused_for(THERE, 4), None);
+        assert_eq!([refused_for(HERE, 10), refused_for(HERE, 10)], [None; 2]);
+        assert!(refused_for(HERE, 10).is_some());
+    }
+
+    #[test]
+    fn whoever_asks_too_often_may_be_shut_out_for_longer() {
+        let (counts, mut quota, began) = (Counts::default(), quota(1.0, 1, 60), Instant::now());
+        let take = |quota: &Quota, after_s| counts.take_at(quota, HERE, began + Duration::from_secs(after_s));
+        assert_eq!(take(&quota, 0).refused_for, None);
+        assert_eq!(take(&quota, 0).refused_for, Some(Duration::from_secs(60)));
+        assert_eq!(take(&quota, 50).refused_for, Some(Duration::from_secs(10)));
+        assert_eq!(take(&quota, 60).refused_for, None);
+        // Once the quota is written anew it counts from the beginning.
+        assert!(take(&quota, 60).refused_for.is_some());
+        quota.id += 1;
+        assert_eq!(take(&quota, 60).refused_for, None);
+    }
+
+    #[test]
+    fn what_is_left_is_told() {
+        let counts = Counts::default();
+        let mut headers = HeaderMap::new();
+        counts.take(&quota(5.0, 60, 0), HERE).tell(&mut headers);
+        let told = ["limit", "remaining", "reset"]
+            .map(|name| headers[format!("x-ratelimit-{name}")].to_str().unwrap());
+        assert_eq!(told, ["5", "4", "60"]);
+    }
+
+    #[test]
+    fn many_new_sources_do_not_reset_the_counter_of_an_active_one() {
+        let (counts, quota, now) = (
+            Counts(BoundedCache::new(4_096)),
+            quota(1.0, 60, 0),
+            Instant::now(),
+        );
+        let is_refused = |from| counts.take_at(&quota, from, now).refused_for.is_some();
+        assert!(!is_refused(HERE) && !is_refused(THERE));
+        for number in 0..1_000_u32 {
+            assert!(!is_refused(IpAddr::from(number.to_be_bytes())));
+            assert!(is_refused(HERE));
+        }
+        assert!(!is_refused(THERE), "the silent source was evicted");
+    }
+}

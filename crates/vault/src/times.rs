@@ -1,0 +1,93 @@
+//! Times and durations, read and written as Go does it, for Go's clients read them back.
+
+use conclave_api::state_time::timestamp;
+use jiff::SignedDuration;
+use std::{fmt::Write, time::Duration};
+
+/// A state time in milliseconds, as RFC 3339 has it, without zeros at the end of the second.
+pub(super) fn time(time_ms: u64) -> String {
+    timestamp(time_ms).to_string()
+}
+
+/// The same, or nothing where there is none.
+pub(super) fn time_or_nothing(time_ms: Option<u64>) -> String {
+    time_ms.map(time).unwrap_or_default()
+}
+
+/// Reads a duration, and whether it is negative: seconds, days as in `30d`, or like `1h30m`.
+pub(super) fn duration(text: &str) -> Option<(bool, Duration)> {
+    if text.is_empty() {
+        return Some((false, Duration::ZERO));
+    }
+    let whole = |text: &str, seconds: i64| text.parse::<i64>().ok()?.checked_mul(seconds);
+    let days = text.strip_suffix('d').and_then(|days| whole(days, DAY_S));
+    let duration = match whole(text, 1).or(days) {
+        Some(seconds) => SignedDuration::from_secs(seconds),
+        None => text.parse().ok()?,
+    };
+    Some((duration.is_negative(), duration.unsigned_abs()))
+}
+
+const DAY_S: i64 = 86_400;
+
+/// Writes a duration as Go does: `0s`, `1m30s`, `720h0m0s`, `1.5s`, `250ms`.
+pub(super) fn written(duration: Duration) -> String {
+    let (seconds, ms) = (duration.as_secs(), duration.subsec_millis());
+    if seconds == 0 && ms > 0 {
+        return format!("{ms}ms");
+    }
+    let mut text = String::new();
+    if seconds >= 3_600 {
+        let _ = write!(text, "{}h", seconds / 3_600);
+    }
+    if seconds >= 60 {
+        let _ = write!(text, "{}m", seconds / 60 % 60);
+    }
+    let _ = write!(text, "{}", seconds % 60);
+    if ms > 0 {
+        let _ = write!(text, ".{}", format!("{ms:03}").trim_end_matches('0'));
+    }
+    text.push('s');
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_have_no_zeros_at_the_end() {
+        for (time_ms, written) in [
+            (0, "1970-01-01T00:00:00Z"),
+            (1_700_000_000_120, "2023-11-14T22:13:20.12Z"),
+            (1_700_000_000_001, "2023-11-14T22:13:20.001Z"),
+        ] {
+            assert_eq!(time(time_ms), written);
+        }
+        assert!(time(u64::MAX).starts_with("9999-12-30"));
+        assert_eq!(time_or_nothing(None), "");
+    }
+
+    #[test]
+    fn durations_are_gos() {
+        for (text, ms, printed) in [
+            ("", 0, "0s"),
+            ("0s", 0, "0s"),
+            ("90", 90_000, "1m30s"),
+            ("30d", 2_592_000_000, "720h0m0s"),
+            ("3h25m19s", 12_319_000, "3h25m19s"),
+            ("1.5s", 1_500, "1.5s"),
+            ("250ms", 250, "250ms"),
+            ("1h", 3_600_000, "1h0m0s"),
+        ] {
+            let duration_ms = Duration::from_millis(ms);
+            assert_eq!(duration(text), Some((false, duration_ms)), "{text}");
+            assert_eq!(written(duration_ms), printed);
+            assert_eq!(duration(printed), Some((false, duration_ms)));
+        }
+        assert_eq!(duration("-1s"), Some((true, Duration::from_secs(1))));
+        for text in ["soon", "1x", "h", "99999999999999999999", "9223372036854775807d"] {
+            assert_eq!(duration(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! A service token or a wrapping token. They are stored as different kinds of lease, but Vault's API looks up and revokes
+//! both through the same paths.
+
+use super::super::{
+    address::Address,
+    errors::Refusal,
+    wrapping::{self, Wrapped},
+};
+use conclave_api::Edge;
+use conclave_service::{
+    leases::{By, Kept, Lease, Token},
+    operations::{Caller, OperationError},
+};
+
+pub(crate) enum AnyToken {
+    Service(Lease<Token>),
+    Wrapping(Lease<Wrapped>),
+}
+
+impl AnyToken {
+    /// Finds a valid token in the request's namespace, after a read barrier.
+    pub(crate) async fn find(edge: &Edge, address: &Address, by: By<'_>) -> Result<Option<Self>, Refusal> {
+        if let Some(token) = super::named::find(edge, address, by).await? {
+            return Ok(Some(Self::Service(token)));
+        }
+        let wrapped = wrapping::find_in(edge, &address.namespace, by).await?;
+        Ok(wrapped.map(Self::Wrapping))
+    }
+
+    /// The token as a lookup describes it.
+    pub(crate) fn description(&self) -> Lease<Token> {
+        match self {
+            Self::Service(token) => token.clone(),
+            Self::Wrapping(wrapped) => wrapping::describe(wrapped),
+        }
+    }
+
+    /// Writes the audit entry for a lookup.
+    pub(crate) async fn record_lookup(&self, edge: &Edge, caller: &Caller) -> Result<(), Refusal> {
+        let (leases, deadline) = (&edge.leases, edge.deadline());
+        Ok(match self {
+            Self::Service(token) => leases.record_look(caller, token, deadline).await,
+            Self::Wrapping(wrapped) => leases.record_look(caller, wrapped, deadline).await,
+        }?)
+    }
+
+    /// Revokes the token and its children.
+    pub(crate) async fn revoke(&self, edge: &Edge, caller: &Caller) -> Result<(), Refusal> {
+        match self {
+            Self::Service(token) => revoke_lease(edge, caller, token, false).await,
+            Self::Wrapping(wrapped) => revoke_lease(edge, caller, wrapped, false).await,
+        }
+    }
+}
+
+/// Revokes a lease. It is no error if the lease expired or was revoked after it was found.
+pub(crate) async fn revoke_lease<T: Kept>(
+    edge: &Edge,
+    caller: &Caller,
+    lease: &Lease<T>,
+    keep_children: bool,
+) -> Result<(), Refusal> {
+    let revocation = edge.leases.revoke(caller, lease, keep_children, edge.deadline());
+    match revocation.await {
+        Ok(()) | Err(OperationError::NotFound) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}

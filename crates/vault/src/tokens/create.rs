@@ -1,0 +1,135 @@
+//! Making tokens: `create` makes one that dies with whose it is, `create-orphan` one of its own, `create/ROLE` one as a role
+//! says it.
+
+use super::{
+    super::{
+        address::Address,
+        belonging::token_names,
+        body::Body,
+        envelope,
+        errors::{Refusal, invalid},
+        fields::Fields,
+        holder::Holder,
+        identity::{self, Met},
+        judge::Bearer,
+        logins::standing,
+        paths::Rest,
+        policies as registered,
+    },
+    MountTtls,
+    new_token::{self, FIELDS, Way, new_token},
+    role::TokenRole,
+    roles,
+    token::{Auth, identity_policies},
+};
+use axum::extract::State;
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_service::{
+    leases::{Role, Subgroup},
+    operations::Caller,
+};
+use std::{collections::BTreeMap, sync::Arc};
+
+pub(crate) async fn child(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    create(&edge, &caller, &bearer, &address, &body, Way::of(&address)).await
+}
+
+pub(crate) async fn orphan(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let way = Way {
+        is_orphan: true,
+        ..Way::of(&address)
+    };
+    create(&edge, &caller, &bearer, &address, &body, way).await
+}
+
+pub(crate) async fn by_role(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    name: Rest,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    new_token::check(&Fields::read(&body)?)?;
+    let record = roles::record(&address, &name)?;
+    let role = standing::find_now::<TokenRole>(&edge, address.home(), record, edge.deadline()).await?;
+    let role = role
+        .ok_or_else(|| invalid(format!("unknown role {}", name.as_str())))?
+        .record;
+    let mut way = Way::of(&address);
+    way.is_orphan = role.are_orphans;
+    if !role.path_suffix.is_empty() {
+        way.path = format!("{}/{}", way.path, role.path_suffix);
+    }
+    let kept = Role {
+        method: address.mounted.mount.engine.name().to_owned(),
+        accessor: address.mounted.mount.accessor.clone(),
+        name: name.as_str().to_owned(),
+    };
+    way.role = Some((kept, role));
+    create(&edge, &caller, &bearer, &address, &body, way).await
+}
+
+async fn create(
+    edge: &Edge,
+    caller: &Caller,
+    bearer: &Bearer,
+    address: &Address,
+    body: &Body,
+    way: Way,
+) -> Result<Answer, Refusal> {
+    let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, None).await?;
+    let way = Way {
+        mount_ttls,
+        comes_from_above: bearer.namespace.home != *address.home(),
+        ..way
+    };
+    let fields = Fields::read(body)?;
+    let (home, deadline) = (address.home(), edge.deadline());
+    let alias = new_token::alias(&fields, way.role.as_ref().map(|(_, role)| &**role))?;
+    let (mut new, mut warnings) = new_token(&fields, bearer, way)?;
+    if let Some(alias) = alias {
+        let met = Met {
+            mount_accessor: &address.mounted.mount.accessor,
+            name: &alias,
+            metadata: &BTreeMap::new(),
+            role_metadata: &BTreeMap::new(),
+            groups: &[],
+        };
+        new.content.entity = Some(identity::entity(edge, caller, home, met, deadline).await?);
+    }
+    let names = token_names(&address.namespace);
+    let subgroup = Subgroup::by_segment(&new.content);
+    let granted = edge
+        .leases
+        .grant_indexed(caller, Action::Grant, (home, &subgroup), names, new, deadline)
+        .await?;
+    let token = &granted.lease;
+    // It is made, whatever becomes of this question.
+    let missing = registered::missing(edge, home, &token.content.policies, deadline).await;
+    let missing = missing.unwrap_or_default();
+    warnings.extend(
+        missing
+            .iter()
+            .map(|policy| format!("Policy {policy:?} does not exist")),
+    );
+    warnings.extend(fields.warnings(&FIELDS));
+    let of_identity = identity_policies(edge, home, &token.content)
+        .await
+        .unwrap_or_default();
+    let auth = Auth::new(token, &granted.bearer, &of_identity);
+    Ok(envelope::of_token(caller, &auth, &warnings))
+}

@@ -1,0 +1,250 @@
+//! How long tokens live: what was asked for, within what the system and the token itself allow.
+
+use super::{super::times, MountTtls};
+use std::time::Duration;
+
+/// The system's default and maximum TTL. They apply to a mount that sets none.
+pub(crate) const MAX: Duration = Duration::from_secs(32 * 24 * 3_600);
+
+/// What was said of a token's lifetime. Zero is nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) struct Terms {
+    /// How long it lives.
+    pub(crate) ttl: Duration,
+    /// It lives so long after each renewal, as often as it is renewed.
+    pub(crate) period: Duration,
+    /// But never longer than this in all.
+    pub(crate) explicit_max: Duration,
+    /// The same of one without a period: what its role allows.
+    pub(crate) max: Duration,
+    /// The limits of the mount that issues it.
+    pub(crate) mount: MountTtls,
+}
+
+/// A lifetime, and what whoever asked for another should know.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) struct Lifetime {
+    /// `None`: it does not end.
+    pub(crate) ttl: Option<Duration>,
+    /// How long after it was made its end can lie. `None`: as long as it is renewed.
+    pub(crate) last: Option<Duration>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// No renewal can help a token any more.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct PastMax;
+
+impl Terms {
+    /// The lifetime of a new token. Only root's needs no end.
+    pub(crate) fn of_new(&self, is_root: bool) -> Lifetime {
+        let has_no_end = is_root && self.ttl.is_zero() && self.period.is_zero();
+        if has_no_end && self.explicit_max.is_zero() {
+            return Lifetime {
+                ttl: None,
+                last: None,
+                warnings: Vec::new(),
+            };
+        }
+        let wanted = if has_no_end { self.explicit_max } else { self.ttl };
+        let mut warnings = Vec::new();
+        let ttl = self.within(wanted, Duration::ZERO, &mut warnings);
+        Lifetime {
+            ttl: Some(ttl.unwrap_or_default()),
+            last: self.last(),
+            warnings,
+        }
+    }
+
+    /// How long a token of this age lives on when it is renewed; `increment` is what was asked for.
+    pub(super) fn renewed(&self, increment: Duration, age: Duration) -> Result<Lifetime, PastMax> {
+        let wanted = if increment.is_zero() { self.ttl } else { increment };
+        let mut warnings = Vec::new();
+        let ttl = self.within(wanted, age, &mut warnings).ok_or(PastMax)?;
+        Ok(Lifetime {
+            ttl: Some(ttl),
+            last: self.last(),
+            warnings,
+        })
+    }
+
+    fn last(&self) -> Option<Duration> {
+        if self.period.is_zero() {
+            Some(self.max())
+        } else {
+            Some(self.explicit_max).filter(|max| !max.is_zero())
+        }
+    }
+
+    /// The shortest of all that is said to be the longest.
+    pub(crate) fn max(&self) -> Duration {
+        let said = [self.explicit_max, self.max]
+            .into_iter()
+            .filter(|max| !max.is_zero());
+        said.fold(self.mount.max, Duration::min)
+    }
+
+    /// `None`: there is no time left.
+    fn within(&self, wanted: Duration, age: Duration, warnings: &mut Vec<String>) -> Option<Duration> {
+        let max = self.max();
+        let mut ttl = match wanted {
+            Duration::ZERO => self.mount.default,
+            wanted => wanted,
+        };
+        if !self.period.is_zero() {
+            ttl = self.period;
+            if ttl > max {
+                warnings.push(format!(
+                    "period of {:?} exceeded the effective max_ttl of {:?}; period value is capped accordingly",
+                    said(ttl),
+                    said(max)
+                ));
+                ttl = max;
+            }
+        }
+        let Some(last) = self.last() else {
+            return Some(ttl);
+        };
+        let left = last.checked_sub(age).filter(|left| !left.is_zero())?;
+        if ttl > left {
+            warnings.push(format!(
+                "TTL of {:?} exceeded the effective max_ttl of {:?}; TTL value is capped accordingly",
+                said(ttl),
+                said(left)
+            ));
+        }
+        Some(ttl.min(left))
+    }
+}
+
+/// A duration without parts that are nothing: `768h`, `1m30s`.
+fn said(duration: Duration) -> String {
+    let mut text = times::written(duration);
+    if text.ends_with("m0s") {
+        text.truncate(text.len() - 2);
+    }
+    text.replacen("h0m", "h", 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hours(hours: u64) -> Duration {
+        Duration::from_secs(hours * 3_600)
+    }
+
+    fn terms(ttl: u64, period: u64, explicit_max: u64) -> Terms {
+        Terms {
+            ttl: hours(ttl),
+            period: hours(period),
+            explicit_max: hours(explicit_max),
+            ..Terms::default()
+        }
+    }
+
+    #[test]
+    fn new_tokens_live_as_long_as_asked_within_the_maximum() {
+        for (terms, is_root, ttl, last, warnings) in [
+            (terms(0, 0, 0), false, Some(768), Some(768), 0),
+            (terms(1, 0, 0), false, Some(1), Some(768), 0),
+            (terms(9_999, 0, 0), false, Some(768), Some(768), 1),
+            (terms(2, 0, 1), false, Some(1), Some(1), 1),
+            (terms(0, 0, 1), false, Some(1), Some(1), 1),
+            // Periodic ones live on, unless there is an explicit maximum.
+            (terms(0, 24, 0), false, Some(24), None, 0),
+            (terms(1, 24, 0), false, Some(24), None, 0),
+            (terms(0, 9_999, 0), false, Some(768), None, 1),
+            (terms(0, 24, 48), false, Some(24), Some(48), 0),
+            (terms(0, 24, 12), false, Some(12), Some(12), 1),
+            // Root has no end by itself.
+            (terms(0, 0, 0), true, None, None, 0),
+            (terms(1, 0, 0), true, Some(1), Some(768), 0),
+            (terms(0, 0, 5), true, Some(5), Some(5), 0),
+        ] {
+            let lifetime = terms.of_new(is_root);
+            let expected = (ttl.map(hours), last.map(hours), warnings);
+            let got = (lifetime.ttl, lifetime.last, lifetime.warnings.len());
+            assert_eq!(got, expected, "{terms:?}");
+        }
+        assert_eq!(
+            terms(9_999, 0, 0).of_new(false).warnings,
+            [r#"TTL of "9999h" exceeded the effective max_ttl of "768h"; TTL value is capped accordingly"#]
+        );
+    }
+
+    #[test]
+    fn what_a_role_allows_holds_too() {
+        let terms = |ttl, period, max| Terms {
+            max: hours(max),
+            ..terms(ttl, period, 0)
+        };
+        for (terms, ttl, last, warnings) in [
+            (terms(0, 0, 2), 2, Some(2), 1),
+            (terms(1, 0, 2), 1, Some(2), 0),
+            (terms(0, 0, 9_999), 768, Some(768), 0),
+            (terms(0, 24, 12), 12, None, 1),
+        ] {
+            let lifetime = terms.of_new(false);
+            let got = (lifetime.ttl, lifetime.last, lifetime.warnings.len());
+            assert_eq!(got, (Some(hours(ttl)), last.map(hours), warnings), "{terms:?}");
+        }
+        assert_eq!(terms(2, 0, 4).renewed(Duration::ZERO, hours(4)), Err(PastMax));
+    }
+
+    #[test]
+    fn the_mount_replaces_the_system_limits() {
+        for ((default, max), (ttl, period), role_max, expected) in [
+            ((2, 5), (0, 0), 0, (2, Some(5))),
+            ((2, 5), (700, 0), 0, (5, Some(5))),
+            ((2, 5), (700, 0), 9, (5, Some(5))),
+            ((2, 5), (700, 0), 3, (3, Some(3))),
+            ((2, 5), (0, 24), 0, (5, None)),
+            ((768, 8_760), (0, 0), 0, (768, Some(8_760))),
+            ((768, 8_760), (9_999, 0), 0, (8_760, Some(8_760))),
+            ((768, 8_760), (0, 8_760), 0, (8_760, None)),
+        ] {
+            let terms = Terms {
+                max: hours(role_max),
+                mount: MountTtls {
+                    default: hours(default),
+                    max: hours(max),
+                },
+                ..terms(ttl, period, 0)
+            };
+            let lifetime = terms.of_new(false);
+            let expected = (Some(hours(expected.0)), expected.1.map(hours));
+            assert_eq!((lifetime.ttl, lifetime.last), expected, "{terms:?}");
+        }
+    }
+
+    #[test]
+    fn renewals_end_at_the_maximum() {
+        let renewed = |terms: Terms, increment, age| {
+            let renewed = terms.renewed(hours(increment), hours(age));
+            renewed.map(|lifetime| (lifetime.ttl.unwrap().as_secs() / 3_600, lifetime.warnings.len()))
+        };
+        assert_eq!(renewed(terms(2, 0, 0), 0, 1), Ok((2, 0)));
+        assert_eq!(renewed(terms(2, 0, 0), 5, 1), Ok((5, 0)));
+        assert_eq!(renewed(terms(2, 0, 0), 5, 766), Ok((2, 1)));
+        assert_eq!(renewed(terms(2, 0, 0), 5, 768), Err(PastMax));
+        assert_eq!(renewed(terms(2, 0, 4), 5, 1), Ok((3, 1)));
+        // What is asked for does not change a period.
+        assert_eq!(renewed(terms(0, 24, 0), 5, 9_000), Ok((24, 0)));
+        assert_eq!(renewed(terms(0, 24, 48), 5, 40), Ok((8, 1)));
+    }
+
+    #[test]
+    fn durations_are_said_shortly() {
+        for (seconds, text) in [
+            (0, "0s"),
+            (90, "1m30s"),
+            (60, "1m"),
+            (3_600, "1h"),
+            (3_660, "1h1m"),
+            (36_000, "10h"),
+        ] {
+            assert_eq!(said(Duration::from_secs(seconds)), text);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Looking at tokens. What is said of the own one leaves no record: clients ask for it before every call.
+
+use super::{
+    super::{
+        address::Address,
+        body::Body,
+        call::Call,
+        envelope,
+        errors::{Refusal, invalid},
+        fields::Fields,
+        holder::{self, Holder},
+        judge::Bearer,
+        listing::{self, LISTED_MAX},
+        query, wrapping,
+    },
+    AnyToken,
+    named::{named, required},
+    token::{Shown, identity_policies},
+};
+use axum::{Extension, extract::State};
+use conclave_api::{Answer, Edge};
+use conclave_server::Arrival;
+use conclave_service::{
+    leases::{By, Lease, Page, Token},
+    mounts::Namespace,
+    operations::Caller,
+};
+use hyper::HeaderMap;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// What is said of the token that is presented.
+pub(crate) async fn own(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    headers: HeaderMap,
+) -> Result<Answer, Refusal> {
+    let presented = holder::token(&headers).unwrap_or_default();
+    let presented = str::from_utf8(presented).unwrap_or_default();
+    show(
+        &edge,
+        &caller,
+        bearer.token.as_ref(),
+        &bearer.namespace,
+        presented,
+    )
+    .await
+}
+
+/// What is said of a token that the body names; of the own one where it names none.
+pub(crate) async fn by_token(
+    call: Call,
+    headers: HeaderMap,
+    Extension(arrival): Extension<Arc<Arrival>>,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let token = named(&Fields::read(&body)?, "token")?;
+    look_up(call, headers, &arrival, token).await
+}
+
+/// Like [`by_token`], for a `GET`, which names the token in its query.
+pub(crate) async fn by_query(
+    call: Call,
+    headers: HeaderMap,
+    Extension(arrival): Extension<Arc<Arrival>>,
+) -> Result<Answer, Refusal> {
+    let token = query::parameter(call.query(), "token").filter(|token| !token.is_empty());
+    look_up(call, headers, &arrival, token.map(Zeroizing::new)).await
+}
+
+async fn look_up(
+    call: Call,
+    headers: HeaderMap,
+    arrival: &Arrival,
+    token: Option<Zeroizing<String>>,
+) -> Result<Answer, Refusal> {
+    let Some(token) = token else {
+        return own(State(call.edge), Holder(call.caller), call.bearer, headers).await;
+    };
+    let (edge, caller, address) = (&call.edge, &call.caller, &call.address);
+    if holder::is_of_development(edge, arrival, &token) {
+        return show(edge, caller, None, &Namespace::root(), &token).await;
+    }
+    let found = AnyToken::find(edge, address, By::Bearer(token.as_bytes())).await?;
+    let found = found.ok_or(Refusal::BadToken)?;
+    found.record_lookup(edge, caller).await?;
+    show(
+        edge,
+        caller,
+        Some(&found.description()),
+        &address.namespace,
+        &token,
+    )
+    .await
+}
+
+/// The same by an accessor, which does not tell what its holder presents.
+pub(crate) async fn by_accessor(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let accessor = required(&Fields::read(&body)?, "accessor", "missing accessor")?;
+    let found = AnyToken::find(&edge, &address, By::Handle(&accessor)).await?;
+    let found = found.ok_or_else(|| invalid("invalid accessor"))?;
+    found.record_lookup(&edge, &caller).await?;
+    show(&edge, &caller, Some(&found.description()), &address.namespace, "").await
+}
+
+/// Lists the accessors of service tokens, then those of wrapping tokens.
+pub(crate) async fn accessors(call: Call) -> Result<Answer, Refusal> {
+    let (edge, namespace) = (&call.edge, &call.address.namespace);
+    let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
+    let requested = listing::limit(&call)?;
+    let limit = requested.unwrap_or(LISTED_MAX).min(LISTED_MAX);
+    edge.leases
+        .record_listing::<Token>(&call.caller, call.deadline())
+        .await?;
+    let mut wrapping_tokens = wrapping::scan(edge, namespace, "").await?;
+    let last_wrapping_token = match &after {
+        Some(after) => wrapping::find_in(edge, namespace, By::Handle(after)).await?,
+        None => None,
+    };
+    let mut page = match last_wrapping_token {
+        Some(last) => {
+            wrapping_tokens.seek_past(&last.handle)?;
+            Page {
+                handles: Vec::new(),
+                has_more: false,
+            }
+        }
+        None => {
+            let page = edge
+                .leases
+                .page::<Token>(call.home(), after.as_deref(), limit, call.deadline());
+            page.await?
+        }
+    };
+    while !page.has_more
+        && let Some(wrapped) = wrapping_tokens.next_lease(call.deadline()).await?
+    {
+        page.has_more = page.handles.len() == limit;
+        if !page.has_more {
+            page.handles.push(wrapped.handle.to_string());
+        }
+    }
+    if page.has_more && requested.is_none() {
+        return Err(listing::too_many());
+    }
+    listing::answer_as_they_are(&call, page.handles)
+}
+
+/// There is nothing to tidy.
+pub(super) async fn tidy(Holder(caller): Holder) -> Answer {
+    envelope::accepted(
+        &caller,
+        "There is nothing to tidy: tokens that ended go by themselves.",
+    )
+}
+
+async fn show(
+    edge: &Edge,
+    caller: &Caller,
+    token: Option<&Lease<Token>>,
+    namespace: &Namespace,
+    id: &str,
+) -> Result<Answer, Refusal> {
+    let Some(token) = token else {
+        return Ok(envelope::answer(caller, &Shown::of_development(id)));
+    };
+    let of_identity = identity_policies(edge, &namespace.home, &token.content).await?;
+    let shown = Shown::new(token, namespace, id, &of_identity);
+    Ok(envelope::answer(caller, &shown))
+}

@@ -1,0 +1,165 @@
+//! Tokens: made, looked at, renewed and revoked. Each is a [lease](conclave_service::leases).
+//!
+//! | file       | idea                                                         |
+//! |------------|---------------------------------------------------------------|
+//! | `token`    | how one is shown                                              |
+//! | `policies` | which policies a new one has                                  |
+//! | `lifetime` | how long one lives                                            |
+//! | `mount_ttls` | the TTL limits of an auth mount                             |
+//! | `create`   | making one                                                    |
+//! | `new_token`| what one is to be, of what is said of it                      |
+//! | `role`     | by what one may be made                                       |
+//! | `roles`    | making such roles, showing and deleting them                  |
+//! | `named`    | which one a request means                                     |
+//! | `any_token` | a service token or a wrapping token                          |
+//! | `look`     | what is said of one, and which there are                      |
+//! | `renew`    | a later end                                                   |
+//! | `revoke`   | an end at once, with all that hang on it                      |
+
+mod any_token;
+pub(super) mod create;
+mod lifetime;
+pub(super) mod look;
+mod mount_ttls;
+mod named;
+mod new_token;
+mod policies;
+pub(super) mod renew;
+pub(super) mod revoke;
+mod role;
+mod roles;
+mod token;
+
+pub(super) use any_token::{AnyToken, revoke_lease};
+pub(super) use lifetime::{MAX as MAX_TTL, Terms};
+pub(super) use mount_ttls::MountTtls;
+pub(super) use policies::cleaned as cleaned_policies;
+pub(super) use roles::parameters as role_parameters;
+pub(super) use token::{Auth, identity_policies};
+
+use super::{
+    logins::records,
+    routes::{self, At, Field, Kind, field},
+};
+use conclave_cluster::model::Action;
+use role::TokenRole;
+
+/// What lies at `auth/token/`.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Grant, Info, List, Put, Renew, Revoke};
+    let all_roles =
+        || At::new("The names of all roles by which tokens are made.").list(List, records::list::<TokenRole>);
+    const TOKEN: Field = field("token", Kind::Text, "What the token's holder presents.");
+    const OWN_TOKEN: Field = field(
+        "token",
+        Kind::Text,
+        "Unused: the request is about the caller's own token.",
+    )
+    .informational();
+    const ACCESSOR: Field = field("accessor", Kind::Text, "The token's accessor.");
+    const INCREMENT: Field = field("increment", Kind::Duration, "How long it is to live from now on.");
+    let accessors = || {
+        At::new("The accessors of all tokens.")
+            .list(List, look::accessors)
+            .on(routes::Terms::WANTS_SUDO)
+    };
+    vec![
+        (
+            "/token/create",
+            At::new("Makes a token that ends with the own one.")
+                .write(Grant, create::child)
+                .fields(&new_token::FIELDS),
+        ),
+        (
+            "/token/create-orphan",
+            At::new("Makes a token that hangs on no other.")
+                .write(Grant, create::orphan)
+                .fields(&new_token::FIELDS),
+        ),
+        (
+            "/token/create/{role}",
+            At::new("Makes a token as a role says it.")
+                .write(Grant, create::by_role)
+                .fields(&new_token::FIELDS),
+        ),
+        ("/token/roles", all_roles()),
+        ("/token/roles/", all_roles()),
+        (
+            "/token/roles/{name}",
+            At::new("A role by which tokens are made.")
+                .read(Info, roles::read)
+                .write(Put, roles::write)
+                .delete(Delete, roles::delete)
+                .fields(&TokenRole::fields())
+                .on(routes::Terms::making(records::is_there::<TokenRole>)),
+        ),
+        (
+            "/token/tidy",
+            At::new("Nothing: tokens that ended go by themselves.").write(Info, look::tidy),
+        ),
+        (
+            "/token/lookup-self",
+            At::new("What is said of the own token.")
+                .read(Info, look::own)
+                .write(Info, look::own)
+                .fields(&[OWN_TOKEN])
+                .on(routes::Terms::UNRECORDED),
+        ),
+        (
+            "/token/lookup",
+            At::new("What is said of a token.")
+                .read(Info, look::by_query)
+                .write(Info, look::by_token)
+                .fields(&[TOKEN])
+                .on(routes::Terms::UNRECORDED),
+        ),
+        (
+            "/token/lookup-accessor",
+            At::new("What is said of a token that is known by its accessor.")
+                .write(Info, look::by_accessor)
+                .fields(&[ACCESSOR]),
+        ),
+        ("/token/accessors", accessors()),
+        ("/token/accessors/", accessors()),
+        (
+            "/token/renew-self",
+            At::new("Gives the own token a later end.")
+                .write(Renew, renew::own)
+                .fields(&[OWN_TOKEN, INCREMENT]),
+        ),
+        (
+            "/token/renew",
+            At::new("Gives a token a later end.")
+                .write(Renew, renew::by_token)
+                .fields(&[TOKEN, INCREMENT]),
+        ),
+        (
+            "/token/renew-accessor",
+            At::new("Gives a token a later end that is known by its accessor.")
+                .write(Renew, renew::by_accessor)
+                .fields(&[ACCESSOR, INCREMENT]),
+        ),
+        (
+            "/token/revoke-self",
+            At::new("Ends the own token, and all that hang on it.").write(Revoke, revoke::own),
+        ),
+        (
+            "/token/revoke",
+            At::new("Ends a token, and all that hang on it.")
+                .write(Revoke, revoke::by_token)
+                .fields(&[TOKEN]),
+        ),
+        (
+            "/token/revoke-accessor",
+            At::new("Ends a token that is known by its accessor, and all that hang on it.")
+                .write(Revoke, revoke::by_accessor)
+                .fields(&[ACCESSOR]),
+        ),
+        (
+            "/token/revoke-orphan",
+            At::new("Ends a token. Those that hang on it live on.")
+                .write(Revoke, revoke::alone)
+                .fields(&[TOKEN]),
+        ),
+    ]
+}

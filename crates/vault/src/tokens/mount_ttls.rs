@@ -1,0 +1,85 @@
+//! The TTL limits that an auth mount sets for its tokens.
+
+use super::lifetime::MAX;
+use conclave_api::Edge;
+use conclave_service::{
+    mounts::{Config, Engine, Mount, Namespace},
+    operations::OperationError,
+};
+use std::time::Duration;
+
+/// A mount's `default_lease_ttl` and `max_lease_ttl`, with the system's value where the mount sets none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct MountTtls {
+    pub(crate) default: Duration,
+    pub(crate) max: Duration,
+}
+
+impl Default for MountTtls {
+    fn default() -> Self {
+        Self {
+            default: MAX,
+            max: MAX,
+        }
+    }
+}
+
+impl MountTtls {
+    pub(crate) fn of(config: &Config) -> Self {
+        let or_system = |ttl_s| {
+            if ttl_s == 0 {
+                MAX
+            } else {
+                Duration::from_secs(ttl_s)
+            }
+        };
+        let max = or_system(config.max_lease_ttl);
+        Self {
+            default: or_system(config.default_lease_ttl),
+            max: if config.overrides_system_max {
+                max
+            } else {
+                max.min(MAX)
+            },
+        }
+    }
+
+    /// The limits of the mount with this accessor, or of the token mount, and the cluster's time in milliseconds.
+    ///
+    /// The mount that a request was routed to may be stale. A read barrier makes every acknowledged tune apply.
+    pub(crate) async fn current(
+        edge: &Edge,
+        namespace: &Namespace,
+        accessor: Option<&str>,
+    ) -> Result<(Self, u64), OperationError> {
+        let deadline = edge.deadline();
+        let now_ms = edge.cluster.read_barrier(deadline).await?.now_ms();
+        let is_wanted = |mount: &Mount| match accessor {
+            Some(accessor) => mount.accessor == accessor,
+            None => mount.engine == Engine::Token,
+        };
+        let mounted = edge.mounts.first(namespace, is_wanted, deadline).await?;
+        // The mount was disabled after the request was authorized. A retry gets the proper error.
+        let mounted = mounted.ok_or(OperationError::JudgedAnew)?;
+        mounted.mount.check_supported()?;
+        Ok((Self::of(&mounted.mount.config), now_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_maximum_stored_by_an_earlier_version_stays_capped() {
+        let year = Duration::from_secs(8_760 * 3_600);
+        let mut config: Config = serde_json::from_str(r#"{"max_lease_ttl":31536000}"#).unwrap();
+        assert_eq!(MountTtls::of(&config), MountTtls::default());
+        config.overrides_system_max = true;
+        let expected = MountTtls {
+            default: MAX,
+            max: year,
+        };
+        assert_eq!(MountTtls::of(&config), expected);
+    }
+}

@@ -1,0 +1,432 @@
+//! What a request says of a new token, and what it is to be then: within what its maker's token allows, and its role.
+
+use super::{
+    super::{
+        address::Address,
+        errors::{Refusal, invalid},
+        fields::Fields,
+        judge::Bearer,
+        routes::{Field, Kind, field},
+    },
+    MountTtls,
+    lifetime::Terms,
+    policies::{self, Wanted},
+    role::{TokenRole, fits_any},
+};
+use conclave_cluster::model::{LeaseId, LeaseRecord};
+use conclave_service::leases::{NewLease, Role, Token};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// The most bytes of what is said of a token, in its name and its metadata.
+const SAID_BYTES_MAX: usize = 16 * 1024;
+
+/// By which way a token is made.
+#[derive(Default)]
+pub(super) struct Way {
+    pub(super) path: String,
+    pub(super) is_orphan: bool,
+    pub(super) role: Option<(Role, Arc<TokenRole>)>,
+    /// On what tokens hang that hang on no other.
+    pub(super) anchor: Option<LeaseId>,
+    /// Whether its maker's token is of a namespace above: then that one's policies are others.
+    pub(super) comes_from_above: bool,
+    /// The limits of the namespace's token mount.
+    pub(super) mount_ttls: MountTtls,
+}
+
+impl Way {
+    pub(super) fn of(address: &Address) -> Self {
+        Self {
+            path: address.path.to_string(),
+            anchor: address.namespace.anchor,
+            ..Self::default()
+        }
+    }
+}
+
+/// What is said of a new token.
+pub(super) const FIELDS: [Field; 15] = [
+    field("display_name", Kind::Text, "What records call its holder."),
+    field(
+        "entity_alias",
+        Kind::Text,
+        "Whose it is. Only a role allows that.",
+    ),
+    field(
+        "explicit_max_ttl",
+        Kind::Duration,
+        "How long it lives at most, however often it is renewed.",
+    ),
+    field("id", Kind::Text, "Tokens are always random.").rejected_by_handler(),
+    field("lease", Kind::Duration, "The former name of `ttl`."),
+    field("meta", Kind::Pairs, "Pairs of text of the maker's own."),
+    field(
+        "no_default_policy",
+        Kind::Flag,
+        "Whether it is made without the policy `default`.",
+    ),
+    field("no_parent", Kind::Flag, "Whether it hangs on no other token."),
+    field(
+        "num_uses",
+        Kind::Integer,
+        "How often it can be used; 0: as often as its holder likes.",
+    ),
+    field(
+        "period",
+        Kind::Duration,
+        "How long it lives after each time that it is renewed, for ever.",
+    ),
+    field(
+        "policies",
+        Kind::Texts,
+        "Which policies it has: else those of the own token.",
+    ),
+    field("renewable", Kind::Flag, "Whether it can be renewed."),
+    field("role_name", Kind::Text, "Unused: the path names the role.").informational(),
+    field("ttl", Kind::Duration, "How long it lives."),
+    field(
+        "type",
+        Kind::Text,
+        "Only `service`, unless the role asks for batch tokens.",
+    )
+    .rejected_by_handler(),
+];
+
+/// The token that a request asks for, and what its maker should know.
+pub(super) fn new_token(
+    fields: &Fields,
+    bearer: &Bearer,
+    way: Way,
+) -> Result<(NewLease<Token>, Vec<String>), Refusal> {
+    let maker = bearer.token.as_ref();
+    if maker.is_some_and(|maker| maker.uses_left.is_some()) {
+        // It could have more done than it may do itself.
+        return Err(invalid("restricted use token cannot generate child tokens"));
+    }
+    let role = way.role.as_ref().map(|(_, role)| &**role);
+    let batch_warning = role.and_then(|role| role.parameters.token_type_warning());
+    refuse_unsupported(fields, batch_warning.is_some())?;
+    let needs_sudo = |what: &str| match bearer.has_sudo {
+        true => Ok(()),
+        false => Err(invalid(format!("root or sudo privileges required to {what}"))),
+    };
+    if way.comes_from_above {
+        needs_sudo("directly generate a token in a child namespace")?;
+    }
+    let no_parent = fields.flag("no_parent")?.unwrap_or(false);
+    if no_parent && role.is_none() {
+        needs_sudo("create orphan token")?;
+    }
+    let (mut terms, mut warnings) = (terms(fields)?, Vec::from_iter(batch_warning));
+    terms.mount = way.mount_ttls;
+    if !terms.period.is_zero() {
+        needs_sudo("create periodic token")?;
+    }
+    let policies = policies(fields, bearer, role, way.comes_from_above)?;
+    if let Some(role) = role {
+        limit(&mut terms, role, &mut warnings);
+    }
+    let lifetime = terms.of_new(policies::is_root(&policies));
+    warnings.extend(lifetime.warnings);
+    if lifetime.ttl.is_none() && maker.is_some_and(|maker| maker.content.ttl_ms > 0) {
+        return Err(invalid(
+            "expiring root tokens cannot create non-expiring root tokens",
+        ));
+    }
+    let is_orphan = way.is_orphan || (no_parent && role.is_none());
+    let parent = maker.filter(|_| !is_orphan);
+    if parent.is_some_and(|parent| parent.depth >= LeaseRecord::DEPTH_MAX) {
+        return Err(invalid("a token can hang on at most 32 others; make an orphan"));
+    }
+    let bound_to = match (role, parent) {
+        // What has no end can be used from everywhere.
+        _ if lifetime.ttl.is_none() => Vec::new(),
+        (Some(role), _) => role.parameters.bound_cidrs.clone(),
+        (None, Some(parent)) => parent.content.bound_to.clone(),
+        (None, None) => Vec::new(),
+    };
+    let (display_name, meta) = said(fields)?;
+    let ttl_ms = lifetime.ttl.map(ms);
+    let is_renewable =
+        fields.flag("renewable")?.unwrap_or(true) && role.is_none_or(|role| role.are_renewable);
+    let uses = fewer(uses(fields)?, role.map_or(0, |role| role.parameters.num_uses));
+    let parent_id = parent.map(|parent| parent.id).or(way.anchor);
+    let token = Token {
+        policies,
+        display_name,
+        path: way.path,
+        meta,
+        is_orphan,
+        is_renewable: is_renewable && ttl_ms.is_some(),
+        ttl_ms: ttl_ms.unwrap_or(0),
+        period_ms: ms(terms.period),
+        explicit_max_ms: ms(terms.explicit_max),
+        entity: parent
+            .filter(|_| !way.comes_from_above)
+            .and_then(|parent| parent.content.entity.clone()),
+        max_ms: ms(terms.max()),
+        renewal_ttl_ms: None,
+        bound_to,
+        role: way.role.map(|(kept, _)| kept),
+        // Whoever has sudo may hand out limits as well.
+        account: maker.filter(|_| !bearer.has_sudo).map(|maker| maker.account()),
+    };
+    let lease = NewLease {
+        parent: parent_id,
+        lifetime_ms: ttl_ms,
+        last_ms: lifetime.last.map(ms),
+        uses,
+        content: token,
+    };
+    Ok((lease, warnings))
+}
+
+fn policies(
+    fields: &Fields,
+    bearer: &Bearer,
+    role: Option<&TokenRole>,
+    comes_from_above: bool,
+) -> Result<Vec<String>, Refusal> {
+    let mut wanted = Wanted {
+        policies: fields.strings("policies")?.unwrap_or_default(),
+        no_default: fields.flag("no_default_policy")?.unwrap_or(false),
+    };
+    let mut makers = bearer.policies();
+    if comes_from_above {
+        // Those of another namespace are others, whatever they are called.
+        makers.clear();
+        if wanted.policies.is_empty() && !wanted.no_default {
+            wanted.policies.push("default".to_owned());
+        }
+    }
+    match role {
+        Some(role) => wanted.given_by_role(role, &makers, bearer.has_sudo),
+        None => wanted.given_by(&makers, bearer.has_sudo),
+    }
+}
+
+/// What a role says of lifetimes holds where it is shorter.
+fn limit(terms: &mut Terms, role: &TokenRole, warnings: &mut Vec<String>) {
+    let parameters = &role.parameters;
+    for (what, said, by_role) in [
+        (
+            "Explicit max TTL",
+            &mut terms.explicit_max,
+            parameters.explicit_max_ttl_ms,
+        ),
+        ("Period", &mut terms.period, parameters.period_ms),
+    ] {
+        let by_role = Duration::from_millis(by_role);
+        if by_role.is_zero() {
+            continue;
+        }
+        if said.is_zero() {
+            *said = by_role;
+            continue;
+        }
+        *said = by_role.min(*said);
+        warnings.push(format!(
+            "{what} specified both during creation call and in role; using the lesser value of {} seconds",
+            said.as_secs()
+        ));
+    }
+}
+
+/// The fewer uses of both, where 0 and none are without limit.
+fn fewer(uses: Option<u32>, others: u32) -> Option<u32> {
+    let others = Some(others).filter(|others| *others > 0);
+    uses.into_iter().chain(others).min()
+}
+
+/// Whether a request says nothing wrong, whatever it is judged by.
+pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
+    refuse_unsupported(fields, true)?;
+    for flag in ["no_default_policy", "no_parent", "renewable"] {
+        fields.flag(flag)?;
+    }
+    fields.strings("policies")?;
+    fields.string("entity_alias")?;
+    terms(fields).and(uses(fields)).and(said(fields)).map(drop)
+}
+
+/// Refuses what would else be made as if it had not been said.
+fn refuse_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), Refusal> {
+    let said = |name| fields.string(name).map(Option::unwrap_or_default);
+    match said("type")?.as_str() {
+        "" | "service" => {}
+        "batch" if role_wants_batch => {}
+        "batch" => return Err(Refusal::field("type", "there are no batch tokens here")),
+        _ => return Err(Refusal::field("type", "invalid 'token_type' value")),
+    }
+    if said("id")?.is_empty() {
+        Ok(())
+    } else {
+        Err(Refusal::field("id", "tokens are always random here"))
+    }
+}
+
+/// Whose the token is to be, by an alias that its role allows.
+pub(super) fn alias(fields: &Fields, role: Option<&TokenRole>) -> Result<Option<String>, Refusal> {
+    let alias = fields.string("entity_alias")?;
+    let Some(alias) = alias.filter(|alias| !alias.is_empty()) else {
+        return Ok(None);
+    };
+    let refused = |reason: &str| Err(Refusal::field("entity_alias", reason));
+    match role {
+        None => refused("'entity_alias' is only allowed in combination with token role"),
+        Some(role) if fits_any(&role.entity_aliases, &alias.to_lowercase()) => Ok(Some(alias.to_string())),
+        Some(_) => refused("invalid 'entity_alias' value"),
+    }
+}
+
+fn terms(fields: &Fields) -> Result<Terms, Refusal> {
+    let ttl = match fields.lifetime("ttl")? {
+        // Its former name.
+        Duration::ZERO => fields.lifetime("lease")?,
+        ttl => ttl,
+    };
+    Ok(Terms {
+        ttl,
+        period: fields.lifetime("period")?,
+        explicit_max: fields.lifetime("explicit_max_ttl")?,
+        ..Terms::default()
+    })
+}
+
+fn uses(fields: &Fields) -> Result<Option<u32>, Refusal> {
+    match fields.integer("num_uses")?.map(u32::try_from) {
+        None | Some(Ok(0)) => Ok(None),
+        Some(Ok(uses)) => Ok(Some(uses)),
+        Some(Err(_)) => Err(Refusal::field(
+            "num_uses",
+            "number of uses cannot be negative, nor above 4294967295",
+        )),
+    }
+}
+
+type Meta = Option<BTreeMap<String, String>>;
+
+/// What people say of it: its name, and pairs of their own.
+fn said(fields: &Fields) -> Result<(String, Meta), Refusal> {
+    let name = fields.string("display_name")?.unwrap_or_default();
+    let pairs = fields.pairs("meta")?.flatten();
+    let meta: Meta = pairs.map(|pairs| {
+        let texts = pairs
+            .into_iter()
+            .map(|(key, value)| (key, value.unwrap_or_default()));
+        texts.collect()
+    });
+    let of_meta = meta.iter().flatten().map(|(key, value)| key.len() + value.len());
+    if of_meta.sum::<usize>() > SAID_BYTES_MAX {
+        return Err(Refusal::field(
+            "meta",
+            format!("it has more than {SAID_BYTES_MAX} bytes"),
+        ));
+    }
+    if name.len() > NAME_BYTES_MAX {
+        let reason = format!("it has more than {NAME_BYTES_MAX} bytes");
+        return Err(Refusal::field("display_name", reason));
+    }
+    Ok((display_name(&name), meta))
+}
+
+/// The longest name that somebody gives a token.
+const NAME_BYTES_MAX: usize = 512;
+
+/// The name that records show too.
+fn display_name(given: &str) -> String {
+    if given.is_empty() {
+        return "token".to_owned();
+    }
+    let plain = |character: char| {
+        if character.is_ascii_alphanumeric() {
+            character
+        } else {
+            '-'
+        }
+    };
+    let mut name: String = "token-".chars().chain(given.chars().map(plain)).collect();
+    if name.ends_with('-') {
+        name.pop();
+    }
+    name
+}
+
+fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn made(body: &str) -> Result<NewLease<Token>, Refusal> {
+        let fields = Fields::read(body.as_bytes())?;
+        alias(&fields, None)?;
+        new_token(&fields, &Bearer::of_development(), Way::default()).map(|(new, _)| new)
+    }
+
+    #[test]
+    fn what_the_command_sends_makes_a_token() {
+        let body = r#"{"policies":["app"],"ttl":"1h","explicit_max_ttl":"","period":"","display_name":"ci job",
+            "num_uses":0,"renewable":true,"type":"service","no_parent":false,"meta":{"team":"a"}}"#;
+        let new = made(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        assert_eq!(
+            (new.lifetime_ms, new.uses, new.parent),
+            (Some(3_600_000), None, None)
+        );
+        let token = &new.content;
+        assert_eq!(token.policies, ["app", "default"]);
+        assert_eq!(
+            (token.display_name.as_str(), token.is_orphan),
+            ("token-ci-job", false)
+        );
+        assert!(token.is_renewable && token.meta.as_ref().is_some_and(|meta| meta["team"] == "a"));
+    }
+
+    #[test]
+    fn by_default_it_has_what_its_maker_has() {
+        let new = made("{}").unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        assert_eq!(new.content.policies, ["root"]);
+        assert!(new.lifetime_ms.is_none() && !new.content.is_renewable);
+    }
+
+    #[test]
+    fn each_wrong_field_is_named() {
+        for (name, values) in [
+            ("ttl", &["-1", "\"9999999h\"", "\"long\"", "[]"][..]),
+            ("explicit_max_ttl", &["\"-1h\"", "{}"]),
+            ("period", &["\"x\""]),
+            ("num_uses", &["-1", "\"many\"", "1.5", "4294967296"]),
+            ("renewable", &["\"perhaps\"", "[]"]),
+            ("no_parent", &["2"]),
+            ("no_default_policy", &["{}"]),
+            ("policies", &["{}", "[[]]"]),
+            ("meta", &["[]", "\"a\"", "{\"a\":{}}"]),
+            ("display_name", &["[]"]),
+            ("type", &["\"batch\"", "\"x\"", "{}"]),
+            ("id", &["\"mine\""]),
+            ("entity_alias", &["\"a\""]),
+        ] {
+            for value in values {
+                let refused = made(&format!("{{{name:?}:{value}}}")).map(drop);
+                assert!(
+                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
+                    "{name}: {value}: {refused:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn names_are_plain() {
+        for (given, name) in [
+            ("", "token"),
+            ("a b/ü", "token-a-b-"),
+            ("ci", "token-ci"),
+            ("-", "token-"),
+        ] {
+            assert_eq!(display_name(given), name);
+        }
+    }
+}

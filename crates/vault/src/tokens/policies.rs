@@ -1,0 +1,236 @@
+//! Which policies a new token has: those of the token that makes it, or some of them. Only who has `sudo` gives others.
+
+use super::{
+    super::{errors::Refusal, policies::ROOT},
+    role::TokenRole,
+};
+
+/// The policy that tokens have unless somebody says otherwise.
+const DEFAULT: &str = "default";
+/// What only the API itself gives out.
+const NOT_TO_BE_GIVEN: &str = "response-wrapping";
+
+/// The most policies of a token.
+const COUNT_MAX: usize = 256;
+/// The longest name of one, in bytes.
+const NAME_BYTES_MAX: usize = 512;
+
+/// What is said of a new token's policies.
+pub(super) struct Wanted {
+    /// None: those of the token that makes it.
+    pub(super) policies: Vec<String>,
+    pub(super) no_default: bool,
+}
+
+impl Wanted {
+    /// The new token's policies, in order, given those of the token that makes it.
+    pub(super) fn given_by(self, parent: &[String], has_sudo: bool) -> Result<Vec<String>, Refusal> {
+        self.check()?;
+        let says_nothing = self.policies.is_empty();
+        let mut policies = if says_nothing {
+            parent.to_vec()
+        } else {
+            cleaned(self.policies)
+        };
+        if !has_sudo && policies.iter().any(|policy| !parent.contains(policy)) {
+            return refused("child policies must be subset of parent");
+        }
+        let has_default = || parent.iter().any(|policy| policy == DEFAULT);
+        if !says_nothing && (has_sudo || has_default()) && !is_root(&policies) {
+            policies.push(DEFAULT.to_owned());
+        }
+        if self.no_default {
+            policies.retain(|policy| policy != DEFAULT);
+        }
+        given(policies, parent)
+    }
+
+    /// The same by a role, which may allow others than those of the token that makes it.
+    pub(super) fn given_by_role(
+        self,
+        role: &TokenRole,
+        parent: &[String],
+        has_sudo: bool,
+    ) -> Result<Vec<String>, Refusal> {
+        let no_default = self.no_default || role.parameters.no_default_policy;
+        if role.allowed.is_empty() && role.disallowed.is_empty() {
+            return Self { no_default, ..self }.given_by(parent, has_sudo);
+        }
+        self.check()?;
+        let adds_default = !no_default && !role.disallowed.contains(DEFAULT);
+        let with_default = |policies: &[String]| {
+            let default = adds_default.then(|| DEFAULT.to_owned());
+            cleaned(policies.iter().cloned().chain(default).collect())
+        };
+        let allowed = with_default(&role.allowed.names);
+        let policies = if !self.policies.is_empty() {
+            with_default(&self.policies)
+        } else if role.allowed.is_empty() {
+            with_default(parent)
+        } else {
+            allowed.clone()
+        };
+        let is_allowed = |policy: &String| {
+            role.allowed.is_empty() || allowed.contains(policy) || role.allowed.contains(policy)
+        };
+        if !policies.iter().all(is_allowed) {
+            return refused(format!(
+                "token policies ({policies:?}) must be subset of the role's allowed policies ({allowed:?}) or glob \
+                 policies ({:?})",
+                role.allowed.globs
+            ));
+        }
+        if let Some(policy) = policies.iter().find(|policy| role.disallowed.contains(policy)) {
+            return refused(format!("token policy {policy:?} is disallowed by this role"));
+        }
+        let mut policies = policies;
+        policies.retain(|policy| !self.no_default || policy != DEFAULT);
+        given(policies, parent)
+    }
+
+    fn check(&self) -> Result<(), Refusal> {
+        if self.policies.len() > COUNT_MAX || self.policies.iter().any(|name| name.len() > NAME_BYTES_MAX) {
+            return refused("a token has at most 256 policies, with names of at most 512 bytes");
+        }
+        if self.policies.iter().any(|name| name.contains(char::is_control)) {
+            return refused("a policy's name has no control characters");
+        }
+        Ok(())
+    }
+}
+
+/// What holds for every token.
+fn given(policies: Vec<String>, parent: &[String]) -> Result<Vec<String>, Refusal> {
+    let policies = cleaned(policies);
+    if policies.iter().any(|policy| policy == NOT_TO_BE_GIVEN) {
+        return refused("cannot assign policy \"response-wrapping\"");
+    }
+    if is_root(&policies) && !is_root(parent) {
+        return refused("root tokens may not be created without parent token being root");
+    }
+    Ok(policies)
+}
+
+fn refused<T>(reason: impl std::fmt::Display) -> Result<T, Refusal> {
+    Err(Refusal::field("policies", reason))
+}
+
+/// Whether they allow everything.
+pub(super) fn is_root(policies: &[String]) -> bool {
+    policies == [ROOT]
+}
+
+/// In lower case, in order, each once; beside `root` no other counts.
+pub(crate) fn cleaned(policies: Vec<String>) -> Vec<String> {
+    let names = normalized(&policies);
+    if names.iter().any(|name| name == ROOT) {
+        return vec![ROOT.to_owned()];
+    }
+    names
+}
+
+/// Trims, lowercases, sorts and deduplicates names.
+pub(super) fn normalized(names: &[String]) -> Vec<String> {
+    let names = names.iter().map(|name| name.trim().to_lowercase());
+    let mut names: Vec<String> = names.filter(|name| !name.is_empty()).collect();
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn given(wanted: &[&str], parent: &[&str], has_sudo: bool, no_default: bool) -> Option<Vec<String>> {
+        let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
+        let policies = owned(wanted);
+        Wanted { policies, no_default }
+            .given_by(&owned(parent), has_sudo)
+            .ok()
+    }
+
+    #[test]
+    fn children_have_what_their_parents_have() {
+        let parent = &["app", "default", "ops"][..];
+        for (wanted, parent, has_sudo, no_default, expected) in [
+            (
+                &[][..],
+                parent,
+                false,
+                false,
+                Some(&["app", "default", "ops"][..]),
+            ),
+            (&[], parent, false, true, Some(&["app", "ops"])),
+            (&["app"], parent, false, false, Some(&["app", "default"])),
+            (&[" App ", "app"], parent, false, true, Some(&["app"])),
+            (&["app", "default"], parent, false, true, Some(&["app"])),
+            (&["app"], &["app"], false, false, Some(&["app"])),
+            // Not even that of which everybody has it.
+            (&["default"], &["app"], false, false, None),
+            (&["other"], parent, false, false, None),
+            (&["root"], parent, false, false, None),
+            (&["app\0default"], &["root"], true, false, None),
+            // With sudo others too, but never all.
+            (&["other"], parent, true, false, Some(&["default", "other"])),
+            (&["other"], parent, true, true, Some(&["other"])),
+            (&["root"], parent, true, false, None),
+            (&["response-wrapping"], parent, true, false, None),
+            (&[], &["root"], true, false, Some(&["root"])),
+            (&["root", "app"], &["root"], true, false, Some(&["root"])),
+            (&["app"], &["root"], true, false, Some(&["app", "default"])),
+            (&[""], &["root"], true, false, Some(&["default"])),
+            (&[""], &["root"], true, true, Some(&[])),
+        ] {
+            let got = given(wanted, parent, has_sudo, no_default);
+            let expected = expected.map(|names| names.iter().map(|&name| name.to_owned()).collect());
+            assert_eq!(got, expected, "{wanted:?} of {parent:?}");
+        }
+    }
+
+    #[test]
+    fn a_role_allows_others_than_its_makers() {
+        let role = |body: &str| {
+            let mut role = TokenRole::default();
+            let fields = super::super::super::fields::Fields::read(body.as_bytes());
+            let updated = fields.and_then(|fields| role.update(&fields));
+            updated.unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            role
+        };
+        let allowing = role(r#"{"allowed_policies":"a,b","allowed_policies_glob":"dev-*"}"#);
+        let disallowing = role(r#"{"disallowed_policies":"b,default"}"#);
+        let plain = role("{}");
+        let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
+        for (role, wanted, no_default, expected) in [
+            (&allowing, &[][..], false, Some(&["a", "b", "default"][..])),
+            (&allowing, &["b"], false, Some(&["b", "default"])),
+            (&allowing, &["b", "dev-x"], true, Some(&["b", "dev-x"])),
+            (&allowing, &["c"], false, None),
+            (&allowing, &["root"], false, None),
+            (&disallowing, &[], false, None),
+            (&disallowing, &["c"], false, Some(&["c"])),
+            (&disallowing, &["b"], false, None),
+            (&disallowing, &["root"], false, None),
+            // Without either it changes nothing.
+            (&plain, &["b"], false, Some(&["b", "default"])),
+            (&plain, &["c"], false, None),
+        ] {
+            let policies = owned(wanted);
+            let wanted = Wanted { policies, no_default };
+            let given = wanted.given_by_role(role, &owned(&["b", "default"]), false);
+            assert_eq!(given.ok(), expected.map(owned));
+        }
+    }
+
+    #[test]
+    fn there_are_not_endlessly_many() {
+        let many: Vec<String> = (0..=COUNT_MAX).map(|number| number.to_string()).collect();
+        let many: Vec<&str> = many.iter().map(String::as_str).collect();
+        assert_eq!(given(&many, &["root"], true, false), None);
+        assert!(given(&many[1..], &["root"], true, true).is_some());
+        assert_eq!(
+            given(&[&"a".repeat(NAME_BYTES_MAX + 1)], &["root"], true, false),
+            None
+        );
+    }
+}

@@ -1,0 +1,166 @@
+//! Renewing tokens: their end moves, as far as it may.
+
+use super::{
+    super::{
+        address::Address,
+        body::Body,
+        envelope,
+        errors::{Refusal, invalid},
+        fields::Fields,
+        holder::{self, Holder},
+        judge::Bearer,
+        logins::{Shown, renewed_by},
+    },
+    MountTtls, Terms,
+    named::{find, required},
+    token::{Auth, identity_policies},
+};
+use axum::extract::State;
+use conclave_api::{Answer, Edge};
+use conclave_service::{
+    leases::{By, Lease, Token},
+    mounts::Namespace,
+    operations::{Caller, OperationError},
+};
+use conclave_types::name::NamespacePath;
+use hyper::HeaderMap;
+use std::{sync::Arc, time::Duration};
+
+pub(crate) async fn own(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    headers: HeaderMap,
+    shown: Shown,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let presented = holder::token(&headers).unwrap_or_default();
+    let presented = str::from_utf8(presented).unwrap_or_default();
+    let fields = Fields::read(&body)?;
+    // The root token of a development cluster has no end that could move.
+    let token = bearer.token.ok_or_else(not_renewable)?;
+    renew(
+        &edge,
+        &caller,
+        &fields,
+        &bearer.namespace,
+        (token, presented),
+        &shown,
+    )
+    .await
+}
+
+pub(crate) async fn by_token(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    shown: Shown,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let token = required(&fields, "token", "missing token ID")?;
+    let found = find(&edge, &address, By::Bearer(token.as_bytes())).await?;
+    let found = found.ok_or_else(|| invalid("token not found"))?;
+    let found = (found, token.as_str());
+    renew(&edge, &caller, &fields, &address.namespace, found, &shown).await
+}
+
+/// As [`by_token`], and does not tell what the token's holder presents.
+pub(crate) async fn by_accessor(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    shown: Shown,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let accessor = required(&fields, "accessor", "missing accessor")?;
+    let found = find(&edge, &address, By::Handle(&accessor)).await?;
+    let found = found.ok_or_else(|| invalid("invalid accessor"))?;
+    renew(&edge, &caller, &fields, &address.namespace, (found, ""), &shown).await
+}
+
+async fn renew(
+    edge: &Edge,
+    caller: &Caller,
+    fields: &Fields,
+    namespace: &Namespace,
+    (token, presented): (Lease<Token>, &str),
+    shown: &Shown,
+) -> Result<Answer, Refusal> {
+    let increment = fields.lifetime("increment")?;
+    if !token.content.is_renewable {
+        return Err(not_renewable());
+    }
+    let home = &namespace.home;
+    let accessor = token.content.role.as_ref().map(|role| role.accessor.as_str());
+    let (mount, now_ms) = MountTtls::current(edge, namespace, accessor).await?;
+    let terms = Terms {
+        mount,
+        ..current_terms(edge, home, &token, shown).await?
+    };
+    let age = Duration::from_millis(now_ms.max(token.seen_ms).saturating_sub(token.made_ms));
+    let lifetime = terms.renewed(increment, age);
+    let lifetime = lifetime.map_err(|_| invalid("past the max TTL, cannot renew"))?;
+    let ttl_ms = lifetime.ttl.map_or(0, |ttl| ttl.as_millis() as u64);
+    let (leases, deadline) = (&edge.leases, edge.deadline());
+    let renewed = if token.content.renewal_ttl_ms == Some(ttl_ms) {
+        leases.renew(caller, token, ttl_ms, deadline).await
+    } else {
+        let content = Token {
+            renewal_ttl_ms: Some(ttl_ms),
+            ..Token::clone(&token.content)
+        };
+        leases
+            .renew_with_content(caller, token, ttl_ms, content, deadline)
+            .await
+    };
+    let renewed = match renewed {
+        // It was revoked meanwhile.
+        Err(OperationError::NotFound) => return Err(invalid("token not found")),
+        renewed => renewed?,
+    };
+    let of_identity = identity_policies(edge, home, &renewed.content)
+        .await
+        .unwrap_or_default();
+    let auth = Auth::new(&renewed, presented, &of_identity);
+    Ok(envelope::of_token(caller, &auth, &lifetime.warnings))
+}
+
+/// The limits that the token and its role set for a renewal. The role may have changed since the token was created.
+async fn current_terms(
+    edge: &Edge,
+    home: &NamespacePath,
+    token: &Lease<Token>,
+    shown: &Shown,
+) -> Result<Terms, Refusal> {
+    let content = &*token.content;
+    let mut terms = match &content.role {
+        None => Terms {
+            ttl: Duration::from_millis(content.ttl_ms),
+            period: Duration::from_millis(content.period_ms),
+            explicit_max: Duration::from_millis(content.explicit_max_ms),
+            ..Terms::default()
+        },
+        Some(role) => renewed_by(edge, home, content, role, shown, edge.deadline())
+            .await?
+            .ok_or_else(|| {
+                invalid(format!(
+                    "{:?}, by which it was made, is gone or has other policies now: not renewing",
+                    role.name
+                ))
+            })?,
+    };
+    // The state machine enforces the maximum that applied at creation, so raising a limit extends no existing token.
+    if let Some(last_ms) = token.last_ms {
+        let first_max = Duration::from_millis(last_ms.saturating_sub(token.made_ms));
+        if terms.explicit_max.is_zero() || first_max < terms.explicit_max {
+            terms.explicit_max = first_max;
+        }
+    }
+    Ok(terms)
+}
+
+fn not_renewable() -> Refusal {
+    invalid("lease is not renewable")
+}

@@ -1,0 +1,373 @@
+//! A role by which tokens are made: which policies they may have, and how long they live.
+
+use super::{
+    super::{
+        errors::Refusal,
+        fields::{
+            Field, Fields, Kind, Setting, Table,
+            codec::{Codec, Flag},
+            field, setting,
+        },
+        logins::{Former, TokenParameters},
+    },
+    policies::{cleaned, normalized},
+};
+use conclave_catalog::registry::Record;
+use conclave_identity::jwt::matches_glob;
+use conclave_types::plaintext;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use zeroize::Zeroizing;
+
+/// A role as it is kept. What a later build adds has a default.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct TokenRole {
+    /// Which policies its tokens may have. None of either: as without a role.
+    pub(super) allowed: Named,
+    pub(super) disallowed: Named,
+    /// Whose tokens it may make, in lower case, with `*` for anything.
+    pub(super) entity_aliases: Vec<String>,
+    pub(super) are_orphans: bool,
+    pub(super) are_renewable: bool,
+    /// What stands at the end of the path by which they were made.
+    pub(super) path_suffix: String,
+    /// Whether `token_type` begins with `default-`. All tokens are service tokens.
+    pub(super) is_type_open: bool,
+    pub(super) parameters: TokenParameters,
+}
+
+/// Some policies, by their names.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Named {
+    pub(super) names: Vec<String>,
+    /// With `*` for anything.
+    pub(super) globs: Vec<String>,
+}
+
+impl Named {
+    pub(super) fn is_empty(&self) -> bool {
+        self.names.is_empty() && self.globs.is_empty()
+    }
+
+    pub(super) fn contains(&self, policy: &str) -> bool {
+        self.names.iter().any(|name| name == policy) || fits_any(&self.globs, policy)
+    }
+}
+
+/// Whether a text matches one of the globs. `*` matches any characters, anywhere in a glob.
+pub(super) fn fits_any(globs: &[String], text: &str) -> bool {
+    globs.iter().any(|glob| matches_glob(glob, text))
+}
+
+impl Default for TokenRole {
+    fn default() -> Self {
+        Self {
+            allowed: Named::default(),
+            disallowed: Named::default(),
+            entity_aliases: Vec::new(),
+            are_orphans: false,
+            are_renewable: true,
+            path_suffix: String::new(),
+            is_type_open: true,
+            parameters: TokenParameters::default(),
+        }
+    }
+}
+
+impl Record for TokenRole {
+    const KIND: &'static str = "token role";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+const ALLOWED: &str = "allowed_policies";
+const ALLOWED_GLOB: &str = "allowed_policies_glob";
+const DISALLOWED: &str = "disallowed_policies";
+const DISALLOWED_GLOB: &str = "disallowed_policies_glob";
+const ALIASES: &str = "allowed_entity_aliases";
+const ORPHAN: &str = "orphan";
+const RENEWABLE: &str = "renewable";
+const PATH_SUFFIX: &str = "path_suffix";
+
+const SETTINGS: Table<TokenRole> = Table::new(&[
+    setting!(
+        ALLOWED,
+        AllowedPolicies,
+        TokenRole.allowed.names,
+        "The policies that a token may have. It gets all of them if the request names none."
+    ),
+    setting!(
+        ALLOWED_GLOB,
+        AllowedPolicies,
+        TokenRole.allowed.globs,
+        "Globs for further policies that a token may have. `*` matches any characters."
+    ),
+    setting!(
+        DISALLOWED,
+        Names,
+        TokenRole.disallowed.names,
+        "The policies that no token may have."
+    ),
+    setting!(
+        DISALLOWED_GLOB,
+        Names,
+        TokenRole.disallowed.globs,
+        "Globs for further policies that no token may have."
+    ),
+    setting!(
+        ALIASES,
+        Names,
+        TokenRole.entity_aliases,
+        "Globs for the entity aliases that a request may name."
+    ),
+    setting!(
+        ORPHAN,
+        Flag,
+        TokenRole.are_orphans,
+        "Whether tokens have no parent."
+    ),
+    setting!(
+        RENEWABLE,
+        Flag,
+        TokenRole.are_renewable,
+        "Whether tokens can be renewed."
+    ),
+    setting!(
+        PATH_SUFFIX,
+        PathSuffix,
+        TokenRole.path_suffix,
+        "A segment appended to the path of new tokens, by which they can be revoked."
+    ),
+    Setting::unstored(field("name", Kind::Text, "Unused: the path names the role.").informational()),
+    Setting::unstored(field("role_name", Kind::Text, "Unused: the path names the role.").informational()),
+]);
+
+/// The names without `token_` that are known here too.
+const FORMER: [Former; 3] = [Former::BoundCidrs, Former::ExplicitMaxTtl, Former::Period];
+/// What roles of logins say too, and these do not.
+const NOT_HERE: [&str; 5] = [
+    "alias_metadata",
+    "token_max_ttl",
+    "token_policies",
+    "token_strictly_bind_ip",
+    "token_ttl",
+];
+
+/// The longest list of names, and the longest name in one, in bytes.
+const NAMES_MAX: usize = 1024;
+const NAME_BYTES_MAX: usize = 512;
+
+impl TokenRole {
+    /// What bodies say of it.
+    pub(super) fn fields() -> Vec<Field> {
+        let of_tokens = TokenParameters::fields(&FORMER).into_iter();
+        let of_tokens = of_tokens.filter(|field| !NOT_HERE.contains(&field.name));
+        SETTINGS.fields().into_iter().chain(of_tokens).collect()
+    }
+
+    /// Takes over what a request says, and leaves the rest as it is.
+    pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
+        SETTINGS.update(self, fields)?;
+        if let Some(token_type) = fields.string("token_type")? {
+            self.is_type_open = !matches!(token_type.as_str(), "service" | "batch");
+        }
+        let parameters = &mut self.parameters;
+        parameters.update(fields, &FORMER)?;
+        // Reads do not show these and the write warns that they are ignored, so they must not affect renewals.
+        (
+            parameters.ttl_ms,
+            parameters.max_ttl_ms,
+            parameters.strictly_bind_ip,
+        ) = (0, 0, false);
+        parameters.policies.clear();
+        parameters.alias_metadata.clear();
+        Ok(())
+    }
+
+    /// As a reading shows it.
+    pub(super) fn shown<'a>(&'a self, name: &'a str) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.shown();
+        shown.retain(|name, value| {
+            let is_said = !matches!(*name, "token_bound_cidrs" | "token_num_uses")
+                || (*value != json!([]) && *value != json!(0));
+            is_said && !NOT_HERE.contains(name)
+        });
+        for former in ["explicit_max_ttl", "period"] {
+            shown.entry(former).or_insert_with(|| json!(0));
+        }
+        shown.extend(SETTINGS.render(self));
+        let token_type = match (self.is_type_open, self.parameters.wants_batch) {
+            (true, false) => "default-service",
+            (true, true) => "default-batch",
+            (false, false) => "service",
+            (false, true) => "batch",
+        };
+        shown.extend([("name", json!(name)), ("token_type", json!(token_type))]);
+        shown
+    }
+}
+
+/// A list of names or globs.
+struct Names;
+
+impl Codec for Names {
+    type Stored = Vec<String>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+        let Some(names) = fields.strings(name)? else {
+            return Ok(None);
+        };
+        let is_wrong = |name: &String| name.len() > NAME_BYTES_MAX || name.contains(char::is_control);
+        if names.len() > NAMES_MAX || names.iter().any(is_wrong) {
+            let reason = "it has more than 1024 names, or one with control characters or more than 512 bytes";
+            return Err(Refusal::field(name, reason));
+        }
+        Ok(Some(normalized(&names)))
+    }
+
+    fn render(stored: &Vec<String>) -> Value {
+        json!(stored)
+    }
+}
+
+/// Like [`Names`], but `root` replaces all other names. In a deny list that would allow them.
+struct AllowedPolicies;
+
+impl Codec for AllowedPolicies {
+    type Stored = Vec<String>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+        Ok(Names::parse(fields, name)?.map(cleaned))
+    }
+
+    fn render(stored: &Vec<String>) -> Value {
+        json!(stored)
+    }
+}
+
+struct PathSuffix;
+
+impl Codec for PathSuffix {
+    type Stored = String;
+
+    const KIND: Kind = Kind::Text;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+        let suffix = fields.string(name)?.map(|suffix| suffix.to_string());
+        if suffix.as_deref().is_some_and(|suffix| !is_suffix(suffix)) {
+            let reason = "given role path suffix contains invalid characters; it has letters, digits, \
+                          and between them '.', '_' and '-'";
+            return Err(Refusal::field(name, reason));
+        }
+        Ok(suffix)
+    }
+
+    fn render(stored: &String) -> Value {
+        json!(stored)
+    }
+}
+
+/// Whether a path may end so. Nothing is none.
+fn is_suffix(suffix: &str) -> bool {
+    let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
+    let is_inner = |character: char| is_word(character) || matches!(character, '-' | '.');
+    suffix.is_empty()
+        || (suffix.len() <= NAME_BYTES_MAX
+            && suffix.starts_with(is_word)
+            && suffix.ends_with(is_word)
+            && suffix.chars().all(is_inner)
+            && !suffix.contains(".."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn updated(role: &mut TokenRole, body: &str) -> Result<(), Refusal> {
+        role.update(&Fields::read(body.as_bytes())?)
+    }
+
+    #[test]
+    fn a_new_role_says_what_openbaos_does() {
+        let shown = serde_json::to_value(TokenRole::default().shown("ci")).unwrap();
+        let expected = json!({
+            "allowed_entity_aliases": [], "allowed_policies": [], "allowed_policies_glob": [],
+            "disallowed_policies": [], "disallowed_policies_glob": [], "explicit_max_ttl": 0, "name": "ci",
+            "orphan": false, "path_suffix": "", "period": 0, "renewable": true, "token_explicit_max_ttl": 0,
+            "token_no_default_policy": false, "token_period": 0, "token_type": "default-service",
+        });
+        assert_eq!(shown, expected);
+    }
+
+    #[test]
+    fn what_is_said_is_shown() {
+        let mut role = TokenRole::default();
+        let body = r#"{"allowed_policies":"B,a","disallowed_policies_glob":["prod-*"],"orphan":true,"period":"1h",
+            "token_bound_cidrs":["10.0.0.0/8"],"token_num_uses":3,"path_suffix":"v1","token_type":"service"}"#;
+        updated(&mut role, body).unwrap();
+        let shown = role.shown("ci");
+        for (name, value) in [
+            ("allowed_policies", json!(["a", "b"])),
+            ("disallowed_policies_glob", json!(["prod-*"])),
+            ("orphan", json!(true)),
+            ("period", json!(3600)),
+            ("token_period", json!(3600)),
+            ("token_bound_cidrs", json!(["10.0.0.0/8"])),
+            ("token_num_uses", json!(3)),
+            ("path_suffix", json!("v1")),
+            ("token_type", json!("service")),
+        ] {
+            assert_eq!(shown[name], value, "{name}");
+        }
+    }
+
+    #[test]
+    fn each_wrong_field_is_named() {
+        for (name, values) in [
+            (ALLOWED, &["{}", "[[]]"][..]),
+            (DISALLOWED_GLOB, &["[\"a\\u0000\"]"]),
+            (ORPHAN, &["2"]),
+            (RENEWABLE, &["[]"]),
+            (PATH_SUFFIX, &["\"a/b\"", "\"..\"", "\"a..b\"", "{}"]),
+            ("token_type", &["\"x\""]),
+            ("token_period", &["-1"]),
+        ] {
+            for value in values {
+                let refused = updated(&mut TokenRole::default(), &format!("{{{name:?}:{value}}}"));
+                assert!(
+                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
+                    "{name}: {value}: {refused:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn stars_stand_for_anything() {
+        for (glob, text, expected) in [
+            ("*", "", true),
+            ("prod-*", "prod-a", true),
+            ("prod-*", "a-prod-", false),
+            ("*-ro", "a-ro", true),
+            ("*ro*", "prod", true),
+            ("**", "a", true),
+            ("team-*-admin", "team-a-admin", true),
+            ("team-*-admin", "team-a-ro", false),
+            ("a", "ab", false),
+        ] {
+            assert_eq!(fits_any(&[glob.to_owned()], text), expected, "{glob} {text}");
+        }
+    }
+}

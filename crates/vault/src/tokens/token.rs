@@ -1,0 +1,189 @@
+//! How a token is shown.
+
+use super::super::{identity::policies_of, logins::networks, policies::ROOT, times};
+use conclave_api::Edge;
+use conclave_service::{
+    leases::{Lease, Token},
+    mounts::Namespace,
+    operations::OperationError,
+};
+use conclave_types::name::NamespacePath;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// When it ends, and how long that is from when it was looked at, both in milliseconds. What ends only because the token hangs
+/// on another one is no end.
+fn end(token: &Lease<Token>) -> Option<(u64, u64)> {
+    let ends_ms = token.ends_ms.filter(|_| token.content.ttl_ms > 0)?;
+    Some((ends_ms, ends_ms.saturating_sub(token.seen_ms)))
+}
+
+/// The policies that count beside a token's own because of who holds it.
+pub(crate) async fn identity_policies(
+    edge: &Edge,
+    home: &NamespacePath,
+    token: &Token,
+) -> Result<Vec<String>, OperationError> {
+    match &token.entity {
+        Some(entity) => policies_of(edge, home, entity, edge.deadline()).await,
+        None => Ok(Vec::new()),
+    }
+}
+
+/// A token, as a lookup shows it.
+#[derive(Serialize)]
+pub(super) struct Shown<'a> {
+    accessor: &'a str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    bound_cidrs: Vec<String>,
+    creation_time: u64,
+    creation_ttl: u64,
+    display_name: &'a str,
+    entity_id: &'a str,
+    expire_time: Option<String>,
+    explicit_max_ttl: u64,
+    /// `vault login` keeps what stands here.
+    id: &'a str,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    identity_policies: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    issue_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_renewal: Option<String>,
+    /// Some clients add `ttl` to this to compute the expiry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_renewal_time: Option<u64>,
+    meta: Option<&'a BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace_path: Option<String>,
+    num_uses: u32,
+    orphan: bool,
+    path: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    period: Option<u64>,
+    policies: Vec<&'a str>,
+    renewable: bool,
+    /// By which it was made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    role: Option<&'a str>,
+    ttl: u64,
+    r#type: &'a str,
+}
+
+impl<'a> Shown<'a> {
+    /// With what its holder presents; empty where that is not to be told, or not known.
+    pub(super) fn new(
+        token: &'a Lease<Token>,
+        namespace: &Namespace,
+        id: &'a str,
+        identity_policies: &'a [String],
+    ) -> Self {
+        let (content, end) = (&token.content, end(token));
+        let role = content.role.as_ref().filter(|role| role.method == METHOD);
+        Self {
+            accessor: &token.handle,
+            bound_cidrs: networks::written(&content.bound_to),
+            creation_time: token.made_ms / 1_000,
+            creation_ttl: content.ttl_ms / 1_000,
+            display_name: &content.display_name,
+            entity_id: content.entity.as_deref().unwrap_or_default(),
+            expire_time: end.map(|(ends_ms, _)| times::time(ends_ms)),
+            explicit_max_ttl: content.explicit_max_ms / 1_000,
+            id,
+            identity_policies,
+            issue_time: Some(times::time(token.made_ms)),
+            last_renewal: token.last_renewal_ms().map(times::time),
+            last_renewal_time: token.last_renewal_ms().map(|time_ms| time_ms / 1_000),
+            meta: content.meta.as_ref(),
+            namespace_path: (!namespace.is_root()).then(|| format!("{}/", namespace.path.as_str())),
+            num_uses: token.uses_left.unwrap_or(0),
+            orphan: content.is_orphan,
+            path: &content.path,
+            period: (content.period_ms > 0).then_some(content.period_ms / 1_000),
+            policies: content.policies.iter().map(String::as_str).collect(),
+            renewable: content.is_renewable,
+            role: role.map(|role| role.name.as_str()),
+            ttl: end.map_or(0, |(_, left_ms)| left_ms / 1_000),
+            r#type: SERVICE,
+        }
+    }
+
+    /// The root token of a development cluster, which hangs on its nodes' configuration and is no lease.
+    pub(super) fn of_development(id: &'a str) -> Self {
+        Self {
+            accessor: ROOT,
+            bound_cidrs: Vec::new(),
+            creation_time: 0,
+            creation_ttl: 0,
+            display_name: ROOT,
+            entity_id: "",
+            expire_time: None,
+            explicit_max_ttl: 0,
+            id,
+            identity_policies: &[],
+            issue_time: None,
+            last_renewal: None,
+            last_renewal_time: None,
+            meta: None,
+            namespace_path: None,
+            num_uses: 0,
+            orphan: true,
+            path: "auth/token/root",
+            period: None,
+            policies: vec![ROOT],
+            renewable: false,
+            role: None,
+            ttl: 0,
+            r#type: SERVICE,
+        }
+    }
+}
+
+/// A token that was made or renewed, as the answer has it.
+#[derive(Serialize)]
+pub(crate) struct Auth<'a> {
+    client_token: &'a str,
+    accessor: &'a str,
+    policies: Vec<&'a str>,
+    token_policies: &'a [String],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    identity_policies: &'a [String],
+    metadata: Option<&'a BTreeMap<String, String>>,
+    lease_duration: u64,
+    renewable: bool,
+    entity_id: &'a str,
+    token_type: &'a str,
+    orphan: bool,
+    mfa_requirement: Option<()>,
+    num_uses: u32,
+}
+
+impl<'a> Auth<'a> {
+    /// With what its holder presents; empty where that is not to be told. `identity_policies`: those that count beside its
+    /// own because of who holds it.
+    pub(crate) fn new(token: &'a Lease<Token>, id: &'a str, identity_policies: &'a [String]) -> Self {
+        let (content, end) = (&token.content, end(token));
+        let policies = content.policies.iter().chain(identity_policies);
+        let policies: BTreeSet<&str> = policies.map(String::as_str).collect();
+        Self {
+            client_token: id,
+            accessor: &token.handle,
+            policies: policies.into_iter().collect(),
+            token_policies: &content.policies,
+            identity_policies,
+            metadata: content.meta.as_ref(),
+            lease_duration: end.map_or(0, |(_, left_ms)| left_ms / 1_000),
+            renewable: content.is_renewable,
+            entity_id: content.entity.as_deref().unwrap_or_default(),
+            token_type: SERVICE,
+            orphan: content.is_orphan,
+            mfa_requirement: None,
+            num_uses: token.uses_left.unwrap_or(0),
+        }
+    }
+}
+
+/// How records call the way of tokens that are made by others.
+const METHOD: &str = "token";
+/// The one type of tokens that there is.
+const SERVICE: &str = "service";

@@ -1,0 +1,67 @@
+//! Finds wrapped responses for administrators. All are stored in the root namespace, and each is a child of its own
+//! namespace's anchor.
+
+use super::kept::Wrapped;
+use conclave_api::Edge;
+use conclave_service::{
+    leases::{By, Indexed, Lease, PathScan, Token},
+    mounts::Namespace,
+    operations::OperationError,
+};
+use conclave_types::name::NamespacePath;
+use std::sync::Arc;
+
+/// The policy that Vault shows for a wrapping token.
+const POLICY: &str = "response-wrapping";
+
+/// Finds a wrapped response of a namespace, after a read barrier.
+pub(crate) async fn find_in(
+    edge: &Edge,
+    namespace: &Namespace,
+    by: By<'_>,
+) -> Result<Option<Lease<Wrapped>>, OperationError> {
+    let root = NamespacePath::root();
+    let found = edge
+        .leases
+        .find_now::<Wrapped>(&root, by, edge.deadline())
+        .await?;
+    Ok(found.filter(|found| found.parent == namespace.anchor))
+}
+
+/// Scans the wrapped responses of a namespace whose request paths are in a directory.
+pub(crate) async fn scan<'a>(
+    edge: &'a Edge,
+    namespace: &Namespace,
+    directory: &'a str,
+) -> Result<PathScan<'a, Wrapped>, OperationError> {
+    let root = NamespacePath::root();
+    let scan = edge
+        .leases
+        .scan::<Wrapped>(&root, directory, edge.deadline())
+        .await?;
+    Ok(scan.children_of(namespace.anchor))
+}
+
+/// A wrapping token as a token lookup describes it. The response is not part of that.
+pub(crate) fn describe(wrapped: &Lease<Wrapped>) -> Lease<Token> {
+    let token = Token {
+        policies: vec![POLICY.to_owned()],
+        path: wrapped.content.path().to_owned(),
+        is_orphan: true,
+        ttl_ms: wrapped.content.ttl_ms,
+        explicit_max_ms: wrapped.content.ttl_ms,
+        ..Token::default()
+    };
+    Lease {
+        id: wrapped.id,
+        handle: wrapped.handle.clone(),
+        parent: wrapped.parent,
+        depth: wrapped.depth,
+        made_ms: wrapped.made_ms,
+        ends_ms: wrapped.ends_ms,
+        last_ms: wrapped.last_ms,
+        uses_left: wrapped.uses_left,
+        seen_ms: wrapped.seen_ms,
+        content: Arc::new(token),
+    }
+}

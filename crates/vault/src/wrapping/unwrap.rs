@@ -1,0 +1,165 @@
+//! What a wrapping token stands for: told, taken out, and wrapped again.
+
+use super::{
+    super::{
+        body::Body,
+        envelope,
+        errors::{Refusal, invalid},
+        fields::Fields,
+        holder::{self, Holder},
+        query, times,
+    },
+    PREFIX,
+    kept::Wrapped,
+    wrap::{self, IsWrapped},
+};
+use axum::{
+    extract::State,
+    response::{IntoResponse, Response},
+};
+use conclave_api::{Answer, Edge};
+use conclave_audit::Subject;
+use conclave_cluster::{apply::FETCH, model::Action};
+use conclave_service::{
+    leases::{By, Lease},
+    operations::{Caller, OperationError},
+};
+use conclave_types::name::NamespacePath;
+use hyper::{HeaderMap, StatusCode, Uri};
+use serde::Serialize;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// What is said of a wrapped answer.
+#[derive(Serialize)]
+struct Told<'a> {
+    creation_path: &'a str,
+    creation_time: String,
+    creation_ttl: u64,
+}
+
+/// Tells whoever was given a token whether somebody else used it, and whether it stands for what it should.
+pub(super) async fn lookup(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    describe(&edge, &caller, &presented(&headers, &body)?).await
+}
+
+/// Like [`lookup`], for a `GET`, which can name the token in its query.
+pub(super) async fn lookup_by_query(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let token = match query::parameter(uri.query(), "token") {
+        Some(token) => Zeroizing::new(token.into_bytes()),
+        None => presented(&headers, &body)?,
+    };
+    describe(&edge, &caller, &token).await
+}
+
+async fn describe(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Answer, Refusal> {
+    let found = find(edge, caller, token).await?;
+    let told = Told {
+        creation_path: &found.content.path,
+        creation_time: times::time(found.made_ms),
+        creation_ttl: found.content.ttl_ms / 1_000,
+    };
+    Ok(envelope::answer(caller, &told))
+}
+
+/// The answer as it was.
+pub(super) async fn unwrap(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let found = find(&edge, &caller, &presented(&headers, &body)?).await?;
+    let secret = found.content.secret();
+    let taken = edge
+        .leases
+        .redeem(&caller, &found, secret.as_ref(), edge.deadline())
+        .await?;
+    let Some(taken) = taken else {
+        return Err(refused(&edge, &caller).await);
+    };
+    let answer = taken.content.answer.as_str().as_bytes();
+    Ok(Answer::json_bytes(
+        StatusCode::OK,
+        Zeroizing::new(answer.to_vec()),
+    ))
+}
+
+/// Another token for the same answer, which lives as long as the first did at the beginning.
+pub(super) async fn rewrap(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Refusal> {
+    let found = find(&edge, &caller, &presented(&headers, &body)?).await?;
+    // The shorter of the two, where another time is asked for.
+    let mut ttl_ms = found.content.ttl_ms;
+    if let Some(wanted) = wrap::wanted(&headers)? {
+        ttl_ms = ttl_ms.min(u64::try_from(wanted.as_millis()).unwrap_or(u64::MAX));
+    }
+    let (former, handle, parent) = (found.id, found.handle, found.parent);
+    let mut wrapped = Arc::into_inner(found.content).expect("nobody else has what was just opened");
+    wrapped.ttl_ms = ttl_ms;
+    let new = wrap::new(parent, ttl_ms, wrapped);
+    let (namespace, deadline) = (NamespacePath::root(), edge.deadline());
+    let granted = edge
+        .leases
+        .exchange(&caller, (former, &handle), &namespace, PREFIX, new, deadline)
+        .await?;
+    let Some(granted) = granted else {
+        return Err(refused(&edge, &caller).await);
+    };
+    let mut response = wrap::told(&caller, &granted).into_response();
+    response.extensions_mut().insert(IsWrapped);
+    Ok(response)
+}
+
+/// The token that the body names, or else the one that is presented.
+fn presented(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>>, Refusal> {
+    let named = Fields::read(body)?.string("token")?;
+    let token = match &named {
+        Some(token) if token.is_empty() => return Err(invalid("empty token in request body")),
+        Some(token) => token.as_bytes(),
+        None => holder::token(headers).ok_or_else(|| invalid("missing \"token\" value in input"))?,
+    };
+    Ok(Zeroizing::new(token.to_vec()))
+}
+
+async fn find(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Lease<Wrapped>, Refusal> {
+    let (namespace, deadline) = (NamespacePath::root(), edge.deadline());
+    let found = edge
+        .leases
+        .find_now(&namespace, By::Bearer(token), deadline)
+        .await?;
+    match found {
+        Some(found) => Ok(found),
+        None => Err(refused(edge, caller).await),
+    }
+}
+
+/// Records that somebody came in vain, alone or with others: perhaps another one has read the answer.
+async fn refused(edge: &Edge, caller: &Caller) -> Refusal {
+    if edge.cluster.view().meta().rules_version < FETCH {
+        // Nobody has one yet, and a record of it would not be understood by nodes of earlier builds.
+        return OperationError::NeedsUpgrade.into();
+    }
+    let subject = Subject::Other("a wrapping token that is not valid");
+    let deadline = edge.deadline();
+    let denied = edge.operations.deny(caller, Action::Redeem, subject, deadline);
+    match denied.await {
+        OperationError::Denied => invalid("wrapping token is not valid or does not exist"),
+        error => error.into(),
+    }
+}

@@ -1,0 +1,235 @@
+//! A token in the place of an answer.
+
+use super::{
+    super::{
+        address::{Address, Way},
+        body::Body,
+        envelope,
+        errors::{Refusal, invalid},
+        fields,
+        holder::Holder,
+        times,
+        tokens::MAX_TTL,
+    },
+    PREFIX,
+    kept::Wrapped,
+};
+use axum::{
+    body::Body as Sent,
+    response::{IntoResponse, Response},
+};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::{Action, LeaseId};
+use conclave_service::{
+    leases::{Granted, Names, NewLease, Quota, Subgroup},
+    operations::{Caller, OperationError},
+};
+use conclave_types::{grants::PrincipalKind, name::NamespacePath, object::Object};
+use http_body_util::BodyExt;
+use hyper::{HeaderMap, http::request::Parts};
+use std::time::Duration;
+
+const HEADER: &str = "X-Vault-Wrap-TTL";
+
+/// The most that one account can have waiting to be unwrapped, for each mount. Wrapped responses outlive their creator's
+/// token, and every node stores them.
+const QUOTA: Quota = Quota {
+    leases: 10_000,
+    bytes: 32 << 20,
+};
+
+/// For how long an answer is to be wrapped, if it is.
+pub(crate) fn wanted(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
+    let Some(said) = headers.get(HEADER) else {
+        return Ok(None);
+    };
+    let refuse = |reason: &str| Err(Refusal::field(HEADER, reason));
+    match said.to_str().ok().and_then(times::duration) {
+        None => refuse("it must be a duration like 90s or 12h, or a number of seconds"),
+        Some((true, _)) => refuse("requested wrap ttl cannot be negative"),
+        // What Go's durations hold.
+        Some((false, ttl)) if i64::try_from(ttl.as_nanos()).is_err() => refuse("it is longer than 292 years"),
+        Some((false, ttl)) => Ok(Some(ttl).filter(|ttl| !ttl.is_zero())),
+    }
+}
+
+/// A request whose answer is to be wrapped.
+pub(crate) struct Wrap {
+    ttl: Duration,
+    caller: Caller,
+    address: Address,
+    /// Whoever logs in has shown something for a token, and for nothing else.
+    only_tokens: bool,
+    /// Whether the request is a rewrap, which replaces a wrapped response with one in the same quota.
+    is_replacement: bool,
+}
+
+impl Wrap {
+    /// That of a request that was let in, if it wants that. Whoever presents no token could leave here as much as they like:
+    /// for them only the token of a login is wrapped, or again what they took out, and for no longer than tokens live.
+    pub(crate) fn wanted(parts: &Parts, action: Action) -> Result<Option<Self>, Refusal> {
+        let Some(ttl) = wanted(&parts.headers)? else {
+            return Ok(None);
+        };
+        let holder: Option<&Holder> = parts.extensions.get();
+        let address = Address::of(Way::of(&parts.extensions));
+        let Some((Holder(caller), address)) = holder.zip(address) else {
+            return Ok(None);
+        };
+        let is_anybody = caller.principal.kind() == PrincipalKind::Address;
+        if is_anybody && !matches!(action, Action::Login | Action::Redeem) {
+            return Ok(None);
+        }
+        if is_anybody && ttl > MAX_TTL {
+            let reason = format!("without a token it is at most {} seconds", MAX_TTL.as_secs());
+            return Err(Refusal::field(HEADER, reason));
+        }
+        let is_replacement = &*address.path == "sys/wrapping/rewrap";
+        Ok(Some(Self {
+            ttl,
+            caller: caller.clone(),
+            address,
+            only_tokens: is_anybody && action == Action::Login,
+            is_replacement,
+        }))
+    }
+
+    /// Rejects the request if its caller has used up the quota. This runs before the handler, which could otherwise create
+    /// a credential that is then lost.
+    pub(crate) async fn check_quota(&self, edge: &Edge) -> Result<(), Refusal> {
+        let (root, subgroup) = (NamespacePath::root(), self.subgroup());
+        let check = edge
+            .leases
+            .is_within_quota::<Wrapped>((&root, &subgroup), QUOTA, edge.deadline());
+        if self.is_replacement || check.await? {
+            return Ok(());
+        }
+        Err(invalid(format!(
+            "wrapping quota exceeded: a caller can have {} wrapped responses or {} MiB from one mount waiting; unwrap or \
+             revoke some",
+            QUOTA.leases,
+            QUOTA.bytes >> 20
+        )))
+    }
+
+    fn subgroup(&self) -> Subgroup {
+        Subgroup {
+            group: format!("{} {}", self.address.namespace.uuid, self.address.mount_path()),
+            name: self.caller.account().as_str().to_owned(),
+        }
+    }
+
+    /// Keeps an answer for whoever takes it out, and answers with the token for that. What says that nothing was done, or
+    /// nothing at all, is answered as it is.
+    pub(crate) async fn answer(&self, edge: &Edge, response: Response) -> Response {
+        let is_wrapped = response.extensions().get::<IsWrapped>().is_some();
+        if !response.status().is_success() || is_wrapped {
+            return response;
+        }
+        let (parts, body) = response.into_parts();
+        let Ok(body) = body.collect().await else {
+            return damaged("an answer that is to be wrapped has no end").into_response();
+        };
+        let body = body.to_bytes();
+        if body.is_empty() {
+            return Response::from_parts(parts, Sent::empty());
+        }
+        let Ok(answer) = Object::parse_around(LEVELS, &body) else {
+            return damaged("an answer is no object").into_response();
+        };
+        // Where somebody goes to log in has to be read at once.
+        if self.only_tokens && answer.object_in("auth").is_none() {
+            return Response::from_parts(parts, Sent::from(body));
+        }
+        match self.keep(edge, answer).await {
+            Ok(answer) => answer.into_response(),
+            Err(refusal) => refusal.into_response(),
+        }
+    }
+
+    async fn keep(&self, edge: &Edge, answer: Object) -> Result<Answer, Refusal> {
+        let ttl_ms = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
+        let bytes = answer.as_str().len();
+        let wrapped = Wrapped::new(&self.address, ttl_ms, answer);
+        let new = new(self.address.namespace.anchor, ttl_ms, wrapped);
+        let (root, subgroup, names) = (NamespacePath::root(), self.subgroup(), Names::random(PREFIX));
+        let (leases, place) = (&edge.leases, (&root, &subgroup));
+        let granted = leases.grant_indexed(&self.caller, Action::Grant, place, names, new, edge.deadline());
+        let granted = granted.await?;
+        leases.charge_quota::<Wrapped>(&granted.lease.handle, bytes);
+        Ok(told(&self.caller, &granted))
+    }
+}
+
+/// Rides in a response that is a wrapping token already.
+#[derive(Clone)]
+pub(super) struct IsWrapped;
+
+/// A value may lie so deep in an answer.
+const LEVELS: usize = 3;
+
+/// A lease that is good for one use, and ends with its namespace, whose anchor `parent` is.
+pub(super) fn new(parent: Option<LeaseId>, ttl_ms: u64, content: Wrapped) -> NewLease<Wrapped> {
+    NewLease {
+        parent,
+        lifetime_ms: Some(ttl_ms),
+        last_ms: Some(ttl_ms),
+        uses: Some(1),
+        content,
+    }
+}
+
+/// The answer that has the token.
+pub(super) fn told(caller: &Caller, granted: &Granted<Wrapped>) -> Answer {
+    let (lease, wrapped) = (&granted.lease, &granted.lease.content);
+    let left_ms = lease.ends_ms.unwrap_or(u64::MAX).saturating_sub(lease.made_ms);
+    envelope::of_wrapped(
+        caller,
+        &envelope::WrapInfo {
+            token: &granted.bearer,
+            accessor: &lease.handle,
+            ttl: left_ms / 1_000,
+            creation_time: times::time(lease.made_ms),
+            creation_path: &wrapped.path,
+            wrapped_accessor: wrapped.accessor.as_deref(),
+        },
+    )
+}
+
+/// Answers with what the body says: only to be wrapped.
+pub(super) async fn given(Holder(caller): Holder, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
+    if wanted(&headers)?.is_none() {
+        return Err(invalid("endpoint requires response wrapping to be used"));
+    }
+    let nothing = || Object::parse(b"{}").expect("it is an object");
+    let object = fields::parsed(&body)?.unwrap_or_else(nothing);
+    Ok(envelope::answer(&caller, &envelope::AsItIs::new(&object)))
+}
+
+fn damaged(what: &str) -> Refusal {
+    OperationError::Damaged(what.to_owned()).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn how_long_is_said_as_everywhere() {
+        let wanted = |said: &str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(HEADER, said.parse().unwrap());
+            wanted(&headers).ok()
+        };
+        for (said, seconds) in [("60", 60), ("5m", 300), ("1h30m", 5_400), ("30d", 2_592_000)] {
+            assert_eq!(wanted(said), Some(Some(Duration::from_secs(seconds))), "{said}");
+        }
+        for nothing in ["", "0", "0s"] {
+            assert_eq!(wanted(nothing), Some(None), "{nothing:?}");
+        }
+        for wrong in ["-1", "-5s", "soon", "9999999h"] {
+            assert_eq!(wanted(wrong), None, "{wrong}");
+        }
+        assert!(matches!(super::wanted(&HeaderMap::new()), Ok(None)));
+    }
+}

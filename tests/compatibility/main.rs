@@ -1,0 +1,3 @@
+//! Code that was written against a released version still compiles.
+
+mod released_paths;
