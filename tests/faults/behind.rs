@@ -1,8 +1,8 @@
 //! A follower that falls behind the log's end while it runs and holds its keys: it is sent a snapshot,
 //! and what its edge keeps in memory is made anew from that.
 
-use crate::support::{PATIENCE, TestCluster, eventually, turn};
 use conclave_client::Client;
+use conclave_testkit::{PATIENCE, TestCluster, eventually, turn};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_was_sent_a_snapshot_lists_what_was_put_meanwhile() {

@@ -2,8 +2,8 @@
 //! where no majority agrees, the leader goes on from the state's time. Either way writes go on, and
 //! the state's time, by which everything expires, does not run ahead.
 
-use crate::support::{PATIENCE, TestCluster, eventually, turn};
 use conclave_proto::messages::HealthState;
+use conclave_testkit::{PATIENCE, TestCluster, eventually, turn};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: i64 = 3_600_000;

@@ -1,12 +1,14 @@
 //! Keys that enrol machines, and the machines, while nodes die, are cut off, start anew, are sealed or have a wrong clock: a key
 //! for one machine lets in one, whoever was let in gets his certificate, and who was deleted is served by nobody.
 
-use crate::{
-    guessing,
-    support::{Identity, PATIENCE, TestCluster, eventually, setec::Answer, turn},
-    tailnet::{Machine, Tailnet, id, refused, secret},
-};
+use crate::guessing;
 use conclave_client::Client;
+use conclave_testkit::{
+    Identity, PATIENCE, TestCluster, eventually,
+    setec::Answer,
+    tailscale::{Machine, Tailnet, id, refused, secret},
+    turn,
+};
 use futures::future::join_all;
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};

@@ -1,9 +1,9 @@
 //! Guessing keys, at each route that takes one.
 
-use crate::{
-    enrolment::{BOUND, certificate, device_at, unchanged},
-    support::{PATIENCE, TestCluster, hammering_time},
-    tailnet::{Machine, Tailnet, secret},
+use crate::enrolment::{BOUND, certificate, device_at, unchanged};
+use conclave_testkit::{
+    PATIENCE, TestCluster, hammering_time,
+    tailscale::{Machine, Tailnet, secret},
 };
 use futures::future::join_all;
 use reqwest::{RequestBuilder, StatusCode, header::CONTENT_TYPE};

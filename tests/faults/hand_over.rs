@@ -1,7 +1,7 @@
 //! SIGTERM hands leadership over before anything is refused, so that a rolling restart under load
 //! fails no write.
 
-use crate::support::{TestCluster, load::Load, turn};
+use conclave_testkit::{TestCluster, load::Load, turn};
 use std::time::{Duration, Instant};
 
 /// Leadership that is handed over costs much less than an election after a crash.

@@ -1,7 +1,7 @@
 //! kill -9 of the leader, of a follower and of all nodes under load: nothing acknowledged is lost,
 //! no version number stands for two values, and the nodes agree afterwards.
 
-use crate::support::{TestCluster, load::Load, turn};
+use conclave_testkit::{TestCluster, load::Load, turn};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 

@@ -1,11 +1,6 @@
 //! The table of faults, each against real processes over real TLS: one file a row. The tests
 //! take turns, because they measure elections and bounds in real time.
 
-#[path = "../support/mod.rs"]
-mod support;
-#[path = "../tailscale/caller.rs"]
-mod tailnet;
-
 mod behind;
 mod clocks;
 mod damage;

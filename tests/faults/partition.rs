@@ -1,9 +1,9 @@
 //! A leader that is cut off from the majority: it discloses nothing and acknowledges nothing, polls
 //! are answered only within the staleness bound, it is replaced, and its return deposes nobody.
 
-use crate::support::{PATIENCE, TestCluster, eventually, turn};
 use conclave_client::Client;
 use conclave_proto::messages::HealthState;
+use conclave_testkit::{PATIENCE, TestCluster, eventually, turn};
 use std::time::{Duration, Instant};
 
 const NAME: &str = "app/key";

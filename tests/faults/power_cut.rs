@@ -2,12 +2,12 @@
 //! disks (ends of files, and names of directories), and still nothing acknowledged is lost. With
 //! syncing switched off the same check fails.
 
-use crate::support::{
+use conclave_fault_layer::{FaultLayer, Lost};
+use conclave_testkit::{
     TestCluster, eventually,
     load::{Ledger, Load},
     turn,
 };
-use conclave_fault_layer::{FaultLayer, Lost};
 use std::{process::Command, time::Duration};
 
 #[tokio::test]

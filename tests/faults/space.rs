@@ -2,9 +2,9 @@
 //! node resumes by itself. With every disk full, writes are refused with the reason, deletions and revocations of
 //! certificates pass, and the cluster can be emptied, also if an entry was left uncommitted that the full disks refuse.
 
-use crate::support::{PATIENCE, TestCluster, eventually, turn};
 use conclave_client::ClientError;
 use conclave_proto::messages::HealthState;
+use conclave_testkit::{PATIENCE, TestCluster, eventually, turn};
 use std::{fs, path::PathBuf, time::Duration};
 
 /// The variable by which a node believes a file's figure rather than its file system.

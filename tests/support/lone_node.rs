@@ -1,11 +1,14 @@
-//! A cluster of one node in this process, or of a few, without an edge.
+//! A cluster of one node in this process, or of a few, without an API. The tests of `conclave-service` and the
+//! white-box tests include this file by path, because the testkit must not depend on `conclave-cluster`.
 
-use super::loopback::own_address;
+#![allow(dead_code, reason = "each test program uses a part of it")]
+
 use conclave_cluster::{
     command::{AtAuditLimit, AuditRetention},
     node::{Cluster, ClusterOptions, ClusterParts, Rejoin},
 };
 use conclave_pki::{Authority, AuthorityKind, NodeName, Validity, write_private_key};
+use conclave_testkit::loopback::own_address;
 use futures::future::join_all;
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
 

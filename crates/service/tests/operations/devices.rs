@@ -1,0 +1,571 @@
+//! Machines that join: let in once, approved, left alone while they call, and gone for good.
+
+use super::fixture::{Edge, OneNode, audit, caller, deadline, root};
+use crate::lone_node;
+use conclave_audit::{AuditEntry, AuditQuery};
+use conclave_cluster::{
+    model::{Action, OutcomeKind},
+    time::{Clocks, SystemClocks},
+};
+use conclave_pki::RequestedKey;
+use conclave_proto::{Approval, tailnet_rights::EnrolsMachines};
+use conclave_service::{
+    devices::{
+        Device, DeviceAuthority, DeviceCertificate, DeviceSettings, Devices, Joined, Joining, KnownDevice,
+        NotJoined,
+    },
+    leases::{Allowed, ApiKey, KnownKey, Leases},
+    operations::{Caller, OperationError},
+};
+use conclave_testkit::{PATIENCE, eventually};
+use conclave_types::name::Tags;
+use futures::{StreamExt, future::join_all, stream};
+use rcgen::{CertificateParams, KeyPair};
+use serde_json::json;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use tokio::time::Instant;
+use x509_parser::pem::parse_x509_pem;
+
+const HOUR: Duration = Duration::from_secs(60 * 60);
+
+/// One node's devices.
+pub(super) struct Joins {
+    pub(super) edge: Edge,
+    leases: Arc<Leases>,
+    pub(super) devices: Arc<Devices>,
+}
+
+impl Joins {
+    pub(super) async fn of(node: &OneNode, settings: DeviceSettings) -> Self {
+        let key_file = node.folder.path().join("seal.key");
+        let key_file = if key_file.exists() {
+            key_file
+        } else {
+            node.key_file("seal.key")
+        };
+        let edge = node.edge(&key_file);
+        edge.wait(|status| status.sealed.is_none()).await;
+        let (cluster, sealer, operations) = (&node.cluster, &edge.sealer, &edge.operations);
+        let leases = Leases::new(cluster.clone(), sealer.clone(), operations.clone(), 1_000);
+        let leases = Arc::new(leases);
+        let authority = DeviceAuthority::new("test".to_owned(), Arc::default());
+        let devices = Devices::new(
+            cluster.clone(),
+            sealer.clone(),
+            operations.clone(),
+            leases.clone(),
+            authority,
+            settings,
+        );
+        Self {
+            edge,
+            leases,
+            devices: Arc::new(devices),
+        }
+    }
+
+    /// A key that lets machines in like this, and its id.
+    pub(super) async fn key(&self, enrols: EnrolsMachines) -> (String, String) {
+        let key = ApiKey {
+            owner: Some("cn:root".to_owned()),
+            description: String::new(),
+            allows: Allowed::Machines(enrols),
+        };
+        let made = self
+            .leases
+            .make_key(&root(), key, HOUR, deadline())
+            .await
+            .unwrap();
+        (made.bearer.to_string(), made.lease.handle.to_string())
+    }
+
+    async fn join(&self, key: &str, public_key: &RequestedKey, name: &str) -> Result<Joined, NotJoined> {
+        let joining = Joining {
+            key,
+            public_key,
+            name,
+            kind: "linux",
+        };
+        self.devices.join(&somebody(), joining, deadline()).await
+    }
+
+    pub(super) async fn admitted(
+        &self,
+        key: &str,
+        public_key: &RequestedKey,
+        name: &str,
+    ) -> DeviceCertificate {
+        match self.join(key, public_key, name).await {
+            Ok(Joined::Admitted(certificate)) => certificate,
+            other => panic!("{name} was not let in: {other:?}"),
+        }
+    }
+
+    async fn refuses_withdrawn(&self, key: &str, public_key: &RequestedKey, name: &str) {
+        let refused = self.join(key, public_key, name).await;
+        let is_withdrawn = matches!(refused, Err(NotJoined::Operation(OperationError::Denied)));
+        assert!(is_withdrawn, "{refused:?}");
+    }
+
+    async fn all(&self) -> Vec<KnownDevice> {
+        let all = |_: &str, _: &Device| true;
+        let page = self.devices.some(None, 1_000, all, deadline()).await.unwrap();
+        assert!(!page.has_more);
+        page.devices
+    }
+
+    async fn may_do_something(&self, id: &str) -> bool {
+        self.devices.standing(id, deadline()).await.unwrap().is_some()
+    }
+}
+
+/// Nobody knows who it is yet.
+fn somebody() -> Caller {
+    caller("address:192.0.2.7", json!([]))
+}
+
+/// The public key of somebody who has the private one.
+pub(super) fn key_pair() -> RequestedKey {
+    let request = CertificateParams::default().serialize_request(&KeyPair::generate().unwrap());
+    RequestedKey::of_request(&request.unwrap().pem().unwrap()).unwrap()
+}
+
+fn once() -> EnrolsMachines {
+    EnrolsMachines::default()
+}
+
+pub(super) fn often() -> EnrolsMachines {
+    EnrolsMachines {
+        reusable: true,
+        ..once()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_lets_one_in_and_whoever_was_let_in_hears_it_again_from_every_edge() {
+    let node = OneNode::start().await;
+    let edges = [
+        Joins::of(&node, DeviceSettings::default()).await,
+        Joins::of(&node, DeviceSettings::default()).await,
+    ];
+    let (key, key_id) = edges[0].key(once()).await;
+    let machines: Vec<RequestedKey> = (0..16).map(|_| key_pair()).collect();
+    let joining = machines.iter().enumerate().map(async |(number, machine)| {
+        let name = format!("m{number}");
+        edges[number % 2].join(&key, machine, &name).await
+    });
+    let (mut let_in, mut in_vain) = (Vec::new(), 0);
+    for (number, joined) in join_all(joining).await.into_iter().enumerate() {
+        match joined {
+            Ok(Joined::Admitted(certificate)) => let_in.push((number, certificate)),
+            Err(NotJoined::Used) => in_vain += 1,
+            other => panic!("{other:?}"),
+        }
+    }
+    let [(winner, certificate)] = &let_in[..] else {
+        panic!("{} were let in", let_in.len());
+    };
+    assert_eq!(in_vain, 15);
+    for edge in &edges {
+        // By its key and public key: what it calls itself now does not matter.
+        assert_eq!(
+            edge.admitted(&key, &machines[*winner], "other").await,
+            *certificate
+        );
+        assert_eq!(edge.all().await.len(), 1);
+        assert!(edge.may_do_something(&certificate.device).await);
+    }
+
+    // The records name the key and the device.
+    let records = audit(&edges[0].edge, AuditQuery::default()).await;
+    let is_told = |action: Action, parts: &[&str]| {
+        records
+            .iter()
+            .any(|record| record.action == action && parts.iter().all(|part| detail(record).contains(part)))
+    };
+    assert!(is_told(Action::Put, &["device", &certificate.device]));
+    assert!(is_told(Action::Redeem, &[&key_id, &certificate.device]));
+    assert!(is_told(Action::Login, &[&key_id]), "who came too late");
+}
+
+/// Whoever lost the answer for longer is the same machine still, and gets another certificate.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_same_certificate_is_given_for_an_hour() {
+    /// Clocks that go ahead.
+    struct Ahead(Arc<AtomicU64>);
+    impl Clocks for Ahead {
+        fn wall_ms(&self) -> u64 {
+            SystemClocks::default().wall_ms() + self.0.load(Ordering::SeqCst)
+        }
+        fn since_boot(&self) -> Duration {
+            SystemClocks::default().since_boot() + Duration::from_millis(self.0.load(Ordering::SeqCst))
+        }
+    }
+    let (folder, ahead_ms) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(0)));
+    let clocks = Ahead(ahead_ms.clone());
+    let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;
+    let joins = Joins::of(&OneNode { cluster, folder }, DeviceSettings::default()).await;
+    let ((key, _), machine) = (joins.key(once()).await, key_pair());
+    let first = joins.admitted(&key, &machine, "a").await;
+    let pass = async |minutes: u64| {
+        ahead_ms.store(minutes * 60_000, Ordering::SeqCst);
+        // The state's own time goes on with what is written.
+        joins
+            .edge
+            .put(&root(), "any", &minutes.to_string())
+            .await
+            .unwrap();
+    };
+    pass(59).await;
+    assert_eq!(joins.admitted(&key, &machine, "a").await, first);
+    pass(61).await;
+    let next = joins.admitted(&key, &machine, "a").await;
+    assert_eq!(next.device, first.device);
+    let serial = |certificate: &DeviceCertificate| {
+        let (_, read) = parse_x509_pem(certificate.certificate_pem.as_bytes()).unwrap();
+        read.parse_x509().unwrap().raw_serial().to_vec()
+    };
+    assert_ne!(serial(&next), serial(&first), "either can be revoked alone");
+    assert_eq!(joins.admitted(&key, &machine, "a").await, next);
+    assert!(joins.join(&key, &key_pair(), "b").await.is_err());
+    assert_eq!(joins.all().await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_that_is_taken_burns_no_key() {
+    let node = OneNode::start().await;
+    let joins = Joins::of(&node, DeviceSettings::default()).await;
+    let ((first, _), (second, second_id)) = (joins.key(once()).await, joins.key(once()).await);
+    let there = joins.admitted(&first, &key_pair(), "Build-1").await;
+    assert_eq!(there.name, "build-1");
+    let machine = key_pair();
+    for name in ["build-1", "BUILD-1."] {
+        let refused = joins.join(&second, &machine, name).await;
+        let is_taken = matches!(refused, Err(NotJoined::Operation(OperationError::AlreadyExists)));
+        assert!(is_taken, "{refused:?}");
+    }
+    for name in ["", "a b", "a/b"] {
+        let refused = joins.join(&second, &machine, name).await;
+        let is_wrong = matches!(refused, Err(NotJoined::Operation(OperationError::Invalid(_))));
+        assert!(is_wrong, "{refused:?}");
+    }
+    let known = joins.leases.known_key(&second_id, deadline()).await.unwrap();
+    assert!(known.is_some_and(|KnownKey { living, .. }| living.is_some()));
+
+    // Once the other is deleted, its name is free and nobody serves it.
+    joins
+        .devices
+        .delete(&root(), &there.device, deadline())
+        .await
+        .unwrap();
+    assert!(!joins.may_do_something(&there.device).await);
+    let again = joins.devices.delete(&root(), &there.device, deadline()).await;
+    assert!(matches!(again, Err(OperationError::NotFound)), "{again:?}");
+    joins.admitted(&second, &machine, "build-1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_joins_again_after_being_deleted_is_another_device() {
+    let node = OneNode::start().await;
+    let joins = Joins::of(&node, DeviceSettings::default()).await;
+    let ((key, key_id), machine) = (joins.key(often()).await, key_pair());
+    let mut ids = Vec::new();
+    for _ in 0..3 {
+        let joined = joins.admitted(&key, &machine, "a").await;
+        assert!(!ids.contains(&joined.device));
+        joins
+            .devices
+            .delete(&root(), &joined.device, deadline())
+            .await
+            .unwrap();
+        ids.push(joined.device);
+    }
+    for name in ["a", "b", "c"] {
+        joins.admitted(&key, &key_pair(), name).await;
+    }
+    let (other, _) = joins.key(once()).await;
+    let stays = joins.admitted(&other, &key_pair(), "d").await;
+    let known = joins
+        .leases
+        .known_key(&key_id, deadline())
+        .await
+        .unwrap()
+        .unwrap();
+    joins
+        .leases
+        .delete_key(&root(), &known, deadline())
+        .await
+        .unwrap();
+    assert_eq!(joins.all().await.len(), 4, "they stay without their key");
+    let deleted = joins.devices.delete_of_key(&root(), &key_id, deadline()).await;
+    assert_eq!(deleted.unwrap(), 3);
+    let left = joins.all().await;
+    assert!(matches!(&left[..], [left] if left.id == stays.device));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn whoever_waits_for_approval_has_no_rights_until_then() {
+    let node = OneNode::start().await;
+    let settings = DeviceSettings {
+        needs_approval: true,
+        ..DeviceSettings::default()
+    };
+    let joins = Joins::of(&node, settings).await;
+    let ((key, key_id), machine) = (joins.key(once()).await, key_pair());
+    let Ok(Joined::Waiting { device }) = joins.join(&key, &machine, "a").await else {
+        panic!("it was let in at once");
+    };
+    assert!(!joins.may_do_something(&device).await);
+    let polled = joins.join(&key, &machine, "a").await.unwrap();
+    assert_eq!(
+        polled,
+        Joined::Waiting {
+            device: device.clone()
+        }
+    );
+    let used = joins.join(&key, &key_pair(), "b").await;
+    assert!(matches!(used, Err(NotJoined::Used)), "{used:?}");
+
+    joins
+        .devices
+        .approve(&root(), &device, true, deadline())
+        .await
+        .unwrap();
+    let certificate = joins.admitted(&key, &machine, "a").await;
+    assert_eq!(certificate.device, device);
+    assert_eq!(joins.admitted(&key, &machine, "a").await, certificate);
+    assert!(joins.may_do_something(&device).await);
+    let tags: Tags = serde_json::from_value(json!(["tag:ci"])).unwrap();
+    let tagged = joins
+        .devices
+        .set_tags(&root(), &device, &tags, deadline())
+        .await
+        .unwrap();
+    assert_eq!(tagged.device.tags, tags);
+    let (itself, next) = (caller(&format!("device:{device}"), json!([])), key_pair());
+    let renew = async || joins.devices.renew(&itself, &next, deadline()).await.unwrap();
+    let renewed = renew().await;
+    assert_ne!(renewed, certificate);
+    assert_eq!(renew().await, renewed, "whoever lost the answer asks again");
+    let withdrawn = joins
+        .devices
+        .approve(&root(), &device, false, deadline())
+        .await
+        .unwrap();
+    assert_eq!(withdrawn.device.approval, Approval::Withdrawn);
+    assert!(!joins.may_do_something(&device).await);
+    // It does not come back as a new one, whichever key it brings.
+    let preauthorized = EnrolsMachines {
+        preauthorized: true,
+        ..once()
+    };
+    let (unused, _) = joins.key(preauthorized).await;
+    for (key, public_key) in [(&key, &machine), (&unused, &machine), (&unused, &key_pair())] {
+        joins.refuses_withdrawn(key, public_key, "a").await;
+    }
+    joins.devices.delete(&root(), &device, deadline()).await.unwrap();
+    each_has_a_record_of_its_own(&joins, &device, &key_id).await;
+
+    // A preauthorized key needs nobody. Whoever is never approved is removed, and has burnt his key.
+    joins.admitted(&unused, &key_pair(), "b").await;
+    let impatient = DeviceSettings {
+        awaited_ms: 500,
+        ..settings
+    };
+    let joins = Joins::of(&node, impatient).await;
+    let (key, machine) = (joins.key(once()).await.0, key_pair());
+    assert!(matches!(
+        joins.join(&key, &machine, "c").await,
+        Ok(Joined::Waiting { .. })
+    ));
+    until(async || joins.devices.remove_ended(&root()).await.unwrap() == 1).await;
+    assert!(matches!(
+        joins.join(&key, &machine, "c").await,
+        Err(NotJoined::Used)
+    ));
+    assert_eq!(joins.all().await.len(), 1);
+}
+
+/// What befell a device whose key was refused to another one, `b`: told apart, with the ids of both.
+async fn each_has_a_record_of_its_own(joins: &Joins, device: &str, key_id: &str) {
+    let records = audit(&joins.edge, AuditQuery::default()).await;
+    let count = |action: Action, outcome: OutcomeKind, told: &str| {
+        let is_it = |record: &&AuditEntry| {
+            (record.action, record.outcome) == (action, outcome) && detail(record) == told
+        };
+        records.iter().filter(is_it).count()
+    };
+    for (action, what) in [
+        (Action::Redeem, "waits for approval"),
+        (Action::Operate, "approved"),
+        (Action::Grant, "got its first certificate"),
+        (Action::Operate, "tagged tag:ci"),
+        (Action::Grant, "got its next certificate"),
+        (Action::Operate, "not approved any more"),
+        (Action::Revoke, "removed"),
+    ] {
+        let told = format!("device {device} {what} (API key {key_id})");
+        assert_eq!(count(action, OutcomeKind::Done, &told), 1, "{told}");
+    }
+    let refused = format!("b joining with API key {key_id}: it was used");
+    assert_eq!(
+        count(Action::Login, OutcomeKind::Denied, &refused),
+        1,
+        "{refused}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ephemeral_one_lives_while_it_calls() {
+    let node = OneNode::start().await;
+    let settings = DeviceSettings {
+        // A machine that is busy may stop for seconds.
+        ephemeral_ms: 8_000,
+        ..DeviceSettings::default()
+    };
+    let joins = Joins::of(&node, settings).await;
+    let ephemeral = EnrolsMachines {
+        ephemeral: true,
+        ..often()
+    };
+    let (key, _) = joins.key(ephemeral).await;
+    let calls = joins.admitted(&key, &key_pair(), "calls").await;
+    let machine = key_pair();
+    let silent = joins.admitted(&key, &machine, "silent").await;
+    joins.admitted(&key, &key_pair(), "gone").await;
+    let withdrawn = joins.admitted(&key, &key_pair(), "withdrawn").await.device;
+    let approve = async |is_approved| {
+        let root = root();
+        let approved = joins.devices.approve(&root, &withdrawn, is_approved, deadline());
+        approved.await.unwrap();
+    };
+    approve(false).await;
+    assert_eq!(joins.all().await.len(), 4);
+    until(async || {
+        assert!(joins.may_do_something(&calls.device).await, "it has just called");
+        joins.devices.renew_called(&root(), deadline()).await;
+        // Nobody else asks for the others: that would be a call.
+        joins.all().await.len() == 2
+    })
+    .await;
+    assert!(!joins.may_do_something(&silent.device).await);
+    // One that may not call cannot live by that: it stays until somebody decides.
+    joins.refuses_withdrawn(&key, &key_pair(), "withdrawn").await;
+    approve(true).await;
+    assert!(joins.may_do_something(&withdrawn).await);
+    let deleted = joins.devices.delete(&root(), &withdrawn, deadline()).await;
+    deleted.unwrap();
+    // It may come back, also with the same key pair: as another one, to which the name belongs at once.
+    let back = joins.admitted(&key, &machine, "silent").await;
+    assert!(back.name == "silent" && back.device != silent.device);
+    assert!(joins.may_do_something(&back.device).await);
+    // While the former of a name still lives, the next one gets another.
+    let second = joins.admitted(&key, &key_pair(), "calls.example").await;
+    let third = joins.admitted(&key, &key_pair(), "calls.example").await;
+    assert_eq!(second.name, "calls.example");
+    assert!(
+        third.name.starts_with("calls-") && third.name.ends_with(".example"),
+        "{}",
+        third.name
+    );
+    // What is left of others goes later, with a record.
+    assert_eq!(joins.devices.remove_ended(&root()).await.unwrap(), 1);
+    let deleted = AuditQuery {
+        actions: vec![Action::Delete],
+        ..AuditQuery::default()
+    };
+    let records = audit(&joins.edge, deleted).await;
+    assert!(
+        records
+            .iter()
+            .any(|record| { record.outcome == OutcomeKind::Done && detail(record).contains(&silent.device) })
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn there_are_not_endlessly_many() {
+    let node = OneNode::start().await;
+    let settings = DeviceSettings {
+        most: 2,
+        ..DeviceSettings::default()
+    };
+    let joins = Joins::of(&node, settings).await;
+    let (key, _) = joins.key(often()).await;
+    let first = joins.admitted(&key, &key_pair(), "a").await;
+    joins.admitted(&key, &key_pair(), "b").await;
+    let machine = key_pair();
+    let refused = joins.join(&key, &machine, "c").await;
+    assert!(matches!(refused, Err(NotJoined::Full)), "{refused:?}");
+    joins
+        .devices
+        .delete(&root(), &first.device, deadline())
+        .await
+        .unwrap();
+    // It is counted anew soon.
+    until(async || joins.join(&key, &machine, "c").await.is_ok()).await;
+}
+
+/// Nothing of them lies in memory: how long a listing takes is all that grows with them.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "it makes a hundred thousand devices first, which takes minutes"]
+async fn each_page_of_a_hundred_thousand_is_listed_within_a_requests_time() {
+    const DEVICES: usize = 100_000;
+    let node = OneNode::start().await;
+    let settings = DeviceSettings {
+        most: 2 * DEVICES,
+        ..DeviceSettings::default()
+    };
+    let joins = Joins::of(&node, settings).await;
+    let (key, _) = joins.key(often()).await;
+    let joining = stream::iter(0..DEVICES).map(async |number| {
+        let name = format!("machine-{number}.example.com");
+        joins.admitted(&key, &key_pair(), &name).await.device
+    });
+    let ids: Vec<String> = joining.buffer_unordered(256).collect().await;
+    let (began, mut after, mut listed) = (Instant::now(), None::<String>, 0);
+    let mut slowest = Duration::ZERO;
+    loop {
+        let (page_began, all) = (Instant::now(), |_: &str, _: &Device| true);
+        let page = joins
+            .devices
+            .some(after.as_deref(), 1_024, all, deadline())
+            .await
+            .unwrap();
+        slowest = slowest.max(page_began.elapsed());
+        listed += page.devices.len();
+        after = page.devices.last().map(|known| known.device.name.clone());
+        if !page.has_more {
+            break;
+        }
+    }
+    let listing = began.elapsed();
+    let began = Instant::now();
+    for id in ids.iter().step_by(100) {
+        assert!(joins.may_do_something(id).await);
+    }
+    let finding = began.elapsed() / 1_000;
+    eprintln!(
+        "{listed} devices: listed in {listing:?}, a page in {slowest:?} at most, each found in {finding:?}"
+    );
+    assert_eq!(listed, DEVICES);
+    assert!(slowest < Duration::from_secs(5));
+}
+
+/// What a record says in words.
+fn detail(record: &AuditEntry) -> &str {
+    let plain = record.plain.as_ref().ok().and_then(Option::as_ref);
+    plain
+        .and_then(|plain| plain.detail.as_deref())
+        .unwrap_or_default()
+}
+
+async fn until(mut is_so: impl AsyncFnMut() -> bool) {
+    let met = async || is_so().await.then_some(()).ok_or_else(|| "not yet".to_owned());
+    eventually("it is so", PATIENCE, met).await;
+}

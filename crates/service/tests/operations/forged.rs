@@ -1,0 +1,155 @@
+//! Somebody with a node's certificate and no keys has commands of his own recorded in the name of another: by what
+//! the cluster recorded of her, which he sees in the log.
+
+use super::fixture::{OneNode, audit, caller, deadline, full_name, root};
+use conclave_audit::{AuditExport, AuditQuery, BundleWriter, Doubt, Fault, verify_bundles};
+use conclave_cluster::{
+    command::{Command, Expected, Look, Operation, Step, Which},
+    model::{Action, AuditKey, AuditRecord, AuditStub},
+    state::AuditFilter,
+};
+use conclave_proto::bundle::Beginning;
+use conclave_types::name::FullName;
+use serde_json::json;
+use std::{fs::File, path::Path, process, time::Duration};
+use tokio::time::Instant;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_recorded_in_anothers_name_is_marked() {
+    let node = OneNode::start().await;
+    let edge = node.unsealed().await;
+    for name in ["app", "other"] {
+        edge.put(&root(), name, "v").await.unwrap();
+    }
+    let rules = json!([{"action": ["get", "info"], "secret": ["*"]}]);
+    let alice = caller("email:alice@example.org", rules);
+    edge.get(&alice, "app", Which::Active).await.unwrap();
+    let name = full_name("app");
+    edge.operations.info(&alice, &name, deadline()).await.unwrap();
+
+    let keyring = edge.sealer.keyring().unwrap();
+    let at = |name: &FullName| Expected::At(keyring.place(name));
+    let (app, other) = (at(&name), at(&full_name("other")));
+    let of_alice = |action| {
+        let filter = AuditFilter {
+            principal: Some(keyring.principal(&alice.principal)),
+            actions: vec![action],
+            ..AuditFilter::default()
+        };
+        let found = node.cluster.view().audit(&filter, None, 1, false).unwrap();
+        found.records.into_iter().next().unwrap()
+    };
+    let (got, looked) = (of_alice(Action::Get), of_alice(Action::Info));
+    let disclose = |at| Operation::Disclose {
+        at,
+        which: Which::Active,
+        unless_active_is: None,
+    };
+    let delete = |at| Operation::Delete {
+        at,
+        recoverable_ms: None,
+    };
+    let mut forged = Vec::new();
+    for (recorded, operation, action) in [
+        (&got, delete(other), Action::Delete),
+        (&got, disclose(app), Action::Get),
+        (&got, disclose(other), Action::Get),
+        (&looked, Operation::Look(Look::Secret(app)), Action::Info),
+    ] {
+        forged.push(propose(&node, recorded, operation, action).await);
+    }
+
+    let entries = audit(&edge, AuditQuery::default()).await;
+    let doubts: Vec<_> = entries
+        .iter()
+        .filter_map(|entry| Some((entry.key, entry.doubt.clone()?)))
+        .collect();
+    let (got, looked) = (got.0, looked.0);
+    assert_eq!(
+        doubts,
+        [
+            (forged[0], Doubt::OtherAction("get".to_owned())),
+            (forged[1], Doubt::Repeated(got)),
+            (forged[2], Doubt::OtherRequest),
+            (forged[3], Doubt::Repeated(looked)),
+        ]
+    );
+
+    // Whoever verifies an export has no keys.
+    let soon = Instant::now() + Duration::from_secs(5);
+    let root = root();
+    let made = edge.operations.audit_checkpoint(&root, None, None, soon);
+    let made = made.await.unwrap();
+    let everything = AuditExport {
+        size: made.size,
+        place: None,
+        since_ms: None,
+        until_ms: None,
+        first: None,
+        cursor: None,
+    };
+    let exported = edge.operations.audit_export(&root, None, everything, deadline());
+    let records = exported.await.unwrap().records;
+    let path = node.folder.path().join("bundle");
+    let beginning = Beginning {
+        conclave_audit_bundle: 1,
+        checkpoint: made.note,
+        secret: None,
+        since_ms: None,
+        until_ms: None,
+        leaves: None,
+        place_proof: Vec::new(),
+        pruned: None,
+        continues: None,
+    };
+    let mut bundle = BundleWriter::begin(File::create(&path).unwrap(), &beginning).unwrap();
+    records.iter().for_each(|record| bundle.add(record).unwrap());
+    bundle.finish().unwrap();
+    let key = edge.operations.audit_key(&root, deadline()).await.unwrap().log;
+    let report = verify_bundles(&path, std::slice::from_ref(&key), None, true);
+    let faults = report.unwrap().remove(0).faults;
+    let is_forged = |fault: &Fault| matches!(fault, Fault::Forged { .. });
+    assert_eq!(faults.len(), forged.len(), "{faults:?}");
+    assert!(faults.iter().all(is_forged), "{faults:?}");
+    if let Some(said) = in_python(&path, &key) {
+        assert_eq!(said.matches(" is forged").count(), forged.len(), "{said}");
+    }
+}
+
+/// Has something done with what was recorded of another command. Answers where the record of it lies.
+async fn propose(
+    node: &OneNode,
+    (_, recorded): &(AuditKey, AuditRecord),
+    operation: Operation,
+    action: Action,
+) -> AuditKey {
+    let stub = AuditStub {
+        action,
+        principal: recorded.principal,
+        commitment: recorded.commitment,
+        sealed: recorded.sealed.clone(),
+    };
+    let step = Step {
+        preconditions: Vec::new(),
+        operation,
+        audit: Some(stub),
+    };
+    let command = Command {
+        guards: Vec::new(),
+        steps: vec![step],
+    };
+    let answer = node.cluster.propose(command, deadline()).await.unwrap();
+    assert!(node.cluster.wait_applied(answer.index, deadline()).await);
+    node.cluster.record_of(&answer).unwrap().expect("a record")
+}
+
+/// What the program without our code says, where it runs.
+fn in_python(bundle: &Path, key: &str) -> Option<String> {
+    let program = conclave_testkit::repository().join("docs/verify_audit.py");
+    let mut python = process::Command::new("python3");
+    let python = python.arg(program).arg(bundle).arg(key).arg("--allow-pruned");
+    let output = python.output().ok()?;
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let has_package = !String::from_utf8_lossy(&output.stderr).contains("ModuleNotFoundError");
+    has_package.then_some(said)
+}

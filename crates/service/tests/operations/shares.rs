@@ -1,0 +1,435 @@
+//! The seal by shares, over edges in this process: who makes the first keys, what opens a node and what does not, and how the
+//! other nodes follow when the seal key is replaced.
+
+use super::{
+    fixture::{Edge, OneNode, caller, deadline, root},
+    sealing::{delete_keyring, ended},
+};
+use crate::lone_node;
+use conclave_cluster::command::Which;
+use conclave_seal::{
+    Dealing, Gathering, Given, HeldByPeople, KeyFiles, Keyring, NewRekey, NewRootToken, Rekeyed, Replacing,
+    SealError, SealedReason, Share, ShareError, SharedSeal, Sharing, Verified,
+};
+use conclave_service::operations::{OperationError, OperationLimits};
+use serde_json::json;
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep},
+};
+
+const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+/// An edge that only shares open.
+fn edge(node: &OneNode) -> Edge {
+    let (operations, sealer) = node.edge_of(Arc::new(HeldByPeople), OperationLimits::default());
+    Edge {
+        operations,
+        sealer,
+        key_files: Arc::new(KeyFiles::new(None)),
+    }
+}
+
+fn sharing(shares: u64, threshold: u64) -> Sharing {
+    Sharing::new(shares, threshold).unwrap()
+}
+
+async fn initialise(edge: &Edge, sharing: Sharing) -> Result<Vec<Share>, ShareError> {
+    let dealing = Dealing::in_clear(sharing);
+    let given = edge.sealer.initialise(&dealing, |_| Vec::new(), deadline()).await;
+    given.map(|given| given.iter().map(in_clear).collect())
+}
+
+fn in_clear(given: &Given<Share>) -> Share {
+    match given {
+        Given::InClear(share) => typed(share),
+        Given::Encrypted(_) => panic!("for whom?"),
+    }
+}
+
+/// The same share, as its holder types it once more.
+fn typed(share: &Share) -> Share {
+    Share::read(share.as_bytes()).unwrap()
+}
+
+async fn enter(edge: &Edge, share: &Share) -> Result<SharedSeal, ShareError> {
+    edge.sealer.enter_share(typed(share), HERE).await
+}
+
+/// Opens an edge with as many of the shares as are given.
+async fn open(edge: &Edge, shares: &[&Share]) {
+    edge.wait(|status| matches!(status.sealed, Some(SealedReason::AwaitsShares(_))))
+        .await;
+    for share in shares {
+        enter(edge, share).await.unwrap();
+    }
+    assert!(matches!(edge.sealer.shared_seal(), Some(SharedSeal::Open(_))));
+}
+
+fn progress(seal: &SharedSeal) -> u8 {
+    match seal {
+        SharedSeal::Sealed(Gathering { progress, .. }) => *progress,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn rekey_to(sharing: Sharing, replacing: Replacing) -> NewRekey {
+    let dealing = Dealing::in_clear(sharing);
+    NewRekey { dealing, replacing }
+}
+
+/// Replaces the seal key at an edge, and answers the new shares with the nonce for verifying them.
+async fn rekey(edge: &Edge, new: NewRekey, present: &[&Share]) -> (Vec<Share>, Option<String>) {
+    let begun = edge.sealer.begin_rekey(new, deadline()).await.unwrap();
+    assert_eq!((usize::from(begun.required), begun.progress), (present.len(), 0));
+    for (entered, share) in (1..).zip(present) {
+        let rekeyed = edge
+            .sealer
+            .rekey_with(&begun.nonce, typed(share), HERE, deadline())
+            .await;
+        match rekeyed.unwrap() {
+            Rekeyed::Progress(rekeying) => assert_eq!(rekeying.progress, entered),
+            Rekeyed::Dealt {
+                shares,
+                verification_nonce,
+            } => return (shares.iter().map(in_clear).collect(), verification_nonce),
+        }
+    }
+    panic!("so many shares were needed")
+}
+
+/// Waits until nobody in this process has the keys any more.
+async fn gone(keyring: Weak<Keyring>) {
+    let patience = deadline();
+    while keyring.strong_count() > 0 {
+        assert!(Instant::now() < patience, "the keys stay in memory");
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_nodes_are_opened_closed_and_given_other_shares() {
+    let folder = tempfile::tempdir().unwrap();
+    let nodes = lone_node::start_three(folder.path()).await;
+    let nodes: Vec<OneNode> = nodes.into_iter().map(OneNode::of).collect();
+    let edges: Vec<Edge> = nodes.iter().map(edge).collect();
+    for edge in &edges {
+        edge.wait(|status| status.sealed == Some(SealedReason::NotInitialised))
+            .await;
+    }
+
+    // Two are asked at once: one makes the keys, the other gives out no shares.
+    let (one, other) = tokio::join!(
+        initialise(&edges[0], sharing(3, 2)),
+        initialise(&edges[1], sharing(3, 2))
+    );
+    let (shares, refused) = match (one, other) {
+        (Ok(shares), Err(refused)) | (Err(refused), Ok(shares)) => (shares, refused),
+        (Ok(_), Ok(_)) => panic!("both gave out shares"),
+        (Err(one), Err(other)) => panic!("{one}; {other}"),
+    };
+    assert!(matches!(refused, ShareError::AlreadyInitialised), "{refused:?}");
+    let again = initialise(&edges[2], sharing(1, 1)).await;
+    assert!(matches!(again, Err(ShareError::AlreadyInitialised)));
+
+    // Each by itself, with whichever of them.
+    open(&edges[0], &[&shares[0], &shares[1]]).await;
+    open(&edges[1], &[&shares[2], &shares[0]]).await;
+    open(&edges[2], &[&shares[1], &shares[2]]).await;
+    edges[0].put(&root(), "app", "v").await.unwrap();
+
+    // One is closed: it has no keys and no names any more, and the others serve on.
+    let held = Arc::downgrade(&edges[0].sealer.keyring().unwrap());
+    edges[0].sealer.close().await;
+    gone(held).await;
+    let refused = edges[0].get(&root(), "app", Which::Active).await;
+    assert!(matches!(refused, Err(OperationError::Sealed { .. })));
+    assert_eq!(edges[1].get(&root(), "app", Which::Active).await.unwrap().1, "v");
+
+    // Another seal key, which counts once its shares came back. The open nodes follow, and wrap the keyring anew.
+    let new = rekey_to(sharing(5, 3), Replacing::OnceVerified);
+    let (new, nonce) = rekey(&edges[1], new, &[&shares[0], &shares[2]]).await;
+    let nonce = nonce.expect("they are to be verified");
+    let verify = |share: &Share| {
+        edges[1]
+            .sealer
+            .verify_rekey(&nonce, typed(share), HERE, deadline())
+    };
+    assert!(matches!(verify(&new[4]).await, Ok(Verified::Progress(_))));
+    assert!(matches!(verify(&shares[1]).await, Err(ShareError::WrongShare)));
+    assert!(matches!(verify(&new[0]).await, Ok(Verified::Progress(_))));
+    assert_eq!(
+        edges[1].sealer.shared_seal(),
+        Some(SharedSeal::Open(sharing(3, 2)))
+    );
+    assert!(matches!(verify(&new[1]).await, Ok(Verified::InForce)));
+    // They count at once where another node is still behind.
+    assert_eq!(progress(&enter(&edges[0], &new[3]).await.unwrap()), 1);
+    for edge in &edges[1..] {
+        edge.wait(|status| {
+            status
+                .seal_key_id
+                .as_ref()
+                .is_some_and(|id| id.contains("3-of-5"))
+        })
+        .await;
+    }
+    assert_eq!(edges[2].sealer.rotate(deadline()).await.unwrap(), 2);
+    edges[1]
+        .wait(|status| status.key_term == Some(2) && status.warning.is_none())
+        .await;
+    assert_eq!(
+        edges[0].sealer.status().borrow().key_term,
+        None,
+        "it stays closed"
+    );
+
+    // Only the new shares open the closed one, and all of them once they were restarted.
+    edges[0]
+        .wait(|status| status.sealed == Some(SealedReason::AwaitsShares(sharing(5, 3))))
+        .await;
+    assert!(matches!(
+        enter(&edges[0], &shares[0]).await,
+        Err(ShareError::WrongShare)
+    ));
+    open(&edges[0], &[&new[0], &new[1]]).await;
+    for edge in edges {
+        ended(edge).await;
+    }
+    let edges: Vec<Edge> = nodes.iter().map(edge).collect();
+    for edge in &edges {
+        open(edge, &[&new[4], &new[2], &new[3]]).await;
+        assert_eq!(edge.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_opens_a_node_but_enough_of_its_own_shares() {
+    let (node, elsewhere) = tokio::join!(OneNode::start(), OneNode::start());
+    let foreign = initialise(&edge(&elsewhere), sharing(3, 3)).await.unwrap();
+    let first = edge(&node);
+    // Not one of these makes keys.
+    for (shares, threshold) in [(3, 5), (0, 0), (3, 1), (300, 2)] {
+        assert!(matches!(
+            Sharing::new(shares, threshold),
+            Err(ShareError::Sharing(_))
+        ));
+    }
+    first
+        .wait(|status| status.sealed == Some(SealedReason::NotInitialised))
+        .await;
+    assert!(matches!(
+        enter(&first, &foreign[0]).await,
+        Err(ShareError::NotInitialised)
+    ));
+    let shares = initialise(&first, sharing(3, 3)).await.unwrap();
+
+    let mut changed = *shares[1].as_bytes();
+    changed[7] ^= 1;
+    let changed = Share::read(&changed).unwrap();
+    assert_eq!(progress(&enter(&first, &shares[0]).await.unwrap()), 1);
+    for (share, refused) in [
+        (&foreign[1], "no share of the present"),
+        (&changed, "no share of the present"),
+        (&shares[0], "entered already"),
+    ] {
+        let error = enter(&first, share).await.unwrap_err().to_string();
+        assert!(error.contains(refused), "{error}");
+    }
+    for length in [0, 32, 34] {
+        assert!(matches!(
+            Share::read(&vec![1; length]),
+            Err(ShareError::Length { bytes }) if bytes == length
+        ));
+    }
+    assert_eq!(progress(&enter(&first, &shares[1]).await.unwrap()), 2);
+
+    // Reset in between: from there on all are needed again. Restarted halfway: the same.
+    first.sealer.forget_shares(HERE);
+    assert_eq!(progress(&enter(&first, &shares[2]).await.unwrap()), 1);
+    ended(first).await;
+    let second = edge(&node);
+    open(&second, &[&shares[2], &shares[0], &shares[1]]).await;
+    // An open node looks at no share.
+    assert!(matches!(
+        enter(&second, &foreign[0]).await,
+        Ok(SharedSeal::Open(_))
+    ));
+    second.put(&root(), "app", "v").await.unwrap();
+
+    // Whoever deletes the keyring takes from nobody what opens it.
+    delete_keyring(&node).await;
+    let third = edge(&node);
+    open(&third, &[&shares[0], &shares[1], &shares[2]]).await;
+    assert_eq!(third.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shares_that_leaked_open_nothing_that_came_after_them() {
+    let node = OneNode::start().await;
+    let (edges, stranger) = ([edge(&node), edge(&node)], caller("cn:mallory", json!([])));
+    let leaked = initialise(&edges[0], sharing(3, 2)).await.unwrap();
+    for edge in &edges {
+        open(edge, &[&leaked[0], &leaked[1]]).await;
+    }
+    edges[0].put(&root(), "app", "v").await.unwrap();
+    assert!(edges[0].get(&stranger, "app", Which::Active).await.is_err());
+
+    // A proof that was begun before counts no more once the shares were replaced.
+    let to = NewRootToken::HiddenBy("a one-time password".to_owned().into());
+    let begun = edges[1].sealer.begin_proof(to.clone(), deadline()).await.unwrap();
+    let prove = |nonce: &str, share: &Share| {
+        let (nonce, share) = (nonce.to_owned(), typed(share));
+        let sealer = edges[1].sealer.clone();
+        async move { sealer.prove_with(&nonce, share, HERE, deadline()).await }
+    };
+    assert!(matches!(
+        prove("another", &leaked[0]).await,
+        Err(ShareError::Nonce { present }) if present == begun.nonce
+    ));
+    assert!(matches!(prove(&begun.nonce, &leaked[0]).await, Ok(None)));
+
+    let alone = edges[0].sealer.rotate_after_leak(deadline()).await;
+    assert!(matches!(alone, Err(SealError::NeedsNewShares)), "{alone:?}");
+    let new = rekey_to(sharing(2, 2), Replacing::AfterLeak);
+    let (new, nonce) = rekey(&edges[0], new, &[&leaked[1], &leaked[2]]).await;
+    let nonce = nonce.expect("they are to be verified");
+    for share in &new {
+        let verified = edges[0]
+            .sealer
+            .verify_rekey(&nonce, typed(share), HERE, deadline());
+        verified.await.unwrap();
+    }
+    assert_eq!(edges[0].get(&root(), "app", Which::Active).await.unwrap().1, "v");
+
+    // The other node had keys that leaked, and follows by the new shares alone.
+    edges[1]
+        .wait(|status| status.sealed == Some(SealedReason::AwaitsShares(sharing(2, 2))))
+        .await;
+    assert!(matches!(
+        enter(&edges[1], &leaked[0]).await,
+        Err(ShareError::WrongShare)
+    ));
+    open(&edges[1], &[&new[0], &new[1]]).await;
+    assert_eq!(edges[1].get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    assert!(prove(&begun.nonce, &leaked[1]).await.is_err());
+
+    edges[1].sealer.end_proof();
+    let begun = edges[1].sealer.begin_proof(to, deadline()).await.unwrap();
+    assert!(matches!(prove(&begun.nonce, &new[0]).await, Ok(None)));
+    assert!(matches!(prove(&begun.nonce, &new[1]).await, Ok(Some(_))));
+}
+
+/// Each twice as late as the one before, so that whatever takes a while is met.
+const MOMENTS: std::ops::Range<u32> = 0..16;
+
+async fn come(moment: u32) {
+    for _ in 0..1 << moment {
+        yield_now().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_closed_while_its_seal_key_is_replaced_stays_closed() {
+    let node = OneNode::start().await;
+    let edge = edge(&node);
+    let mut present = initialise(&edge, sharing(1, 1)).await.unwrap();
+    open(&edge, &[&present[0]]).await;
+    // Closed at one moment after another, of which some fall into the write.
+    for moment in MOMENTS {
+        let new = rekey_to(sharing(1, 1), Replacing::AtOnce);
+        let nonce = edge.sealer.begin_rekey(new, deadline()).await.unwrap().nonce;
+        let enter_last = || {
+            edge.sealer
+                .rekey_with(&nonce, typed(&present[0]), HERE, deadline())
+        };
+        let close = async {
+            come(moment).await;
+            edge.sealer.close().await;
+        };
+        let (replaced, ()) = tokio::join!(enter_last(), close);
+        assert!(matches!(edge.sealer.shared_seal(), Some(SharedSeal::Sealed(_))));
+        let replaced = match replaced {
+            Ok(replaced) => replaced,
+            // Nothing was written: the present share opens the node, and goes on with what was begun.
+            Err(error) => {
+                assert!(matches!(error, ShareError::Seal(SealError::Sealed(_))), "{error}");
+                open(&edge, &[&present[0]]).await;
+                enter_last().await.unwrap()
+            }
+        };
+        let Rekeyed::Dealt { shares, .. } = replaced else {
+            panic!("one share is enough");
+        };
+        present = shares.iter().map(in_clear).collect();
+        if !matches!(edge.sealer.shared_seal(), Some(SharedSeal::Open(_))) {
+            open(&edge, &[&present[0]]).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn whoever_did_not_hear_the_new_shares_gets_them_once_more() {
+    let node = OneNode::start().await;
+    let edge = edge(&node);
+    let mut present = initialise(&edge, sharing(1, 1)).await.unwrap();
+    open(&edge, &[&present[0]]).await;
+    // Given up at one moment after another: before, while and after the new key is put in force.
+    for moment in MOMENTS {
+        let new = rekey_to(sharing(1, 1), Replacing::AtOnce);
+        let nonce = edge.sealer.begin_rekey(new, deadline()).await.unwrap().nonce;
+        let enter = async || {
+            edge.sealer
+                .rekey_with(&nonce, typed(&present[0]), HERE, deadline())
+                .await
+        };
+        let is_done = tokio::select! {
+            biased;
+            rekeyed = enter() => rekeyed.is_ok(),
+            () = come(moment) => false,
+        };
+        if !is_done {
+            assert!(edge.sealer.cancel_rekey(deadline()).await.is_err());
+            if moment % 2 == 0 {
+                // People have the former share alone.
+                edge.sealer.close().await;
+                open(&edge, &[&present[0]]).await;
+            }
+        }
+        let [first, second] = [enter().await, enter().await].map(|rekeyed| match rekeyed {
+            Ok(Rekeyed::Dealt { shares, .. }) => in_clear(&shares[0]),
+            Ok(_) => panic!("one share is enough"),
+            Err(error) => panic!("after {moment}: {error}"),
+        });
+        assert_eq!(first.as_bytes(), second.as_bytes());
+        assert!(edge.sealer.rekeying().is_none(), "it is over");
+        edge.sealer.close().await;
+        open(&edge, &[&first]).await;
+        assert!(matches!(enter().await, Err(ShareError::NotBegun)));
+        present = vec![first];
+    }
+
+    // Nor is one given up whose shares came back, and may be in force.
+    let new = rekey_to(sharing(1, 1), Replacing::OnceVerified);
+    let (new, nonce) = rekey(&edge, new, &[&present[0]]).await;
+    let nonce = nonce.expect("they are to be verified");
+    let verify = || edge.sealer.verify_rekey(&nonce, typed(&new[0]), HERE, deadline());
+    let verified = tokio::select! {
+        biased;
+        // Only where this thread was kept from running for as long as that takes.
+        verified = verify() => verified,
+        () = yield_now() => {
+            let cancelled = edge.sealer.cancel_rekey(deadline()).await;
+            assert!(matches!(cancelled, Err(ShareError::Uncertain)));
+            verify().await
+        }
+    };
+    assert!(matches!(verified, Ok(Verified::InForce)));
+    edge.sealer.close().await;
+    open(&edge, &[&new[0]]).await;
+}

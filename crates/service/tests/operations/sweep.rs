@@ -1,0 +1,81 @@
+//! What can no longer be restored is destroyed, also where the node dies that does it.
+
+use super::fixture::{Edge, OneNode, deadline, full_name, root};
+use crate::lone_node;
+use conclave_cluster::{model::SecretId, node::Cluster};
+use conclave_raft::node::Role;
+use conclave_service::operations::{Change, New, Operations, Rules, sweep::patience};
+use conclave_types::plaintext::Plaintext;
+use std::time::Duration;
+
+const SECRETS: usize = 100;
+
+/// Waits until one of these leads, and answers which.
+async fn leader(nodes: &[OneNode]) -> usize {
+    let waiting = nodes.iter().enumerate().map(|(which, node)| {
+        Box::pin(async move {
+            let mut status = node.cluster.status();
+            let leads = status.wait_for(|status| status.raft.role == Role::Leader).await;
+            leads.expect("the node runs");
+            which
+        })
+    });
+    futures::future::select_all(waiting).await.0
+}
+
+fn left(cluster: &Cluster, secrets: &[SecretId]) -> usize {
+    let view = cluster.view();
+    let is_there = |secret: &&SecretId| view.secret(secret).unwrap().is_some();
+    secrets.iter().filter(is_there).count()
+}
+
+async fn removed(operations: &Operations, name: &str, recoverable_ms: u64) -> SecretId {
+    let (caller, name) = (root(), full_name(name));
+    let (value, rules) = (
+        New::Value(Plaintext::new(b"one".to_vec())),
+        Rules::activating(None),
+    );
+    let written = operations.write(&caller, &name, value, &rules, deadline()).await;
+    let change = Change::Remove { recoverable_ms };
+    operations
+        .change(&caller, &name, change, deadline())
+        .await
+        .unwrap();
+    written.ok().unwrap().secret.secret
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_leader_destroys_what_the_last_one_left() {
+    let folder = tempfile::tempdir().unwrap();
+    let clusters = lone_node::start_three(folder.path()).await;
+    let mut nodes: Vec<OneNode> = clusters.into_iter().map(OneNode::of).collect();
+    let key_file = nodes[0].key_file("seal.key");
+    let mut edges: Vec<Edge> = nodes.iter().map(|node| node.edge(&key_file)).collect();
+    for edge in &edges {
+        edge.wait(|status| status.sealed.is_none()).await;
+    }
+    let first = leader(&nodes).await;
+    let operations = edges[first].operations.clone();
+    let removing = (0..SECRETS).map(|number| {
+        let operations = &operations;
+        async move { removed(operations, &format!("gone/{number}"), 0).await }
+    });
+    let gone = futures::future::join_all(removing).await;
+    let kept = removed(&operations, "kept", 3_600_000).await;
+
+    let sweeping = tokio::spawn(async move { operations.destroy_overdue(Duration::ZERO).await });
+    let mut status = nodes[first].cluster.status();
+    while left(&nodes[first].cluster, &gone) > SECRETS / 2 {
+        status.changed().await.unwrap();
+    }
+    nodes[first].cluster.crash().await;
+    assert!(sweeping.await.unwrap().is_err(), "it did not get through");
+    drop((edges.remove(first), nodes.remove(first)));
+
+    let next = leader(&nodes).await;
+    let (cluster, operations) = (&nodes[next].cluster, &edges[next].operations);
+    assert_eq!(patience(cluster), Duration::ZERO, "who leads does not wait");
+    let destroyed = operations.destroy_overdue(patience(cluster)).await.unwrap();
+    assert!(destroyed > 0 && destroyed < SECRETS, "{destroyed}");
+    assert_eq!((left(cluster, &gone), left(cluster, &[kept])), (0, 1));
+}

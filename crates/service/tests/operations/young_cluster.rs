@@ -1,0 +1,136 @@
+//! What a cluster cannot do yet, because one of its nodes was not heard yet or runs an older build.
+
+use super::fixture::{Edge, OneNode, deadline, full_name, root};
+use crate::lone_node::Three;
+use conclave_cluster::{
+    command::Precondition,
+    model::{Place, Token},
+    node::{Cluster, ClusterParts},
+};
+use conclave_raft::transport::network::{Network, NetworkFault, Proven};
+use conclave_service::operations::{Basis, By, Caller, Judge, Judgement, OperationError, Unjudged};
+use conclave_types::plaintext::Plaintext;
+use futures::future::{BoxFuture, join_all};
+use std::{
+    io,
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+use tokio::time::Instant;
+
+/// Allows everything as long as nothing lies at a place where nothing ever does.
+struct NothingThere;
+
+impl NothingThere {
+    fn by() -> Vec<Precondition> {
+        vec![Precondition::StillThere {
+            place: Place {
+                namespace: Token([1; 16]),
+                store: Token([2; 16]),
+                name: Token([3; 16]),
+            },
+            secret: None,
+        }]
+    }
+}
+
+impl Judge for NothingThere {
+    fn judge(&self, _: By, _: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+        Box::pin(async {
+            Ok(Judgement {
+                is_allowed: true,
+                by: Self::by(),
+            })
+        })
+    }
+}
+
+async fn put(edge: &Edge, deadline: Instant) -> Result<(), OperationError> {
+    let caller = Caller {
+        basis: Basis::new(Arc::new(NothingThere), NothingThere::by()),
+        ..root()
+    };
+    let (name, value) = (full_name("app"), Plaintext::new(b"value".to_vec()));
+    let put = edge.operations.put(&caller, &name, value, deadline);
+    put.await.map(|_| ())
+}
+
+/// Keeps the last of three nodes from the others, so that none of them hears which rules it knows. Only the first one
+/// reaches it, and only until there is a cluster: founding one takes all three.
+#[derive(Default)]
+struct Partition {
+    first: OnceLock<Cluster>,
+    is_healed: AtomicBool,
+}
+
+const FIRST: usize = 0;
+const LAST: usize = 2;
+
+impl Partition {
+    async fn start(self: &Arc<Self>, three: &Three<'_>, which: usize) -> Cluster {
+        let behind_it = |parts: &mut ClusterParts| {
+            parts.raft.network = Arc::new(PartitionedNetwork {
+                whole: parts.raft.network.clone(),
+                partition: Arc::downgrade(self),
+                own: which,
+                last_address: three.address(LAST).to_string(),
+            });
+        };
+        let cluster = three.start(which, behind_it).await;
+        if which == FIRST {
+            self.first.get_or_init(|| cluster.clone());
+        }
+        cluster
+    }
+
+    fn is_crossed_by(&self, which: usize) -> bool {
+        let founds = |first: &Cluster| first.present_status().raft.members.is_empty();
+        self.is_healed.load(Ordering::Acquire) || which == FIRST && self.first.get().is_some_and(founds)
+    }
+}
+
+struct PartitionedNetwork {
+    whole: Arc<dyn Network>,
+    partition: Weak<Partition>,
+    own: usize,
+    last_address: String,
+}
+
+impl Network for PartitionedNetwork {
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>> {
+        let is_near = self.own != LAST && address != self.last_address;
+        let partition = self.partition.upgrade();
+        if is_near || partition.is_some_and(|partition| partition.is_crossed_by(self.own)) {
+            return self.whole.dial(address);
+        }
+        Box::pin(async { Err(io::Error::from(io::ErrorKind::ConnectionRefused).into()) })
+    }
+}
+
+/// By the rules that all know, a command with such conditions would be none.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_with_conditions_waits_until_every_node_knows_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let three = Three::within(folder.path());
+    let partition = Arc::new(Partition::default());
+    let nodes = join_all((FIRST..=LAST).map(|which| partition.start(&three, which))).await;
+    let first = OneNode::of(nodes[FIRST].clone());
+    let edge = first.edge(&first.key_file("seal.key"));
+    edge.wait(|status| status.sealed.is_none()).await;
+
+    let refused = put(&edge, deadline()).await;
+    assert!(
+        matches!(refused, Err(OperationError::NeedsUpgrade)),
+        "{refused:?}"
+    );
+
+    partition.is_healed.store(true, Ordering::Release);
+    // It may have to wait longer than one call does.
+    let until = deadline();
+    while let Err(error) = put(&edge, deadline()).await {
+        assert!(matches!(error, OperationError::NeedsUpgrade), "{error}");
+        assert!(Instant::now() < until, "the rules were never raised");
+    }
+}

@@ -1,0 +1,302 @@
+//! A backup is taken while the cluster serves, told from a damaged one, and becomes a cluster; and the last node of a
+//! cluster goes on with all that it had.
+
+use conclave_testkit::{PATIENCE, TestCluster, eventually, load::Load};
+use serde_json::Value;
+use std::{
+    fs,
+    process::{Output, Stdio},
+    time::Instant,
+};
+
+#[tokio::test]
+async fn a_backup_taken_under_load_is_verified_and_restored() {
+    let mut cluster = TestCluster::builder().start().await;
+    // The log's own. The nodes lose theirs below, with their disks.
+    let keys = text(done(run(&cluster, &["audit", "key"]).await));
+    let key = keys.lines().next().expect("the log's key");
+    let file = |name: &str| {
+        cluster
+            .path()
+            .join(name)
+            .to_str()
+            .expect("a path in UTF-8")
+            .to_owned()
+    };
+    let (backup, earlier, bundle) = (file("backup"), file("checkpoint"), file("bundle"));
+    let checkpoint = text(done(run(&cluster, &["audit", "checkpoint"]).await));
+    fs::write(&earlier, checkpoint).expect("a file");
+
+    let load = Load::start(&cluster, 4);
+    load.wait_for_more(200).await;
+    let began = Instant::now();
+    let place = file("place");
+    let follow = |until: &str| {
+        let follow = ["--json", "audit", "follow", "--state", &place, "--until", until];
+        follow.map(str::to_owned)
+    };
+    let taken = json(run(&cluster, &["--json", "backup", &backup]).await);
+    load.wait_for_more(10).await;
+    let mut ledger = load.stop().await;
+    assert_eq!(ledger.failed, Vec::<String>::new(), "writes went on");
+    // Somebody is told of records that will be lost.
+    fs::write(&place, "1\n").expect("a file");
+    let told = text(done(
+        run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
+    ));
+    let lost = told.lines().last().expect("many records were told").to_owned();
+    ledger.acknowledged.retain(|put| put.at < began);
+
+    // Nobody but the file is asked.
+    let verified = json(run(&cluster, &["--json", "backup", "verify", &backup, "--key", key]).await);
+    assert_eq!(
+        (&verified["digest"], &verified["signed"]),
+        (&taken["digest"], &true.into())
+    );
+    let other =
+        "conclave/00000000000000000000000000000000+00000000+AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+    refused(
+        run(&cluster, &["backup", "verify", &backup, "--key", other]).await,
+        5,
+        "none of the given keys",
+    );
+    let whole = fs::read(&backup).expect("the backup");
+    let altered = file("altered");
+    let mut bytes = whole.clone();
+    bytes[whole.len() / 2] ^= 1;
+    fs::write(&altered, bytes).expect("a file");
+    refused(
+        run(&cluster, &["backup", "verify", &altered]).await,
+        5,
+        "is damaged: its checksum",
+    );
+    fs::write(&altered, &whole[..whole.len() / 2]).expect("a file");
+    refused(
+        run(&cluster, &["backup", "verify", &altered]).await,
+        5,
+        "it was cut off after",
+    );
+
+    let config = cluster
+        .node(0)
+        .config
+        .to_str()
+        .expect("a path in UTF-8")
+        .to_owned();
+    let restore = ["--json", "restore", &backup, "--key", key, "--config", &config];
+    refused(
+        run(&cluster, &restore).await,
+        1,
+        "another process uses this data directory",
+    );
+    for node in 0..3 {
+        cluster.kill(node).await;
+    }
+    refused(run(&cluster, &restore).await, 1, "belongs to cluster");
+    for node in 0..3 {
+        fs::remove_dir_all(&cluster.node(node).data_dir).expect("the disk is wiped");
+    }
+    refused(
+        run(&cluster, &["restore", &altered, "--config", &config]).await,
+        5,
+        "it was cut off after",
+    );
+    let restored = json(run(&cluster, &restore).await);
+    assert_eq!(
+        (&restored["digest"], &restored["entry"]),
+        (&taken["digest"], &taken["entry"])
+    );
+    assert_ne!(restored["cluster_id"], taken["cluster_id"]);
+
+    // The same seal key opens it, and the audit goes on.
+    cluster.restart(0).await;
+    ledger.assert_kept(&cluster.client_of(0)).await;
+    wait_for_record(
+        &cluster,
+        &format!(
+            "restore of cluster {}",
+            taken["cluster_id"].as_str().expect("an id")
+        ),
+    )
+    .await;
+    // And of all that came after the backup, under numbers of their own.
+    let told = text(done(
+        run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
+    ));
+    let number = |event: &str| {
+        let event: Value = serde_json::from_str(event).expect("an event");
+        event["id"]
+            .as_str()
+            .and_then(|id| id.parse::<u64>().ok())
+            .expect("a number")
+    };
+    assert!(told.contains("restore of cluster"), "{told}");
+    let first = told.lines().next().expect("an event");
+    assert!(number(first) > number(&lost) + 1_000_000, "{lost}\n{first}");
+    let leaf = |event: &str| serde_json::from_str::<Value>(event).expect("an event")["data"]["leaf"].as_u64();
+    assert!(leaf(first) <= leaf(&lost), "{lost}\n{first}");
+
+    done(
+        run(
+            &cluster,
+            &["audit", "export", "-o", &bundle, "--previous", &earlier],
+        )
+        .await,
+    );
+    // Witnesses must not take it for a second history of the same log.
+    let after = text(done(run(&cluster, &["audit", "checkpoint"]).await));
+    let before = fs::read_to_string(&earlier).expect("a file");
+    assert_ne!(after.lines().next(), before.lines().next());
+    let new_keys = text(done(run(&cluster, &["audit", "key"]).await));
+    let keys = format!("{keys}\n{new_keys}");
+    let verify = ["audit", "verify", &bundle, "--key", &keys, "--previous", &earlier];
+    done(run(&cluster, &verify).await);
+    refused(
+        run(&cluster, &["audit", "verify", &bundle, "--key", key]).await,
+        5,
+        "after a restore a log has a new name",
+    );
+
+    for node in ["node-2", "node-3"] {
+        cluster.spawn(if node == "node-2" { 1 } else { 2 });
+        done(run(&cluster, &["cluster", "add", node]).await);
+        done(run(&cluster, &["cluster", "promote", node]).await);
+    }
+    cluster.wait_until_serving().await;
+    done(run(&cluster, &["cluster", "verify"]).await);
+    cluster.kill(0).await;
+    ledger.assert_kept(&cluster.client()).await;
+}
+
+#[tokio::test]
+async fn the_last_node_goes_on_and_no_other_comes_back_into_it() {
+    let mut cluster = TestCluster::builder().start().await;
+    let load = Load::start(&cluster, 4);
+    load.wait_for_more(200).await;
+    let ledger = load.stop().await;
+    // What was acknowledged is on the last one too.
+    cluster.wait_until_equal().await;
+    for node in 0..3 {
+        cluster.kill(node).await;
+    }
+    fs::remove_dir_all(&cluster.node(0).data_dir).expect("a disk is lost");
+
+    let config = cluster
+        .node(2)
+        .config
+        .to_str()
+        .expect("a path in UTF-8")
+        .to_owned();
+    let recover = ["--json", "cluster", "recover", "--config", &config];
+    refused(run(&cluster, &recover).await, 2, "add --yes");
+    let recovered = json(run(&cluster, &[&recover[..], &["--yes"]].concat()).await);
+    let set_aside = recovered["set_aside"].as_str().expect("its old data");
+    assert!(fs::exists(format!("{set_aside}/log")).expect("a folder"));
+    cluster.restart(2).await;
+    ledger.assert_kept(&cluster.client_of(2)).await;
+    wait_for_record(&cluster, "recovery of cluster").await;
+
+    // One of the old ones, with its data.
+    cluster.spawn(1);
+    eventually("the old cluster's node is refused", PATIENCE, async || {
+        let log = fs::read_to_string(&cluster.node(2).log).map_err(|error| error.to_string())?;
+        let refused = log.contains("a disk of another cluster");
+        refused.then_some(()).ok_or_else(|| "not yet".to_owned())
+    })
+    .await;
+    let added = run(&cluster, &["cluster", "add", "node-2", "--wait-s", "1"]).await;
+    assert!(!added.status.success(), "{added:?}");
+    // Empty it may come.
+    cluster.kill(1).await;
+    fs::remove_dir_all(&cluster.node(1).data_dir).expect("the disk is wiped");
+    cluster.spawn(1);
+    done(run(&cluster, &["cluster", "add", "node-2"]).await);
+    eventually("all nodes are equal", PATIENCE, async || {
+        let verified = run(&cluster, &["cluster", "verify"]).await;
+        let is_equal = verified.status.success();
+        is_equal.then_some(()).ok_or_else(|| format!("{verified:?}"))
+    })
+    .await;
+}
+
+/// No file opens them: founding a cluster needs no keys, and the node waits for its people as after every start.
+#[tokio::test]
+async fn shares_open_what_was_recovered_and_what_was_restored() {
+    let mut cluster = TestCluster::builder().nodes(1).sealed_by_shares().launch();
+    let shares = cluster.open_with_shares().await;
+    let put = async |cluster: &TestCluster, value: &str| {
+        let put = cluster.client().put("app", value.as_bytes()).await;
+        put.expect("it is open");
+    };
+    put(&cluster, "in the backup").await;
+    let path = |path: &std::path::Path| path.to_str().expect("a path in UTF-8").to_owned();
+    let backup = path(&cluster.path().join("backup"));
+    done(run(&cluster, &["backup", &backup]).await);
+    put(&cluster, "after it").await;
+    let config = path(&cluster.node(0).config);
+
+    cluster.kill(0).await;
+    done(run(&cluster, &["cluster", "recover", "--yes", "--config", &config]).await);
+    cluster.spawn(0);
+    assert_eq!(cluster.open_with_shares().await, shares);
+    wait_for_record(&cluster, "recovery of cluster").await;
+    let versions = cluster.client().info("app").await.expect("it is there").versions;
+    assert_eq!(versions.len(), 2);
+
+    cluster.kill(0).await;
+    fs::remove_dir_all(&cluster.node(0).data_dir).expect("the disk is wiped");
+    done(run(&cluster, &["restore", &backup, "--config", &config]).await);
+    cluster.spawn(0);
+    assert_eq!(cluster.open_with_shares().await, shares);
+    let value = cluster
+        .client()
+        .get("app", None)
+        .await
+        .expect("it is there")
+        .value;
+    assert_eq!(*value, b"in the backup");
+}
+
+/// How a cluster was founded is recorded once the node has keys.
+async fn wait_for_record(cluster: &TestCluster, detail: &str) {
+    eventually("the founding is recorded", PATIENCE, async || {
+        let listed = text(done(
+            run(cluster, &["audit", "list", "--action", "operate", "--limit", "0"]).await,
+        ));
+        let recorded = listed.contains(detail);
+        recorded.then_some(()).ok_or(listed)
+    })
+    .await;
+}
+
+/// Runs the command without holding up the test's own tasks.
+async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
+    let mut command = tokio::process::Command::from(cluster.command());
+    command.args(arguments).stdin(Stdio::null());
+    tokio::time::timeout(2 * PATIENCE, command.output())
+        .await
+        .expect("the command ends")
+        .expect("the command starts")
+}
+
+#[track_caller]
+fn done(output: Output) -> Output {
+    assert!(output.status.success(), "{output:?}");
+    output
+}
+
+#[track_caller]
+fn refused(output: Output, code: i32, reason: &str) {
+    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{said}");
+    assert!(said.contains(reason), "{said}");
+}
+
+fn text(output: Output) -> String {
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[track_caller]
+fn json(output: Output) -> Value {
+    serde_json::from_slice(&done(output).stdout).expect("one JSON value")
+}

@@ -1,0 +1,83 @@
+//! An HTTPS server on loopback, with a certificate that the cluster's clients trust.
+
+use conclave_testkit::TestCluster;
+use http_body_util::{BodyExt, Full};
+use hyper::{Request, Response, body::Bytes, body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use std::{
+    io,
+    net::{Ipv4Addr, TcpListener as BlockingListener},
+    sync::Arc,
+};
+use tokio::{net::TcpListener, task::JoinSet};
+use tokio_rustls::TlsAcceptor;
+
+/// A port that is the server's already before there is a cluster.
+pub struct Port(BlockingListener);
+
+impl Port {
+    pub fn take() -> Self {
+        let listener = BlockingListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+        listener.set_nonblocking(true).expect("a socket");
+        Self(listener)
+    }
+
+    pub fn number(&self) -> u16 {
+        self.0.local_addr().expect("a bound listener").port()
+    }
+
+    /// Answers requests until dropped. `None` hangs up.
+    pub fn serve<Answering>(
+        self,
+        cluster: &TestCluster,
+        answer: impl Fn(Request<Bytes>) -> Answering + Clone + Send + 'static,
+    ) -> JoinSet<()>
+    where
+        Answering: Future<Output = Option<Response<Full<Bytes>>>> + Send + 'static,
+    {
+        let acceptor = acceptor(cluster);
+        let listener = TcpListener::from_std(self.0).expect("within a runtime");
+        let mut serving = JoinSet::new();
+        serving.spawn(async move {
+            let mut connections = JoinSet::new();
+            loop {
+                let (stream, _) = listener.accept().await.expect("a connection");
+                let (acceptor, answer) = (acceptor.clone(), answer.clone());
+                connections.spawn(async move {
+                    let Ok(stream) = acceptor.accept(stream).await else {
+                        return;
+                    };
+                    let service = service_fn(move |request: Request<Incoming>| {
+                        let answer = answer.clone();
+                        async move {
+                            let (head, body) = request.into_parts();
+                            let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
+                            let answered = answer(Request::from_parts(head, body)).await;
+                            answered.ok_or_else(|| io::Error::other("it hangs up"))
+                        }
+                    });
+                    let _ = http1::Builder::new()
+                        .serve_connection(TokioIo::new(stream), service)
+                        .await;
+                });
+            }
+        });
+        serving
+    }
+}
+
+/// With the certificate of the first node, which is for this machine.
+fn acceptor(cluster: &TestCluster) -> TlsAcceptor {
+    let own = cluster.node(0).config.parent().expect("the node's folder");
+    let certificate = CertificateDer::from_pem_file(own.join("api.pem")).expect("a certificate");
+    let key = PrivateKeyDer::from_pem_file(own.join("api.key")).expect("its key");
+    let config =
+        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("ring has the default versions")
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate], key)
+            .expect("the certificate and its key");
+    TlsAcceptor::from(Arc::new(config))
+}

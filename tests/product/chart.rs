@@ -1,0 +1,139 @@
+//! The Helm chart: Kubernetes takes what it renders, nodes take the configuration in it, and the leader is labelled.
+
+use conclave_testkit::{
+    PATIENCE, PROGRAM, TestCluster,
+    go::GoModule,
+    programs::succeeded,
+    stand_in::{Question, Reply, StandIn},
+};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+use tokio::{sync::mpsc, time::timeout};
+
+fn deployment(path: &str) -> PathBuf {
+    conclave_testkit::repository().join("deployment").join(path)
+}
+
+#[tokio::test]
+async fn kubernetes_takes_what_it_renders_and_nodes_their_configuration() {
+    let Some(module) = GoModule::find("helm-chart", "rendering the Helm chart") else {
+        return;
+    };
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut environment = Command::new("true");
+    environment.env("CONFIGURATIONS", folder.path());
+    let tried = module.go(&environment, &["test", "-count=1", "./..."]).await;
+    succeeded("the chart", &tried);
+
+    // As docs/deployment.md has people make them.
+    let program = Path::new(*PROGRAM).parent().expect("a folder");
+    let path = env::join_paths(
+        [program.to_owned()]
+            .into_iter()
+            .chain(env::split_paths(&env::var_os("PATH").expect("a path"))),
+    );
+    let mut make_keys = Command::new(deployment("make-keys"));
+    make_keys
+        .arg(folder.path().join("keys"))
+        .env("PATH", path.expect("a path"))
+        .env("NODES", "conclave-0 conclave-1 conclave-2")
+        .env("HOSTS", "conclave.secrets.svc");
+    succeeded("make-keys", &make_keys.output().expect("it runs"));
+    // A second run renews the nodes' certificates, issues no further operator certificate, and names only paths that exist.
+    let certificates = || {
+        ["conclave-0/node.pem", "client/client.pem"]
+            .map(|file| fs::read(folder.path().join("keys").join(file)).expect("a certificate"))
+    };
+    let [node, operator] = certificates();
+    let renewed = make_keys.output().expect("it runs");
+    succeeded("make-keys", &renewed);
+    let [renewed_node, renewed_operator] = certificates();
+    assert!(node != renewed_node && operator == renewed_operator);
+    for line in String::from_utf8_lossy(&renewed.stdout).lines() {
+        assert!(
+            line.split_once(": ")
+                .is_some_and(|(path, _)| Path::new(path).exists()),
+            "{line}"
+        );
+    }
+    let keys = folder.path().join("keys/conclave-1");
+    for kind in ["beside-certificates", "secret", "shares", "cert-manager"] {
+        let etc = folder.path().join(kind);
+        if kind != "cert-manager" {
+            copy(&keys, &etc.join("keys"));
+        }
+        copy(&keys, &etc.join("seal"));
+        let checked = Command::new(*PROGRAM)
+            .args(["config", "check", "--config"])
+            .arg(etc.join("node.toml"))
+            .env("CONCLAVE_NODE_NAME", "conclave-1")
+            .env("CONCLAVE_DATA_DIR", folder.path().join("data"))
+            .output();
+        succeeded(kind, &checked.expect("it runs"));
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir(to).expect("a folder");
+    for file in fs::read_dir(from).expect("it is there") {
+        let file = file.expect("a file");
+        fs::copy(file.path(), to.join(file.file_name())).expect("it is copied");
+    }
+}
+
+#[tokio::test]
+async fn the_pod_of_the_leader_has_its_label() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let (told, mut labels) = mpsc::unbounded_channel();
+    let kubernetes = StandIn::start_with_tls(move |question: Question| {
+        let told = told.clone();
+        async move {
+            assert_eq!(question.authorization, "Bearer a-token");
+            assert_eq!(
+                (question.method.as_str(), question.path.as_str()),
+                ("PATCH", "/api/v1/namespaces/secrets/pods/n/status")
+            );
+            told.send(question.body).expect("the test goes on");
+            Reply::of("{}")
+        }
+    });
+    let kubernetes = kubernetes.await;
+    let account = tempfile::tempdir().expect("a folder");
+    for (file, text) in [
+        ("ca.crt", &*kubernetes.authority),
+        ("token", "a-token\n"),
+        ("namespace", "secrets"),
+    ] {
+        fs::write(account.path().join(file), text).expect("a file");
+    }
+    let leader = cluster.leader().await;
+    for (node, role) in [(leader, "leader"), ((leader + 1) % 3, "follower")] {
+        let mut command = cluster.command_as(None);
+        command
+            .args([
+                "kubernetes",
+                "label-leader",
+                "--pod",
+                "n",
+                "--kubernetes",
+                &kubernetes.url,
+                "--account-dir",
+            ])
+            .arg(account.path())
+            .env("CONCLAVE_ADDRESSES", cluster.api(node))
+            .stderr(Stdio::null());
+        let mut labelling = command.spawn().expect("it runs");
+        let label = timeout(PATIENCE, labels.recv()).await.expect("it is labelled");
+        let wanted = format!(r#"{{"metadata":{{"labels":{{"conclave/role":"{role}"}}}}}}"#);
+        assert_eq!(label, Some(wanted));
+        // Kubernetes ends it so, and would wait half a minute for one that does not listen.
+        let process = Pid::from_raw(labelling.id() as i32).expect("it has a number");
+        kill_process(process, Signal::TERM).expect("it is told");
+        let ended = tokio::task::spawn_blocking(move || labelling.wait()).await;
+        assert!(ended.expect("the task ends").expect("it ends").success());
+    }
+}

@@ -1,0 +1,229 @@
+//! Requests that are wrong: each hears what is, and nothing is half done.
+
+use super::caller::{Crud, refused};
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, send},
+};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+const URI: &str = "openbao+kv2://secret/there";
+
+#[tokio::test]
+async fn wrong_requests_name_what_is_wrong_and_change_nothing() {
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .setting("limits.value_bytes", "65536")
+        .setting("limits.body_bytes", "131072")
+        .start()
+        .await;
+    let crud = Crud::nobody(&cluster);
+    crud.write(URI, json!({ "a": 1 })).await.expect(200);
+
+    bodies(&crud).await;
+    fields(&crud).await;
+    queries(&crud).await;
+    uris(&crud).await;
+    versions(&crud).await;
+    bulk(&crud).await;
+    addresses(&crud).await;
+
+    let listed = crud.get("/metadata", &[]).await.expect(200).json();
+    assert_eq!(listed["uris"], json!([URI]));
+    let there = crud.read(URI).await.expect(200).json();
+    assert_eq!(there, json!({ "value": { "a": 1 }, "version": 1 }));
+}
+
+/// That the request was wrong, and that its answer names this.
+#[track_caller]
+fn names(answer: &Answer, what: &str) {
+    refused(answer, 400, "INVALID_REQUEST");
+    let said = answer.text();
+    assert!(said.contains(what) && !said.contains("hidden"), "{what}: {said}");
+}
+
+async fn bodies(crud: &Crud) {
+    for (body, what) in [
+        (&b""[..], "it is empty"),
+        (b"{", "malformed JSON"),
+        (b"[]", "not an object"),
+        (b"uri=hidden", "malformed JSON"),
+        (b"{\"uri\":\"hidden\"} {}", "malformed JSON"),
+        (b"{\"uri\":\"hidden\",\"uri\":\"b\"}", "same key twice"),
+        (b"{\"uri\":\"hidden\xff\"}", "not UTF-8"),
+    ] {
+        for path in ["", "/rotate", "/undelete", "/bulk", "/copy", "/metadata/owner"] {
+            let request = crud.request(Method::POST, path, &[]).body(body.to_vec());
+            names(&send(request).await, what);
+        }
+    }
+    let large = json!({ "a": "x".repeat(70_000) });
+    refused(&crud.write(URI, large).await, 413, "SECRET_TOO_LARGE");
+    let large = json!({ "a": "x".repeat(200_000) });
+    let answer = crud.write(URI, large).await;
+    assert_eq!(answer.status, 413, "{}", answer.text());
+}
+
+async fn fields(crud: &Crud) {
+    let missing = json!({});
+    for (path, body, what) in [
+        ("", missing.clone(), "uri"),
+        ("", json!({ "uri": 1, "value": "hidden" }), "uri"),
+        ("", json!({ "uri": URI }), "value"),
+        ("", json!({ "uri": URI, "value": null }), "value"),
+        ("", json!({ "uri": URI, "value": ["hidden"] }), "value"),
+        (
+            "",
+            json!({ "uri": format!("{URI}?version=1"), "value": "hidden" }),
+            "uri",
+        ),
+        ("/metadata/owner", json!({ "uri": URI }), "owner"),
+        ("/metadata/owner", json!({ "uri": URI, "owner": " " }), "owner"),
+        (
+            "/metadata/owner",
+            json!({ "uri": URI, "owner": ["hidden"] }),
+            "owner",
+        ),
+        (
+            "/metadata/owner",
+            json!({ "uri": format!("{URI}#a"), "owner": "x" }),
+            "uri",
+        ),
+        ("/copy", json!({ "source": URI }), "destination"),
+        ("/copy", json!({ "destination": URI }), "source"),
+        (
+            "/move",
+            json!({ "source": format!("{URI}#a"), "destination": URI }),
+            "source",
+        ),
+    ] {
+        names(&crud.post(path, body).await, what);
+    }
+}
+
+async fn queries(crud: &Crud) {
+    for (path, query, what) in [
+        ("/value", &[][..], "uri"),
+        ("/value", &[("uri", URI), ("uri", URI)], "uri"),
+        ("/value", &[("uri", URI), ("version", "0")], "version"),
+        ("/value", &[("uri", URI), ("version", "-1")], "version"),
+        ("/value", &[("uri", URI), ("version", "latest")], "version"),
+        ("/value", &[("uri", URI), ("version", "4294967296")], "version"),
+        ("/search", &[], "q"),
+        ("/search", &[("q", "")], "q"),
+        ("/search", &[("q", "a"), ("limit", "0")], "limit"),
+        ("/search", &[("q", "a"), ("limit", "101")], "limit"),
+        ("/metadata", &[("prefix", "openbao://secret/a#b")], "prefix"),
+        ("/versions", &[("uri", "openbao://secret/there#a")], "uri"),
+    ] {
+        names(&crud.get(path, query).await, what);
+    }
+    names(
+        &crud.delete(&[("uri", URI), ("destroy", "perhaps")]).await,
+        "destroy",
+    );
+    let field = format!("{URI}#a");
+    names(
+        &crud.delete(&[("uri", &field), ("destroy", "true")]).await,
+        "destroy",
+    );
+    // Nobody climbs out of a prefix.
+    for climbing in ["../", "a/../..", "%2e%2e/", "a%2fb", "openbao://secret/../a"] {
+        let answer = crud.get("/metadata", &[("prefix", climbing)]).await;
+        refused(&answer, 400, "ILLEGAL_SEGMENT");
+    }
+}
+
+async fn uris(crud: &Crud) {
+    for (uri, status, code) in [
+        ("there", 400, "ILLEGAL_SEGMENT"),
+        ("openbao+kv2://secret/a/../there", 400, "ILLEGAL_SEGMENT"),
+        ("openbao+kv2://secret/a%2Fb", 400, "ILLEGAL_SEGMENT"),
+        ("openbao+kv2://secret//there", 400, "ILLEGAL_SEGMENT"),
+        ("openbao+kv2://secret/there#a#b", 400, "ILLEGAL_SEGMENT"),
+        ("openbao+kv2://secret", 400, "ILLEGAL_SEGMENT"),
+        ("openbao+kv2://secret/*", 400, "INVALID_WILDCARD"),
+        ("vault://secret/there", 400, "UNSUPPORTED_ENGINE"),
+        ("openbao+kv1://secret/there", 400, "UNSUPPORTED_ENGINE"),
+        ("openbao+kv2://secret/there?a=1", 400, "AMBIGUOUS_QUERY"),
+        (
+            "openbao+kv2://secret/there?mount=other",
+            400,
+            "DOUBLE_MOUNT_SOURCE",
+        ),
+        ("openbao+kv2://other/there", 400, "TENANT_MOUNT_MISMATCH"),
+        ("db+cred://secret/there", 501, "NOT_IMPLEMENTED"),
+    ] {
+        refused(&crud.write(uri, json!({ "a": 2 })).await, status, code);
+        refused(&crud.read(uri).await, status, code);
+        refused(&crud.delete(&[("uri", uri)]).await, status, code);
+        let body = json!({ "source": URI, "destination": uri });
+        refused(&crud.post("/move", body).await, status, code);
+    }
+    refused(&crud.read(&format!("{URI}#none")).await, 404, "SECRET_NOT_FOUND");
+    let none = format!("{URI}#none");
+    refused(&crud.delete(&[("uri", &none)]).await, 404, "SECRET_NOT_FOUND");
+    refused(
+        &crud.delete(&[("uri", "openbao://secret/none")]).await,
+        404,
+        "SECRET_NOT_FOUND",
+    );
+}
+
+async fn versions(crud: &Crud) {
+    for path in ["/undelete", "/destroy-versions"] {
+        let named = async |uri: &str, versions: Value| {
+            crud.post(path, json!({ "uri": uri, "versions": versions })).await
+        };
+        for wrong in [
+            json!([]),
+            json!(null),
+            json!([0]),
+            json!([-1]),
+            json!(["1"]),
+            json!(1),
+            json!([4_294_967_296_u64]),
+        ] {
+            names(&named(URI, wrong).await, "versions");
+        }
+        names(&named(&format!("{URI}#a"), json!([1])).await, "uri");
+        refused(&named(URI, json!([7])).await, 404, "SECRET_VERSION_NOT_FOUND");
+        // One that is there beside one that is not: neither is touched.
+        refused(&named(URI, json!([1, 7])).await, 404, "SECRET_VERSION_NOT_FOUND");
+        refused(
+            &named("openbao://secret/none", json!([1])).await,
+            404,
+            "SECRET_NOT_FOUND",
+        );
+    }
+    let pinned = [("uri", URI), ("version", "7")];
+    refused(
+        &crud.get("/value", &pinned).await,
+        404,
+        "SECRET_VERSION_NOT_FOUND",
+    );
+}
+
+async fn bulk(crud: &Crud) {
+    let set = json!({ "op": "set", "uri": "openbao://secret/bulk", "value": 1 });
+    for wrong in [
+        json!(null),
+        json!([]),
+        json!({}),
+        json!([1]),
+        json!(vec![set; 101]),
+    ] {
+        names(
+            &crud.post("/bulk", json!({ "operations": wrong })).await,
+            "operations",
+        );
+    }
+}
+
+async fn addresses(crud: &Crud) {
+    refused(&crud.get("/nowhere", &[]).await, 404, "NOT_FOUND");
+    let answer = send(crud.request(Method::PUT, "/value", &[])).await;
+    refused(&answer, 405, "METHOD_NOT_ALLOWED");
+    assert_eq!(answer.header("allow"), "GET");
+}

@@ -1,0 +1,180 @@
+//! The CRUD API call by call, as a bare HTTP client sees it, and whoever makes out its callers' tokens.
+
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, Setec, send},
+    signer::Signer,
+    stand_in::{Question, Reply, StandIn},
+};
+use reqwest::{Method, RequestBuilder, header::AUTHORIZATION};
+use serde_json::{Value, json};
+use std::{
+    io::Write,
+    path::Path,
+    sync::{Arc, Mutex},
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+/// Who presents a token, or none, and calls one node after the other.
+#[derive(Clone)]
+pub struct Crud {
+    http: Setec,
+    token: Option<String>,
+}
+
+/// An issuer of OpenID Connect. It ends when it is dropped.
+pub struct Provider {
+    stand_in: StandIn,
+    pub signer: Arc<Signer>,
+    authority: tempfile::NamedTempFile,
+}
+
+impl Crud {
+    /// Who presents no token, and has no certificate.
+    pub fn nobody(cluster: &TestCluster) -> Self {
+        Self {
+            http: Setec::new(cluster, None),
+            token: None,
+        }
+    }
+
+    /// Who presents this token.
+    pub fn with(&self, token: &str) -> Self {
+        Self {
+            token: Some(token.to_owned()),
+            ..self.clone()
+        }
+    }
+
+    /// The same caller, who calls this node only.
+    pub fn at(&self, node: usize) -> Self {
+        Self {
+            http: self.http.at(node),
+            ..self.clone()
+        }
+    }
+
+    /// A request below `/api/secrets`, with these pairs as its query.
+    pub fn request(&self, method: Method, path: &str, query: &[(&str, &str)]) -> RequestBuilder {
+        let mut query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(query)
+            .finish();
+        if !query.is_empty() {
+            query.insert(0, '?');
+        }
+        let request = self.http.bare(method, &format!("/api/secrets{path}{query}"));
+        match &self.token {
+            Some(token) => request.header(AUTHORIZATION, format!("Bearer {token}")),
+            None => request,
+        }
+    }
+
+    pub async fn get(&self, path: &str, query: &[(&str, &str)]) -> Answer {
+        send(self.request(Method::GET, path, query)).await
+    }
+
+    pub async fn delete(&self, query: &[(&str, &str)]) -> Answer {
+        send(self.request(Method::DELETE, "", query)).await
+    }
+
+    pub async fn post(&self, path: &str, body: Value) -> Answer {
+        send(self.request(Method::POST, path, &[]).body(body.to_string())).await
+    }
+
+    /// Writes a value to a URI.
+    pub async fn write(&self, uri: &str, value: Value) -> Answer {
+        self.post("", json!({ "uri": uri, "value": value })).await
+    }
+
+    /// Reads the value at a URI.
+    pub async fn read(&self, uri: &str) -> Answer {
+        self.get("/value", &[("uri", uri)]).await
+    }
+}
+
+/// Checks that a request was refused with this status and code, in this API's shape.
+#[track_caller]
+pub fn refused(answer: &Answer, status: u16, code: &str) {
+    assert_eq!(answer.status, status, "{}", answer.text());
+    assert_eq!(answer.header("content-type"), "application/json");
+    let error = &answer.json()["error"];
+    assert_eq!(error["code"], code, "{error}");
+    assert!(error["message"].as_str().is_some_and(|words| !words.is_empty()));
+    assert_eq!(
+        matches!(status, 429 | 503),
+        !answer.header("retry-after").is_empty(),
+        "{error}"
+    );
+}
+
+/// The records of writes that were done, among those that are listed with these options.
+pub fn writes(cluster: &TestCluster, options: &[&str]) -> Vec<Value> {
+    let listed = cluster.succeed(&[&["--json", "audit", "list"], options].concat());
+    let records = listed
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"));
+    let is_write = |record: &Value| record["action"] == "put" && record["outcome"] == "done";
+    records.filter(is_write).collect()
+}
+
+impl Provider {
+    pub async fn start() -> Self {
+        let signer = Arc::new(Signer::new("one"));
+        let (keys, url) = (
+            json!({"keys": [signer.jwk()]}).to_string(),
+            Arc::new(Mutex::new(String::new())),
+        );
+        let own = url.clone();
+        let stand_in = StandIn::start_with_tls(move |question: Question| {
+            let reply = match question.path.as_str() {
+                "/.well-known/openid-configuration" => {
+                    let url = own.lock().expect("a lock");
+                    Reply::of(json!({ "issuer": *url, "jwks_uri": format!("{url}/keys") }))
+                }
+                "/keys" => Reply::of(&keys),
+                _ => Reply::with(404, "hidden"),
+            };
+            async move { reply }
+        })
+        .await;
+        url.lock().expect("a lock").clone_from(&stand_in.url);
+        let mut authority = tempfile::NamedTempFile::new().expect("a temporary file");
+        authority
+            .write_all(stand_in.authority.as_bytes())
+            .expect("it is written");
+        Self {
+            stand_in,
+            signer,
+            authority,
+        }
+    }
+
+    /// Its address, which is its name as well.
+    pub fn url(&self) -> &str {
+        &self.stand_in.url
+    }
+
+    /// The authority of its certificate.
+    pub fn authority(&self) -> &Path {
+        self.authority.path()
+    }
+
+    /// What it says of somebody.
+    pub fn claims(&self, subject: &str, scope: &str) -> Value {
+        let now_s = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .expect("a time after 1970")
+            .as_secs();
+        json!({
+            "iss": self.url(), "sub": subject, "aud": "crud.secrets", "client_id": "app", "jti": "token-1",
+            "scope": scope, "iat": now_s, "exp": now_s + 300,
+        })
+    }
+
+    /// A token for somebody who may ask for everything.
+    pub fn token(&self, subject: &str) -> String {
+        let all = "secrets.read secrets.write secrets.rotate secrets.delete secrets.destroy secrets.read_metadata \
+                   secrets.set_owner";
+        self.signer.sign(&self.claims(subject, all))
+    }
+}

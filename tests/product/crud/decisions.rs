@@ -1,0 +1,362 @@
+//! A policy decision point that is asked before anything is done: whatever it answers, only a plain permission counts, and the
+//! audit names the decision.
+
+use super::caller::{Crud, Provider, refused, writes};
+use conclave_testkit::{
+    TestCluster,
+    setec::Setec,
+    stand_in::{Question, Reply, StandIn},
+};
+use serde_json::{Value, json};
+use std::{
+    future::pending,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+const URI: &str = "openbao+kv2://secret/app/api";
+
+/// What it answers next.
+#[derive(Clone)]
+enum Answers {
+    /// Each question with this context.
+    With(bool, Value),
+    /// With this text and status.
+    Text(u16, String),
+    Nothing,
+    /// It decides by what is to be done, one by one and all at once.
+    Only(&'static str),
+}
+
+/// A policy decision point. It ends when it is dropped.
+struct Point {
+    stand_in: StandIn,
+    answers: Arc<Mutex<Answers>>,
+    asked: Arc<Mutex<Vec<Question>>>,
+}
+
+impl Point {
+    async fn start() -> Self {
+        let answers = Arc::new(Mutex::new(Answers::With(true, json!({}))));
+        let asked: Arc<Mutex<Vec<Question>>> = Arc::default();
+        let (next, noted) = (answers.clone(), asked.clone());
+        let stand_in = StandIn::start(move |question: Question| {
+            let answers = next.lock().expect("a lock").clone();
+            let reply = reply(&answers, &question);
+            noted.lock().expect("a lock").push(question);
+            async move {
+                match reply {
+                    Some(reply) => reply,
+                    None => pending().await,
+                }
+            }
+        })
+        .await;
+        Self {
+            stand_in,
+            answers,
+            asked,
+        }
+    }
+
+    fn answer(&self, answers: Answers) {
+        *self.answers.lock().expect("a lock") = answers;
+    }
+
+    /// What it was asked since this was asked last.
+    fn asked(&self) -> Vec<Question> {
+        std::mem::take(&mut *self.asked.lock().expect("a lock"))
+    }
+}
+
+fn reply(answers: &Answers, question: &Question) -> Option<Reply> {
+    let asked: Value = serde_json::from_str(&question.body).expect("JSON");
+    let decided = |decision: bool, context: &Value| json!({ "decision": decision, "context": context });
+    Some(match answers {
+        Answers::Nothing => return None,
+        Answers::Text(status, text) => Reply::with(*status, text),
+        Answers::With(decision, context) => Reply::of(decided(*decision, context)),
+        Answers::Only(purpose) => {
+            let decide = |asked: &Value| decided(asked["action"]["name"] == *purpose, &json!({"id": 7}));
+            match asked["evaluations"].as_array() {
+                Some(each) => Reply::of(json!({"evaluations": each.iter().map(decide).collect::<Vec<_>>()})),
+                None => Reply::of(decide(&asked)),
+            }
+        }
+    })
+}
+
+#[tokio::test]
+async fn nothing_is_done_that_was_not_decided() {
+    let (provider, point) = (Provider::start().await, Point::start().await);
+    let token_file = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(token_file.path(), "for-the-point\n").expect("it is written");
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .production()
+        .setting("crud.issuer", provider.url())
+        .setting("crud.provider_authority", &provider.authority().to_string_lossy())
+        .setting("crud.decision_point", &format!("{}/pdp", point.stand_in.url))
+        .setting(
+            "crud.decision_point_token_file",
+            &token_file.path().to_string_lossy(),
+        )
+        .setting("crud.decision_timeout_ms", "1000")
+        .setting("crud.read_purpose", "execute")
+        // Each refusal has a record of its own.
+        .setting("limits.refusal_records_per_10_s", "1000")
+        .setting("crud.advisory_obligations", r#"["notify"]"#)
+        .start()
+        .await;
+    let token = provider.token("ann");
+    let ann = Crud::nobody(&cluster).with(&token);
+
+    // No grant names her: the decision is enough.
+    let context = json!({"decision_id": "d-1", "obligations": ["notify", {"id": "ttl", "value": 300}]});
+    point.answer(Answers::With(true, context));
+    ann.write(URI, json!({"password": "s3cret"})).await.expect(200);
+    let question = only(point.asked());
+    assert_eq!(question.path, "/pdp/access/v1/evaluation");
+    assert_eq!(question.authorization, "Bearer for-the-point");
+    assert!(
+        !question.body.contains("s3cret") && !question.body.contains(&token),
+        "{}",
+        question.body
+    );
+    let asked: Value = serde_json::from_str(&question.body).expect("JSON");
+    assert_eq!(asked["subject"], json!({"type": "user", "id": "ann"}));
+    assert_eq!(asked["action"], json!({"name": "write"}));
+    assert_eq!(asked["resource"], json!({"type": "secret", "id": URI}));
+    let context = &asked["context"];
+    assert_eq!(
+        (
+            &context["issuer"],
+            &context["client_id"],
+            &context["aud"],
+            &context["token_jti"]
+        ),
+        (
+            &json!(provider.url()),
+            &json!("app"),
+            &json!("crud.secrets"),
+            &json!("token-1")
+        )
+    );
+    assert!(context["request_id"].is_string(), "{context}");
+    // Whose it is, is known by now.
+    ann.read(&format!("{URI}#password")).await.expect(200);
+    let asked: Value = serde_json::from_str(&only(point.asked()).body).expect("JSON");
+    assert_eq!(asked["action"]["name"], "execute");
+    assert_eq!(asked["resource"]["id"], URI, "fields have no rules of their own");
+    let properties = &asked["resource"]["properties"];
+    assert_eq!(
+        (&properties["owner"], &properties["created_by"]),
+        (&json!("ann"), &json!("ann"))
+    );
+    assert!(properties["created_at"].is_string(), "{properties}");
+
+    for (answers, status, code, effect) in [
+        (
+            Answers::With(false, json!({"id": "d-2"})),
+            403,
+            "SECRET_AUTHZ_FAILED",
+            "deny",
+        ),
+        (
+            Answers::With(true, json!({"id": "d-3", "obligations": ["redact"]})),
+            403,
+            "SECRET_AUTHZ_FAILED",
+            "deny",
+        ),
+        (Answers::Nothing, 503, "PDP_UNAVAILABLE", "indeterminate"),
+        (
+            text(200, r#"{"decision": "true"}"#),
+            503,
+            "PDP_UNAVAILABLE",
+            "indeterminate",
+        ),
+        (
+            text(200, r#"{"decision": 1}"#),
+            503,
+            "PDP_UNAVAILABLE",
+            "indeterminate",
+        ),
+        (text(200, "{}"), 503, "PDP_UNAVAILABLE", "indeterminate"),
+        (
+            text(200, "<html>hidden</html>"),
+            503,
+            "PDP_UNAVAILABLE",
+            "indeterminate",
+        ),
+        (
+            text(500, r#"{"decision": true}"#),
+            503,
+            "PDP_UNAVAILABLE",
+            "indeterminate",
+        ),
+        (
+            text(201, r#"{"decision": true}"#),
+            503,
+            "PDP_UNAVAILABLE",
+            "indeterminate",
+        ),
+        (
+            text(
+                200,
+                &format!(r#"{{"decision": true, "more": "{}"}}"#, "a".repeat(2 << 20)),
+            ),
+            503,
+            "PDP_UNAVAILABLE",
+            "indeterminate",
+        ),
+    ] {
+        point.answer(answers);
+        let begun = Instant::now();
+        let answer = ann.write(URI, json!({"password": "other"})).await;
+        refused(&answer, status, code);
+        assert!(!answer.text().contains("hidden") && begun.elapsed() < Duration::from_secs(10));
+        let asked: Value = serde_json::from_str(&point.asked()[0].body).expect("JSON");
+        let record = record_of(&cluster, &asked["context"]["request_id"]);
+        assert_eq!(
+            (&record["effect"], &record["subject"]),
+            (&json!(effect), &json!("ann"))
+        );
+        assert_eq!(
+            (&record["purpose"], &record["resource_ref"]),
+            (&json!("write"), &json!(URI))
+        );
+        assert!(record["decision_id"].is_string(), "{record}");
+    }
+    point.answer(Answers::With(true, json!({})));
+    let versions = ann.get("/versions", &[("uri", URI)]).await.expect(200).json();
+    assert_eq!(versions["current_version"], 1, "{versions}");
+    let permitted = cluster.succeed(&[
+        "--json",
+        "audit",
+        "list",
+        "--purpose",
+        "write",
+        "--effect",
+        "permit",
+    ]);
+    assert!(
+        permitted.contains(r#""decision_id":"d-1""#) && permitted.contains("notify"),
+        "{permitted}"
+    );
+    let denied = cluster.succeed(&["--json", "audit", "list", "--subject", "ann", "--effect", "deny"]);
+    assert!(
+        denied.contains(r#""decision_id":"d-2""#) && denied.contains("redact"),
+        "{denied}"
+    );
+
+    // One that hangs keeps nobody waiting who does not need it.
+    point.answer(Answers::Nothing);
+    let storm: Vec<_> = (0..100)
+        .map(|_| {
+            let ann = ann.clone();
+            tokio::spawn(async move { ann.read(URI).await.status })
+        })
+        .collect();
+    let setec = Setec::administrator(&cluster);
+    for _ in 0..3 {
+        let begun = Instant::now();
+        setec.json("get", json!({"Name": "app/api"})).await.expect(200);
+        assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    }
+    for status in storm {
+        assert_eq!(status.await.expect("an answer"), 503);
+    }
+}
+
+#[tokio::test]
+async fn several_operations_are_decided_at_once_and_recorded_each() {
+    let (provider, point) = (Provider::start().await, Point::start().await);
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .setting("crud.require_auth", "true")
+        .setting("crud.issuer", provider.url())
+        .setting("crud.provider_authority", &provider.authority().to_string_lossy())
+        .setting("crud.decision_point", &point.stand_in.url)
+        .start()
+        .await;
+    let ann = Crud::nobody(&cluster).with(&provider.token("ann"));
+    point.answer(Answers::Only("write"));
+    // What is decided about has to lie there already: else each operation is asked for anew.
+    ann.write(URI, json!({"a": 0})).await.expect(200);
+    point.asked();
+    let operations = json!({"operations": [
+        {"op": "set", "uri": URI, "value": {"a": 1}},
+        {"op": "rotate", "uri": URI, "value": {"a": 2}},
+        {"op": "set", "uri": "nowhere", "value": 1},
+        {"op": "set", "uri": URI, "value": {"a": 3}},
+    ]});
+    let done = ann.post("/bulk", operations.clone()).await.expect(200).json();
+    let statuses: Vec<_> = done["results"]
+        .as_array()
+        .expect("results")
+        .iter()
+        .map(|result| result["status"].as_u64().expect("a status"))
+        .collect();
+    assert_eq!(statuses, [200, 403, 400, 200], "{done}");
+    let question = only(point.asked());
+    assert_eq!(question.path, "/access/v1/evaluations");
+    let asked: Value = serde_json::from_str(&question.body).expect("JSON");
+    assert_eq!(asked["evaluations"].as_array().map(Vec::len), Some(3));
+    let permitted = writes(
+        &cluster,
+        &["--subject", "ann", "--purpose", "write", "--effect", "permit"],
+    );
+    assert_eq!(permitted.len(), 3, "{permitted:?}");
+    assert!(permitted.iter().all(|record| record["decision_id"] == "7"));
+    let denied = [
+        "--json",
+        "audit",
+        "list",
+        "--subject",
+        "ann",
+        "--purpose",
+        "rotate",
+        "--effect",
+        "deny",
+    ];
+    let denied = cluster.succeed(&denied);
+    assert!(
+        denied.lines().count() == 1 && denied.contains(r#""decision_id":"7""#),
+        "{denied}"
+    );
+
+    // It decides about secrets, and about no right over the cluster.
+    refused(&ann.get("/audit", &[]).await, 403, "SECRET_AUTHZ_FAILED");
+
+    // One that does not know that question is asked about each by itself.
+    point.answer(Answers::Text(404, "there is no such path".to_owned()));
+    let undecided = ann.post("/bulk", operations).await.expect(200).json();
+    let first = &undecided["results"][0]["error"]["code"];
+    assert_eq!(first, "PDP_UNAVAILABLE", "{undecided}");
+    assert_eq!(point.asked().len(), 4);
+}
+
+fn text(status: u16, text: &str) -> Answers {
+    Answers::Text(status, text.to_owned())
+}
+
+#[track_caller]
+fn only(mut asked: Vec<Question>) -> Question {
+    assert_eq!(asked.len(), 1, "it is asked once");
+    asked.remove(0)
+}
+
+/// The one record of a request.
+#[track_caller]
+fn record_of(cluster: &TestCluster, request_id: &Value) -> Value {
+    let listed = cluster.succeed(&["--json", "audit", "list", "--limit", "20"]);
+    let records = listed
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"));
+    let mut of_it = records.filter(|record: &Value| record["request_id"] == *request_id);
+    let record = of_it
+        .next()
+        .unwrap_or_else(|| panic!("no record of it: {listed}"));
+    assert_eq!(of_it.next(), None);
+    record
+}

@@ -1,0 +1,74 @@
+//! What a read costs here beside setec's, with and without a policy decision point. A node that does nothing else is asked one
+//! by one: `cargo test --release --test product -- --ignored --nocapture crud::figures`
+
+use super::caller::{Crud, Provider};
+use conclave_testkit::{
+    TestCluster,
+    setec::Setec,
+    stand_in::{Reply, StandIn},
+};
+use serde_json::json;
+use std::time::{Duration, Instant};
+
+const URI: &str = "openbao+kv2://secret/app/api";
+const ROUND: usize = 500;
+const ROUNDS: usize = 5;
+
+#[tokio::test]
+#[ignore = "it measures, which takes a machine that does nothing else"]
+async fn a_read_costs_little_more_than_setecs() {
+    let provider = Provider::start().await;
+    let point = StandIn::start(|_| async { Reply::of(json!({ "decision": true })) }).await;
+    for decision_point in [None, Some(&point.url)] {
+        let authority = provider.authority().to_string_lossy();
+        let mut cluster = TestCluster::builder()
+            .nodes(3)
+            .production()
+            .setting("crud.issuer", provider.url())
+            .setting("crud.provider_authority", &authority)
+            .setting("limits.requests_per_s_per_principal", "1000000")
+            .grant("jwt:ann", &["get", "info", "put", "activate"], &["*"]);
+        if let Some(url) = decision_point {
+            cluster = cluster.setting("crud.decision_point", url);
+        }
+        let cluster = cluster.start().await;
+        let leader = cluster.leader().await;
+        let ann = Crud::nobody(&cluster).with(&provider.token("ann")).at(leader);
+        let setec = Setec::administrator(&cluster).at(leader);
+        ann.write(URI, json!({ "token": "s3cret" })).await.expect(200);
+        let (mut here, mut there) = (Vec::new(), Vec::new());
+        // In turns, so that both meet the same machine.
+        for _ in 0..ROUNDS {
+            for _ in 0..ROUND {
+                here.push(timed(async || ann.read(URI).await.expect(200)).await);
+            }
+            let get = async || setec.json("get", json!({ "Name": "app/api" })).await.expect(200);
+            for _ in 0..ROUND {
+                there.push(timed(&get).await);
+            }
+        }
+        let with = if decision_point.is_some() {
+            "with"
+        } else {
+            "without"
+        };
+        let (here, there) = (median(here), median(there));
+        println!("{with} a decision point: /value {here:?}, setec's get {there:?}");
+        // Where nobody else is asked, checking a token is all that is added.
+        assert!(
+            decision_point.is_some() || here < there * 2,
+            "{here:?} and {there:?}"
+        );
+    }
+}
+
+async fn timed<T>(done: impl AsyncFn() -> T) -> Duration {
+    let begun = Instant::now();
+    done().await;
+    begun.elapsed()
+}
+
+fn median(mut times: Vec<Duration>) -> Duration {
+    times.sort_unstable();
+    times[times.len() / 2]
+}

@@ -1,0 +1,209 @@
+//! Callers with tokens of an identity provider: who is let in, with which scopes, and what is said to all others.
+
+use super::caller::{Crud, Provider, refused, writes};
+use conclave_testkit::{TestCluster, setec::Setec, signer::Signer};
+use futures::future::join_all;
+use reqwest::{Method, header::AUTHORIZATION};
+use serde_json::{Value, json};
+
+const URI: &str = "openbao+kv2://secret/app/api";
+
+#[tokio::test]
+async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
+    let provider = Provider::start().await;
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .production()
+        .setting("crud.issuer", provider.url())
+        .setting("limits.unknown_keys_per_s_per_source", "1")
+        .setting("crud.provider_authority", &provider.authority().to_string_lossy())
+        .grant(
+            "jwt:ann",
+            &["get", "info", "put", "activate", "delete"],
+            &["app/*"],
+        )
+        .start()
+        .await;
+    let nobody = Crud::nobody(&cluster);
+    let ann = nobody.with(&provider.token("ann"));
+    let written = ann
+        .write(&format!("{URI}#token"), json!("s3cret"))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(written, json!({"uri": format!("{URI}#token"), "version": 1}));
+    for node in 0..3 {
+        let read = ann.at(node).read(URI).await.expect(200).json();
+        assert_eq!(read, json!({"value": {"token": "s3cret"}, "version": 1}));
+    }
+    // Others read the same, and a certificate counts for nothing beside a token.
+    let administrator = Setec::administrator(&cluster);
+    let get = administrator
+        .json("get", json!({"Name": "app/api"}))
+        .await
+        .expect(200);
+    assert_eq!(get.value().0, br#"{"token":"s3cret"}"#);
+
+    let with = |name: &str, value: Value| {
+        let mut claims = provider.claims("ann", "openid secrets.read");
+        claims[name] = value;
+        nobody.with(&provider.signer.sign(&claims))
+    };
+    // Scopes are a text, or a list, in one claim or the other.
+    for (claim, scopes) in [
+        ("scope", json!("secrets.write openid")),
+        ("scope", json!(["openid", "secrets.write"])),
+        ("scp", json!(["secrets.write"])),
+        ("scp", json!("secrets.write")),
+    ] {
+        with(claim, scopes).write(URI, json!({"a": 1})).await.expect(200);
+    }
+    for lacking in [
+        json!(""),
+        json!(null),
+        json!("secrets.writer"),
+        json!({"secrets.write": true}),
+        json!(7),
+    ] {
+        let answer = with("scope", lacking).write(URI, json!({"a": 2})).await;
+        refused(&answer, 403, "INSUFFICIENT_SCOPE");
+        assert!(
+            answer
+                .header("www-authenticate")
+                .contains("scope=\"secrets.write\"")
+        );
+    }
+    // For whom it is made out counts where it says that.
+    for audience in [json!(["other", "crud.secrets"]), json!(null), json!([])] {
+        with("aud", audience).read(URI).await.expect(200);
+    }
+    refused(
+        &ann.write("openbao://secret/other", json!("x")).await,
+        403,
+        "SECRET_AUTHZ_FAILED",
+    );
+    let bob = nobody.with(&provider.token("bob"));
+    refused(&bob.read(URI).await, 403, "SECRET_AUTHZ_FAILED");
+    refused(&nobody.with("").read(URI).await, 401, "UNAUTHENTICATED");
+    let missing = nobody.read(URI).await;
+    refused(&missing, 401, "UNAUTHENTICATED");
+    assert_eq!(missing.header("www-authenticate"), "Bearer");
+
+    tokens_that_prove_nothing(&provider, &nobody).await;
+
+    // Nothing of all that was refused left a version.
+    let versions = ann.get("/versions", &[("uri", URI)]).await.expect(200).json();
+    assert_eq!(versions["current_version"], 5, "{versions}");
+    let listed = |arguments: &[&str]| {
+        let line = [&["--json", "audit", "list", "--subject"], arguments].concat();
+        cluster.succeed(&line)
+    };
+    let denied = listed(&["bob", "--purpose", "read", "--effect", "deny"]);
+    let denied: Value = serde_json::from_str(denied.trim()).expect("one record");
+    assert_eq!(
+        (
+            &denied["decided_by"],
+            &denied["resource_ref"],
+            &denied["principal"]
+        ),
+        (&json!("grants"), &json!(URI), &json!("jwt:bob"))
+    );
+    let permitted = ["--subject", "ann", "--purpose", "write", "--effect", "permit"];
+    assert_eq!(writes(&cluster, &permitted).len(), 5);
+    let scopes = listed(&["ann", "--purpose", "write", "--effect", "deny"]);
+    assert!(scopes.contains(r#""decided_by":"scope""#), "{scopes}");
+    assert!(
+        !cluster.logs().contains(&provider.token("ann")[..60]),
+        "no token is logged"
+    );
+
+    // Whoever makes up keys has the provider asked only so often, and others are unhurt.
+    let made_up = (0..30).map(|number| {
+        let token = Signer::new(&format!("made-up-{number}")).sign(&provider.claims("ann", "secrets.read"));
+        let guesser = nobody.at(0).with(&token);
+        async move { guesser.read(URI).await }
+    });
+    for answer in join_all(made_up).await {
+        assert_ne!(answer.status, 200, "{}", answer.text());
+    }
+    let guess = Signer::new("made-up").sign(&provider.claims("ann", "secrets.read"));
+    let answer = nobody.at(0).with(&guess).read(URI).await;
+    assert_eq!(answer.status, 429, "{}", answer.text());
+    ann.at(0).read(URI).await.expect(200);
+
+    // Whoever is known stays so while the provider is away; a new key cannot be looked up.
+    let later = Signer::new("two").sign(&provider.claims("ann", "secrets.read"));
+    let token = provider.token("ann");
+    drop(provider);
+    nobody.with(&token).read(URI).await.expect(200);
+    refused(&nobody.at(1).with(&later).read(URI).await, 503, "IDP_UNAVAILABLE");
+}
+
+/// Each is told what is wrong with it, at each node.
+async fn tokens_that_prove_nothing(provider: &Provider, nobody: &Crud) {
+    let good = provider.claims("ann", "secrets.read");
+    let signer = &provider.signer;
+    let now_s = good["iat"].as_u64().expect("a time");
+    let with = |name: &str, value: Value| {
+        let mut claims = good.clone();
+        claims[name] = value;
+        signer.sign(&claims)
+    };
+    let signed = signer.sign(&good);
+    let (head, _) = signed.rsplit_once('.').expect("three parts");
+    let claims = good.to_string();
+    for (number, (token, words)) in [
+        (
+            signer.sign_with(&json!({"alg": "none"}), &claims),
+            "unexpected algorithm",
+        ),
+        (
+            signer.sign_with(&json!({"alg": "HS256", "kid": "one"}), &claims),
+            "unexpected algorithm",
+        ),
+        (
+            signer.sign_with(&json!({"alg": "ES256", "kid": "one", "crit": ["exp"]}), &claims),
+            "critical",
+        ),
+        (
+            signer.sign_with(&json!({"alg": "ES256", "kid": "one"}), "[]"),
+            "not a JSON object",
+        ),
+        (with("aud", json!("other")), "audience"),
+        (with("aud", json!([7])), "audience"),
+        (with("iss", json!("https://other.example")), "issuer"),
+        (with("iss", json!(null)), "issuer"),
+        (with("nbf", json!(now_s + 3_600)), "not yet valid"),
+        (with("iat", json!(now_s + 3_600)), "claim"),
+        (with("exp", json!(now_s - 3_600)), "expired"),
+        (with("exp", json!("soon")), "must be a number"),
+        (with("sub", json!(7)), "subject"),
+        (with("sub", json!("")), "subject"),
+        (with("sub", json!(null)), "subject"),
+        (with("sub", json!("a".repeat(2_000))), "subject"),
+        (Signer::new("one").sign(&good), "signature"),
+        (format!("{head}."), "signature"),
+        (format!("{head}.AAAA"), "signature"),
+        (format!("{signed}.x"), "malformed"),
+        (head.to_owned(), "malformed"),
+        ("no.jwt".to_owned(), "malformed"),
+        ("..".to_owned(), "malformed"),
+        ("opaque".to_owned(), "malformed"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let answer = nobody.with(&token).at(number % 3).read(URI).await;
+        refused(&answer, 401, "INVALID_TOKEN");
+        assert!(answer.text().contains(words), "{words}: {}", answer.text());
+        assert!(answer.header("www-authenticate").contains("invalid_token"));
+    }
+    // Other ways to say who one is count for nothing.
+    let basic = nobody.request(Method::GET, "/value", &[("uri", URI)]);
+    let basic = basic.header(AUTHORIZATION, "Basic YW5uOmFubg==");
+    refused(
+        &conclave_testkit::setec::send(basic).await,
+        401,
+        "UNAUTHENTICATED",
+    );
+}

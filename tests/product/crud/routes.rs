@@ -1,0 +1,315 @@
+//! What this API writes the others read, and the reverse; lists, bulk operations, copies and moves; and what happens meanwhile,
+//! for whoever develops against it.
+
+use super::caller::{Crud, refused};
+use conclave_testkit::{
+    TestCluster,
+    scaleway::{Scaleway, id},
+    setec::Setec,
+    vault::Vault,
+};
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+const SECRET: &str = "openbao+kv2://secret/";
+
+#[tokio::test]
+async fn all_apis_share_what_is_written() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let (crud, vault) = (Crud::nobody(&cluster), Vault::root(&cluster));
+    let (setec, scaleway) = (Setec::administrator(&cluster), Scaleway::full(&cluster).await);
+
+    written_here(&crud, &setec, &vault, &scaleway).await;
+    written_elsewhere(&crud, &setec, &vault, &scaleway).await;
+    other_mounts(&crud, &vault).await;
+}
+
+#[tokio::test]
+async fn secrets_are_listed_changed_together_and_transferred() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let crud = Crud::nobody(&cluster);
+    lists(&crud).await;
+    bulk(&crud).await;
+    transfers(&cluster, &crud).await;
+    events(&crud).await;
+}
+
+/// Else its operations would be done minutes later, over what somebody wrote since.
+#[tokio::test]
+async fn a_node_without_a_majority_gives_up_a_bulk_request_at_once() {
+    let mut cluster = TestCluster::builder()
+        .nodes(3)
+        .setting("limits.request_timeout_ms", "2000")
+        .start()
+        .await;
+    let crud = Crud::nobody(&cluster).at(0);
+    crud.write(&format!("{SECRET}late/0"), json!(0)).await.expect(200);
+    for node in [1, 2] {
+        cluster.kill(node).await;
+    }
+    let set = |number: u32| json!({ "op": "set", "uri": format!("{SECRET}late/{number}"), "value": number });
+    let operations: Vec<Value> = (0..100).map(set).collect();
+    let begun = Instant::now();
+    let answer = crud.post("/bulk", json!({ "operations": operations })).await;
+    let answer = answer.expect(200).json();
+    assert!(begun.elapsed() < Duration::from_secs(15), "{:?}", begun.elapsed());
+    let results = answer["results"].as_array().expect("a list");
+    assert!(
+        results.len() == 100 && results.iter().all(|result| result["status"] == 503),
+        "{answer}"
+    );
+}
+
+async fn value(crud: &Crud, name: &str) -> Value {
+    let answer = crud.read(&format!("{SECRET}{name}")).await;
+    answer.expect(200).json()["value"].clone()
+}
+
+async fn written_here(crud: &Crud, setec: &Setec, vault: &Vault, scaleway: &Scaleway) {
+    let map = json!({ "user": "ann", "port": 5432 });
+    crud.write(&format!("{SECRET}shared/map"), map.clone())
+        .await
+        .expect(200);
+    crud.write(&format!("{SECRET}shared/text"), json!("s3cret"))
+        .await
+        .expect(200);
+    for (name, bytes, fields) in [
+        ("shared/map", map.to_string(), map.clone()),
+        ("shared/text", "s3cret".to_owned(), json!({ "value": "s3cret" })),
+    ] {
+        let got = setec
+            .json("get", json!({ "Name": name }))
+            .await
+            .expect(200)
+            .value();
+        assert_eq!(got, (bytes.clone().into_bytes(), 1), "{name}");
+        assert_eq!(vault.fields(name).await, (fields, 1), "{name}");
+        let (path, last) = name.split_once('/').expect("a folder");
+        let by_path = format!(
+            "secrets-by-path/versions/latest_enabled/access?project_id={}&secret_path=/{path}&secret_name={last}",
+            scaleway.project_id
+        );
+        let accessed = scaleway.get(&by_path).await.expect(200).json();
+        let secret = accessed["secret_id"].as_str().expect("an id");
+        assert_eq!(scaleway.data(secret, "1").await, bytes.into_bytes(), "{name}");
+    }
+}
+
+async fn written_elsewhere(crud: &Crud, setec: &Setec, vault: &Vault, scaleway: &Scaleway) {
+    setec.put("from/setec", b"plain").await;
+    assert_eq!(value(crud, "from/setec").await, json!({ "value": "plain" }));
+    assert_eq!(value(crud, "from/setec#value").await, "plain");
+    setec.put("from/bytes", &[0xff, 0]).await;
+    assert_eq!(value(crud, "from/bytes").await, json!({ "value_base64": "/wA=" }));
+    vault.put("from/vault", json!({ "a": [1, null], "b": "c" })).await;
+    assert_eq!(value(crud, "from/vault#a").await, json!([1, null]));
+    let made = scaleway.create("scaleway", json!({ "path": "/from" })).await;
+    scaleway
+        .add(id(&made), br#"{"username":"u","password":"p"}"#)
+        .await;
+    assert_eq!(value(crud, "from/scaleway#password").await, "p");
+
+    // A field that is put into what others wrote leaves the rest as it was, and does not make the writer its owner.
+    crud.write(&format!("{SECRET}from/vault#b"), json!("d"))
+        .await
+        .expect(200);
+    assert_eq!(
+        vault.fields("from/vault").await,
+        (json!({ "a": [1, null], "b": "d" }), 2)
+    );
+    let metadata = vault.get("secret/metadata/from/vault").await.expect(200).json();
+    assert!(metadata["data"]["custom_metadata"].is_null(), "{metadata}");
+}
+
+/// A mount of Vault's API is one here, if it keeps versions.
+async fn other_mounts(crud: &Crud, vault: &Vault) {
+    for (path, version) in [("team", "2"), ("plain", "1")] {
+        let mount = json!({ "type": "kv", "options": { "version": version } });
+        vault.post(&format!("sys/mounts/{path}"), mount).await.expect(204);
+    }
+    crud.write("hashicorp://team/app", json!({ "a": 1 }))
+        .await
+        .expect(200);
+    let read = vault.get("team/data/app").await.expect(200).json();
+    assert_eq!(read["data"]["data"], json!({ "a": 1 }));
+    assert_eq!(
+        crud.read("openbao+kv2://team/app").await.expect(200).json()["version"],
+        1
+    );
+    for foreign in [
+        "openbao://plain/app",
+        "openbao://nowhere/app",
+        "openbao://sys/app",
+    ] {
+        refused(&crud.read(foreign).await, 400, "TENANT_MOUNT_MISMATCH");
+    }
+}
+
+async fn lists(crud: &Crud) {
+    for name in ["app/a", "app/b", "apple", "web/api", "web/app"] {
+        crud.write(&format!("{SECRET}{name}"), json!({ "name": name }))
+            .await
+            .expect(200);
+    }
+    let names = async |path: &str, query: &[(&str, &str)]| {
+        let answer = crud.get(path, query).await.expect(200).json();
+        let uris = answer["uris"].as_array().expect("a list").iter();
+        let names = uris.map(|uri| {
+            uri.as_str()
+                .and_then(|uri| uri.strip_prefix(SECRET))
+                .expect("a name")
+                .to_owned()
+        });
+        (names.collect::<Vec<_>>(), answer["has_more"] == true)
+    };
+    for (path, query, expected) in [
+        (
+            "/metadata",
+            &[][..],
+            &["app/a", "app/b", "apple", "web/api", "web/app"][..],
+        ),
+        ("/metadata", &[("prefix", "app")], &["app/a", "app/b", "apple"]),
+        (
+            "/metadata",
+            &[("prefix", "openbao+kv2://secret/app/")],
+            &["app/a", "app/b"],
+        ),
+        ("/metadata", &[("prefix", "none")], &[]),
+        (
+            "/search",
+            &[("q", "ap")],
+            &["app/a", "app/b", "apple", "web/api", "web/app"],
+        ),
+        (
+            "/search",
+            &[("q", "ap"), ("prefix", "web/")],
+            &["web/api", "web/app"],
+        ),
+    ] {
+        assert_eq!(
+            names(path, query).await,
+            (expected.iter().map(ToString::to_string).collect(), false),
+            "{query:?}"
+        );
+    }
+    let (first, has_more) = names("/search", &[("q", "a"), ("limit", "2")]).await;
+    assert!(has_more && first == ["app/a", "app/b"], "{first:?}");
+    let after = format!("{SECRET}app/b");
+    let (rest, has_more) = names("/search", &[("q", "a"), ("limit", "3"), ("after", &after)]).await;
+    assert!(!has_more && rest == ["apple", "web/api", "web/app"], "{rest:?}");
+}
+
+/// Each by itself, in their order.
+async fn bulk(crud: &Crud) {
+    let uri = |name: &str| format!("{SECRET}{name}");
+    let operations = json!({ "operations": [
+        { "op": "set", "uri": uri("bulk/a"), "value": { "n": 1 } },
+        { "op": "set", "uri": uri("bulk/a#m"), "value": 2 },
+        { "op": "rotate", "uri": uri("bulk/b"), "value": "x" },
+        { "op": "set", "uri": "nowhere", "value": 1 },
+        { "op": "delete", "uri": uri("bulk/none") },
+        { "op": "delete", "uri": uri("bulk/a") },
+        { "op": "undelete", "uri": uri("bulk/a"), "versions": [2] },
+        { "op": "destroy", "uri": uri("bulk/a"), "versions": [1] },
+        { "op": "read", "uri": uri("bulk/a") },
+    ]});
+    let answer = crud.post("/bulk", operations).await.expect(200).json();
+    let results = answer["results"].as_array().expect("a list");
+    let statuses: Vec<_> = results.iter().map(|result| result["status"].as_u64()).collect();
+    assert_eq!(
+        statuses,
+        [200, 200, 200, 400, 404, 200, 200, 200, 400].map(Some),
+        "{answer}"
+    );
+    assert_eq!(
+        results[1],
+        json!({ "status": 200, "uri": uri("bulk/a#m"), "version": 2 })
+    );
+    assert_eq!(results[3]["error"]["code"], "ILLEGAL_SEGMENT");
+    assert_eq!(value(crud, "bulk/a").await, json!({ "n": 1, "m": 2 }));
+    refused(
+        &crud
+            .get("/value", &[("uri", &uri("bulk/a")), ("version", "1")])
+            .await,
+        404,
+        "SECRET_VERSION_DELETED",
+    );
+}
+
+async fn transfers(cluster: &TestCluster, crud: &Crud) {
+    let uri = |name: &str| format!("{SECRET}{name}");
+    let transfer = async |path: &str, source: &str, destination: &str| {
+        let body = json!({ "source": uri(source), "destination": uri(destination) });
+        crud.post(path, body).await
+    };
+    crud.write(&uri("t/source"), json!({ "a": 1 })).await.expect(200);
+    let copied = transfer("/copy", "t/source", "t/copy").await.expect(200).json();
+    assert_eq!(
+        copied,
+        json!({ "source": uri("t/source"), "destination": uri("t/copy"), "version": 1 })
+    );
+    assert_eq!(value(crud, "t/copy").await, json!({ "a": 1 }));
+    assert_eq!(value(crud, "t/source").await, json!({ "a": 1 }));
+    let listed = cluster.succeed(&["--json", "audit", "list", "--limit", "50"]);
+    let records: Vec<Value> = listed
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"))
+        .collect();
+    let of_copy = |purpose: &str, name: &str| {
+        let is_it =
+            |record: &&Value| record["purpose"] == purpose && record["resource_ref"] == uri(name).as_str();
+        records.iter().filter(is_it).count()
+    };
+    assert_eq!(
+        (of_copy("read", "t/source"), of_copy("write", "t/copy")),
+        (2, 1),
+        "{listed}"
+    );
+
+    let moved = transfer("/move", "t/source", "t/copy").await.expect(200).json();
+    assert_eq!(moved["version"], 2);
+    let deletions = cluster.succeed(&["--json", "audit", "list", "--purpose", "delete"]);
+    let of_move = |line: &&str| line.contains(&format!(r#""resource_ref":"{}""#, uri("t/source")));
+    assert_eq!(deletions.lines().filter(of_move).count(), 1, "{deletions}");
+    refused(&crud.read(&uri("t/source")).await, 404, "SECRET_VERSION_DELETED");
+    refused(
+        &transfer("/copy", "t/source", "t/other").await,
+        404,
+        "SECRET_VERSION_DELETED",
+    );
+    crud.post("/undelete", json!({ "uri": uri("t/source"), "versions": [1] }))
+        .await
+        .expect(200);
+    assert_eq!(value(crud, "t/source").await, json!({ "a": 1 }));
+    refused(
+        &transfer("/copy", "t/none", "t/other").await,
+        404,
+        "SECRET_NOT_FOUND",
+    );
+    refused(
+        &transfer("/move", "t/source", "t/source").await,
+        400,
+        "INVALID_REQUEST",
+    );
+    refused(&crud.read(&uri("t/other")).await, 404, "SECRET_NOT_FOUND");
+}
+
+async fn events(crud: &Crud) {
+    let request = crud.at(0).request(Method::GET, "/events", &[]);
+    let mut stream = request.send().await.expect("an answer");
+    assert_eq!(stream.status(), 200);
+    assert_eq!(stream.headers()["content-type"], "text/event-stream");
+    crud.write(&format!("{SECRET}events/one"), json!({ "a": "hidden" }))
+        .await
+        .expect(200);
+    let mut said = String::new();
+    while !said.contains("events/one") {
+        let chunk = stream.chunk().await.expect("it goes on").expect("it goes on");
+        said.push_str(&String::from_utf8_lossy(&chunk));
+    }
+    assert!(!said.contains("hidden"), "{said}");
+    let records = crud.get("/audit", &[("limit", "1000")]).await.expect(200).json();
+    let records = records["records"].as_array().expect("a list");
+    assert!(records.len() > 20 && records.iter().all(|record| record.is_object()));
+}

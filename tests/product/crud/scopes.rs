@@ -1,0 +1,136 @@
+//! What each path wants of a token, and for what purpose records say that it was asked.
+
+use super::caller::{Crud, Provider, refused};
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, send},
+};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+const URI: &str = "openbao+kv2://secret/app/api";
+const SCOPES: [&str; 7] = [
+    "read",
+    "write",
+    "rotate",
+    "delete",
+    "destroy",
+    "read_metadata",
+    "set_owner",
+];
+
+#[tokio::test]
+async fn each_path_wants_its_own_scope_and_has_its_own_purpose() {
+    let provider = Provider::start().await;
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .setting("crud.issuer", provider.url())
+        .setting("crud.provider_authority", &provider.authority().to_string_lossy())
+        // Opens the paths of yaml:// too.
+        .setting("crud.environment", "test")
+        // Each refusal has a record of its own.
+        .setting("limits.refusal_records_per_10_s", "1000")
+        .grant("jwt:ann", &["get", "put", "activate", "delete"], &["app/*"])
+        .grant("jwt:bob", &["delete"], &["app/*"])
+        .grant("jwt:cleo", &["info"], &["app/*"])
+        .start()
+        .await;
+    let nobody = Crud::nobody(&cluster);
+    // Whoever may do everything else.
+    let without = |lacking: &str| {
+        let scopes = SCOPES.iter().filter(|scope| **scope != lacking);
+        let scopes: Vec<String> = scopes.map(|scope| format!("secrets.{scope}")).collect();
+        let claims = provider.claims("ann", &scopes.join(" "));
+        nobody.with(&provider.signer.sign(&claims))
+    };
+
+    let (one, yaml) = (json!({ "uri": URI }), json!({ "uri": "yaml://app/api" }));
+    let value = json!({ "uri": URI, "value": { "a": 1 } });
+    let versions = json!({ "uri": URI, "versions": [1] });
+    let both = json!({ "source": URI, "destination": "openbao+kv2://secret/app/other" });
+    let owner = json!({ "uri": URI, "owner": "team" });
+    let (all, found, nothing) = (json!({ "prefix": "app/" }), json!({ "q": "a" }), json!({}));
+    let destroyed = json!({ "uri": URI, "destroy": "true" });
+    let mut purposes = Vec::new();
+    for (method, path, said, scope, purpose) in [
+        ("POST", "", &value, "write", "write"),
+        ("GET", "", &yaml, "read", "read"),
+        ("GET", "/value", &one, "read", "read"),
+        ("DELETE", "", &one, "delete", "delete"),
+        ("DELETE", "", &destroyed, "destroy", "destroy_versions"),
+        ("POST", "/rotate", &value, "rotate", "rotate"),
+        ("GET", "/metadata", &all, "read_metadata", "read_metadata"),
+        ("GET", "/metadata/detail", &one, "read_metadata", "read_metadata"),
+        ("GET", "/versions", &one, "read_metadata", "read_metadata"),
+        ("GET", "/keys", &yaml, "read_metadata", "read_metadata"),
+        ("POST", "/undelete", &versions, "delete", "undelete"),
+        (
+            "POST",
+            "/destroy-versions",
+            &versions,
+            "destroy",
+            "destroy_versions",
+        ),
+        ("POST", "/metadata/owner", &owner, "set_owner", "owner_update"),
+        ("POST", "/copy", &both, "read", "read"),
+        ("POST", "/copy", &both, "write", "write"),
+        ("POST", "/move", &both, "read", "read"),
+        ("POST", "/move", &both, "write", "write"),
+        ("GET", "/search", &found, "read_metadata", "read_metadata"),
+        ("GET", "/events", &nothing, "read_metadata", "read_metadata"),
+    ] {
+        let answer = asked(&without(scope), method, path, said).await;
+        refused(&answer, 403, "INSUFFICIENT_SCOPE");
+        let wanted = format!("scope=\"secrets.{scope}\"");
+        let told = answer.header("www-authenticate");
+        assert!(told.contains(&wanted), "{method} {path}: {told}");
+        purposes.push(purpose.to_owned());
+    }
+    purposes.sort_unstable();
+    assert_eq!(denied(&cluster, "ann"), purposes);
+
+    // To delete a field is to write what is left: who may not do that is refused, and recorded so.
+    let bob = nobody.with(&provider.token("bob"));
+    let field = format!("{URI}#a");
+    refused(&bob.delete(&[("uri", &field)]).await, 403, "SECRET_AUTHZ_FAILED");
+    assert_eq!(denied(&cluster, "bob"), ["delete"]);
+    events_end_with_their_token(&provider, &nobody).await;
+}
+
+/// The connection says nothing of who has it.
+async fn events_end_with_their_token(provider: &Provider, nobody: &Crud) {
+    let mut claims = provider.claims("cleo", "secrets.read_metadata");
+    claims["exp"] = json!(claims["iat"].as_u64().expect("a time") + 3);
+    let cleo = nobody.with(&provider.signer.sign(&claims));
+    let told = asked(&cleo, "GET", "/events", &json!({}))
+        .await
+        .expect(200)
+        .text();
+    assert!(told.contains(r#""reason":"finished""#), "{told}");
+}
+
+async fn asked(caller: &Crud, method: &str, path: &str, said: &Value) -> Answer {
+    if method == "POST" {
+        return caller.post(path, said.clone()).await;
+    }
+    let said = said.as_object().expect("parameters").iter();
+    let query: Vec<(&str, &str)> = said
+        .map(|(name, value)| (name.as_str(), value.as_str().expect("a text")))
+        .collect();
+    let method = Method::from_bytes(method.as_bytes()).expect("a method");
+    send(caller.request(method, path, &query)).await
+}
+
+/// For what somebody was refused, in the order of the words.
+fn denied(cluster: &TestCluster, subject: &str) -> Vec<String> {
+    let list = ["--json", "audit", "list", "--limit", "100", "--effect", "deny"];
+    let listed = cluster.succeed(&[&list[..], &["--subject", subject]].concat());
+    let purpose = |line: &str| {
+        let record: Value = serde_json::from_str(line).expect("JSON");
+        record["purpose"].as_str().expect("a purpose").to_owned()
+    };
+    let mut purposes: Vec<String> = listed.lines().map(purpose).collect();
+    purposes.sort_unstable();
+    purposes
+}

@@ -1,0 +1,85 @@
+//! What the API's own variables say: a cluster for development asks for no tokens, and every other one does.
+
+use super::caller::{Crud, Provider, refused};
+use conclave_testkit::TestCluster;
+use serde_json::json;
+
+const YAML: &str = "yaml://app/api";
+
+#[tokio::test]
+async fn only_a_cluster_for_development_is_open() {
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
+    let dev = Crud::nobody(&cluster);
+    dev.write(YAML, json!({"a": 1})).await.expect(200);
+    // A token that nobody could check says nothing.
+    let read = dev.with("opaque").get("", &[("uri", YAML)]).await.expect(200);
+    assert_eq!(read.json(), json!({"a": 1}));
+    dev.get("/audit", &[]).await.expect(200);
+
+    // What a program's own settings say, the node takes over.
+    let provider = Provider::start().await;
+    cluster.stop(0).await;
+    for (name, value) in [
+        ("SECRETS_API_REQUIRE_AUTH", "True"),
+        ("SECRETS_ENFORCE_SCOPES", "1"),
+        ("SECRETS_AUDIENCE", "here"),
+        ("ENVIRONMENT", "staging"),
+        ("CONCLAVE_CRUD__ISSUER", provider.url()),
+    ] {
+        cluster.set_environment(0, name, value);
+    }
+    cluster.set_environment(0, "CONCLAVE_CRUD__PROVIDER_AUTHORITY", provider.authority());
+    cluster.restart(0).await;
+    refused(&dev.get("/value", &[("uri", YAML)]).await, 401, "UNAUTHENTICATED");
+    let token = |audience: &str, scope: &str| {
+        let mut claims = provider.claims("ann", scope);
+        claims["aud"] = json!(audience);
+        dev.with(&provider.signer.sign(&claims))
+    };
+    let write = token("here", "secrets.write").write(YAML, json!({"a": 2})).await;
+    refused(&write, 403, "READ_ONLY");
+    let delete = token("here", "secrets.delete").delete(&[("uri", YAML)]).await;
+    refused(&delete, 403, "READ_ONLY");
+    for path in ["/audit", "/events"] {
+        let answer = token("here", "secrets.read").get(path, &[]).await;
+        refused(&answer, 404, "NOT_FOUND");
+    }
+    refused(
+        &token("crud.secrets", "secrets.read").read(YAML).await,
+        401,
+        "INVALID_TOKEN",
+    );
+    refused(
+        &token("here", "openid").read(YAML).await,
+        403,
+        "INSUFFICIENT_SCOPE",
+    );
+}
+
+#[tokio::test]
+async fn no_other_cluster_starts_without_tokens_and_scopes() {
+    let mut cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .start_only(&[])
+        .launch();
+    let config = cluster.node(0).config.to_string_lossy().into_owned();
+    for (variable, key) in [
+        ("SECRETS_API_REQUIRE_AUTH", "crud.require_auth"),
+        ("SECRETS_ENFORCE_SCOPES", "crud.enforce_scopes"),
+    ] {
+        let check = cluster
+            .command()
+            .args(["config", "check", "--config", &config])
+            .env(variable, "no")
+            .output()
+            .expect("it runs");
+        let said = String::from_utf8_lossy(&[check.stdout, check.stderr].concat()).into_owned();
+        assert_eq!(check.status.code(), Some(5), "{said}");
+        assert!(said.contains(variable) && said.contains(key), "{said}");
+    }
+    cluster.set_environment(0, "SECRETS_API_REQUIRE_AUTH", "false");
+    cluster.spawn(0);
+    let ended = cluster.wait_for_end(0).await;
+    assert_eq!(ended.code(), Some(5), "{}", cluster.logs());
+}

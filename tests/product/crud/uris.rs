@@ -1,0 +1,160 @@
+//! URIs are read as their official parser reads them, that of PyPI's `secrets-sdk`.
+
+use super::caller::Crud;
+use conclave_testkit::{
+    TestCluster,
+    programs::{interop, succeeded},
+    skip,
+};
+use proptest::{
+    prelude::*,
+    strategy::ValueTree,
+    test_runner::{Config, TestRunner},
+};
+use serde_json::Value;
+use std::{
+    io::Write,
+    process::{Command, Stdio},
+};
+
+#[tokio::test]
+async fn uris_are_read_as_their_official_parser_reads_them() {
+    let is_there = Command::new("python3")
+        .args(["-c", "import secrets_sdk"])
+        .output();
+    if !is_there.is_ok_and(|output| output.status.success()) {
+        return skip(
+            "the official parser: it needs python3 and secrets-sdk (pip install secrets-sdk==0.1.0)",
+        );
+    }
+    let uris = uris(3_000);
+    let official = official(&uris);
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let nobody = Crud::nobody(&cluster);
+    let mut kinds = std::collections::BTreeMap::<String, usize>::new();
+    for (uri, read) in uris.iter().zip(official) {
+        let answer = nobody.read(uri).await;
+        let error = answer.json()["error"]["code"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
+        assert_eq!(error, expected(&read), "{uri}: {read}: {}", answer.text());
+        *kinds.entry(error).or_default() += 1;
+    }
+    // Otherwise it would compare little.
+    assert!(kinds.len() >= 7 && kinds["SECRET_NOT_FOUND"] > 30, "{kinds:?}");
+}
+
+/// The code of the answer to a read of this URI, where there are no secrets.
+fn expected(read: &Value) -> &str {
+    if let Some(code) = read["refused"].as_str() {
+        return code;
+    }
+    let parameters = read["parameters"].as_array().expect("a list");
+    let is_version = |parameter: &Value| {
+        let value = parameter[1].as_str().expect("a text");
+        parameter[0] == "version"
+            && value
+                .parse::<u32>()
+                .is_ok_and(|number| number > 0 && !value.starts_with('+'))
+    };
+    // It takes parameters that mean nothing here, and any version.
+    if parameters.len() > 1 || !parameters.iter().all(is_version) {
+        return "AMBIGUOUS_QUERY";
+    }
+    match (
+        read["provider"].as_str().expect("a text"),
+        &read["mount"],
+        &read["path"],
+    ) {
+        ("yaml", ..) => "SECRET_NOT_FOUND",
+        ("db" | "file" | "bootstrap", ..) => "NOT_IMPLEMENTED",
+        (_, mount, _) if mount != "secret" => "TENANT_MOUNT_MISMATCH",
+        (_, _, path) if path == "" => "ILLEGAL_SEGMENT",
+        _ => "SECRET_NOT_FOUND",
+    }
+}
+
+/// URIs of pieces that mean something, in any order. Always the same ones.
+fn uris(count: usize) -> Vec<String> {
+    let scheme = prop::sample::select(vec![
+        "openbao+kv2",
+        "openbao",
+        "HashiCorp+KV2",
+        "hashicorp+",
+        "yaml",
+        "yaml+kv2",
+        "db+cred",
+        "db+x",
+        "file",
+        "vault",
+        "",
+        "openbao+kv2+kv2",
+    ]);
+    let separator = prop::sample::select(vec!["://", "://", "://", "://", "://", ":/", ":///"]);
+    let piece = prop::sample::select(vec![
+        "secret",
+        "secret/",
+        "a",
+        "a.b",
+        "..",
+        "/",
+        "//",
+        "%2F",
+        "%2f",
+        "*",
+        "#",
+        "#key",
+        "?",
+        "?version=1",
+        "?version=",
+        "version=2",
+        "&",
+        "=",
+        "mount=x",
+        "?mount",
+        " ",
+        "é",
+        "_-",
+        "0",
+        "?ttl=1",
+        "%41",
+        "+",
+    ]);
+    let secret = prop::sample::select(vec!["secret/", "secret/", "other/", ""]);
+    let uri = (scheme, separator, secret, prop::collection::vec(piece, 0..5)).prop_map(
+        |(scheme, separator, secret, pieces)| format!("{scheme}{separator}{secret}{}", pieces.concat()),
+    );
+    let mut runner = TestRunner::new_with_rng(
+        Config::default(),
+        prop::test_runner::TestRng::deterministic_rng(prop::test_runner::RngAlgorithm::ChaCha),
+    );
+    let new = || uri.new_tree(&mut runner).expect("a URI").current();
+    std::iter::repeat_with(new).take(count).collect()
+}
+
+fn official(uris: &[String]) -> Vec<Value> {
+    let mut python = Command::new("python3")
+        .arg(interop("secrets-python/parse.py"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("it runs");
+    let mut input = python.stdin.take().expect("it is piped");
+    let lines: Vec<String> = uris
+        .iter()
+        .map(|uri| Value::from(uri.as_str()).to_string())
+        .collect();
+    let writing = std::thread::spawn(move || input.write_all((lines.join("\n") + "\n").as_bytes()));
+    let said = succeeded(
+        "the official parser",
+        &python.wait_with_output().expect("it ends"),
+    );
+    writing.join().expect("the thread ends").expect("all is read");
+    let read: Vec<Value> = said
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"))
+        .collect();
+    assert_eq!(read.len(), uris.len());
+    read
+}

@@ -1,0 +1,398 @@
+//! Files as people and programs leave them: bundles joined anyhow, grants that are empty for a moment, keys that a
+//! group may read, certificates of tomorrow. Check, start and reload judge them alike, and say what is wrong.
+
+use conclave_client::Client;
+use conclave_pki::{Authority, AuthorityKind, ClientName, NodeName, Validity};
+use conclave_testkit::{Identity, PATIENCE, PROGRAM, TestCluster, eventually, requests};
+use rustix::process::Signal;
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt, chown},
+    path::{Path, PathBuf},
+    process::{Command, Output},
+    time::{Duration, SystemTime},
+};
+
+#[tokio::test]
+async fn every_authority_of_a_bundle_counts_however_it_was_saved() {
+    let mut cluster = TestCluster::builder().nodes(1).production().start().await;
+    let bundle = cluster.layout().client_authority().0;
+    let ours = fs::read_to_string(&bundle).expect("the client CA");
+    let (theirs, their_client) = other_client(&cluster);
+    let (trimmed, both) = (ours.trim_end(), format!("{ours}{theirs}"));
+    let utf_16: Vec<u8> = format!("\u{feff}{both}")
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    let mut reloads = 0.0;
+    for (how, saved) in [
+        (
+            "without a line end between",
+            format!("{trimmed}{theirs}").into_bytes(),
+        ),
+        (
+            "with marks",
+            format!("\u{feff}{ours}\u{feff}{theirs}").into_bytes(),
+        ),
+        ("in UTF-16", utf_16),
+        (
+            "by Windows, with text",
+            format!("ours\n{ours}theirs:\n{theirs}")
+                .replace('\n', "\r\n")
+                .into_bytes(),
+        ),
+    ] {
+        fs::write(&bundle, saved).expect("the bundle");
+        reloads += 1.0;
+        let errors = reload(&mut cluster, reloads).await;
+        assert_eq!(errors, Vec::<String>::new(), "{how}");
+        for identity in [&cluster.administrator(), &their_client] {
+            let client = client(&cluster, identity);
+            let health = eventually("the client is let in", PATIENCE, async || {
+                client.health().await.map_err(|error| error.to_string())
+            });
+            health.await;
+        }
+    }
+    // Half of one: said with its line, and the old stay.
+    let cut = &theirs[..theirs.len() / 2];
+    fs::write(&bundle, format!("{ours}{cut}")).expect("the bundle");
+    let errors = reload(&mut cluster, reloads + 1.0).await;
+    let line = ours.lines().count() + 1;
+    assert!(
+        errors[0].contains(&format!("client-ca.pem:{line}: ")),
+        "{errors:?}"
+    );
+    let told = cluster.succeed(&["status"]);
+    assert!(told.contains("the client authorities are old: "), "{told}");
+    client(&cluster, &their_client)
+        .health()
+        .await
+        .expect("the old bundle is in force");
+}
+
+#[tokio::test]
+async fn a_bad_certificate_of_the_api_keeps_no_client_authority_in_force() {
+    let mut cluster = TestCluster::builder().nodes(1).production().start().await;
+    let (theirs, their_client) = other_client(&cluster);
+    let (old, new) = (
+        client(&cluster, &cluster.administrator()),
+        client(&cluster, &their_client),
+    );
+    old.health().await.expect("the old authority is in force");
+    fs::write(cluster.layout().client_authority().0, theirs).expect("the client CA");
+    let folder = folder(&cluster);
+    fs::write(folder.join("api.pem"), "half a").expect("the certificate");
+    cluster.signal(0, Signal::HUP);
+    eventually("the new authority is in force", PATIENCE, async || {
+        new.health().await.map_err(|error| error.to_string())
+    })
+    .await;
+    let refused = old.health().await.map(drop);
+    assert!(refused.is_err(), "the old authority still is: {refused:?}");
+    eventually("the log says what stayed", PATIENCE, async || {
+        let log = requests::log(&cluster, 0);
+        let is_said = log.contains("the API's certificate and key are old: ");
+        if is_said { Ok(()) } else { Err(log) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_reload_locks_nobody_out() {
+    let mut cluster = TestCluster::builder().nodes(1).production().start().await;
+    let grants = cluster.layout().grants();
+    let whole = fs::read_to_string(&grants).expect("the grants");
+    let before = cluster.status(0).await.expect("a status").grants_digest;
+    for (left, named) in [
+        (Some(""), "any right"),
+        (Some("# a template gave nothing\n"), "any right"),
+        (Some(&whole[..whole.len() / 2]), "grants.toml:"),
+        (None, "No such file"),
+    ] {
+        match left {
+            Some(text) => fs::write(&grants, text).expect("the grants"),
+            None => fs::remove_file(&grants).expect("the grants were there"),
+        }
+        cluster.signal(0, Signal::HUP);
+        eventually("the status says so", PATIENCE, async || {
+            let status = cluster.status(0).await.ok_or("the operator is locked out")?;
+            assert_eq!(status.grants_digest, before);
+            match status.grants_error {
+                Some(error) if error.contains(named) => Ok(()),
+                other => Err(format!("{named}: {other:?}")),
+            }
+        })
+        .await;
+        eventually("the metric says so", PATIENCE, async || {
+            match requests::metric(&cluster, 0, "conclave_reload_failed").await {
+                1.0 => Ok(()),
+                other => Err(other.to_string()),
+            }
+        })
+        .await;
+    }
+    // Without the only operator's line, whose certificate may be stolen, the others' hold.
+    let others = "\"uri:app\" = [{ action = [\"get\"], secret = [\"*\"] }]\n";
+    for (text, is_operator) in [(others, false), (&whole, true)] {
+        fs::write(&grants, text).expect("the grants");
+        cluster.signal(0, Signal::HUP);
+        eventually("the table is taken up", PATIENCE, async || {
+            match cluster.status(0).await.is_some() {
+                is if is == is_operator => Ok(()),
+                other => Err(format!("operator: {other}")),
+            }
+        })
+        .await;
+    }
+    let log = requests::log(&cluster, 0);
+    assert!(log.contains("give nobody the right `operate`"), "{log}");
+    // A cluster without grants starts, and says it; one whose file comes later takes them up by itself.
+    cluster.stop(0).await;
+    fs::write(&grants, "").expect("the grants");
+    let checked = check(&cluster);
+    assert!(checked.status.success(), "{checked:?}");
+    assert!(
+        text(&checked.stdout).contains("gives nobody any right"),
+        "{checked:?}"
+    );
+    fs::remove_file(&grants).expect("the grants were there");
+    let config = cluster.node(0).config.clone();
+    let followed = fs::read_to_string(&config)
+        .expect("the configuration")
+        .replace("[grants]\n", "[grants]\nfollow = true\n");
+    assert!(followed.contains("follow"), "{followed}");
+    fs::write(&config, followed).expect("the configuration");
+    cluster.spawn(0);
+    eventually("the node says what it lacks", PATIENCE, async || {
+        let log = requests::log(&cluster, 0);
+        let warned = log.contains("nobody has rights until it is read");
+        if warned { Ok(()) } else { Err(log) }
+    })
+    .await;
+    fs::write(&grants, &whole).expect("the grants");
+    eventually("the operator has rights again", PATIENCE, async || {
+        answers(&cluster).await
+    })
+    .await;
+    // So does one that is told to follow its file.
+    fs::write(&grants, others).expect("the grants");
+    eventually("the operator has none", PATIENCE, async || {
+        match cluster.status(0).await {
+            None => Ok(()),
+            Some(_) => Err("still an operator".to_owned()),
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn check_start_and_reload_have_one_rule_for_who_may_read_a_key() {
+    let mut cluster = TestCluster::builder().nodes(1).production().start().await;
+    let folder = folder(&cluster);
+    let keys = ["api.key", "node.key"].map(|name| folder.join(name));
+    let set = |mode: u32, owner: Option<u32>| {
+        for key in &keys {
+            chown(key, owner, None).expect("only root can give files away");
+            fs::set_permissions(key, fs::Permissions::from_mode(mode)).expect("the key is ours");
+        }
+    };
+    let is_root = rustix::process::geteuid().is_root();
+    let mut cases = vec![(0o644, None, false), (0o660, None, false), (0o640, None, is_root)];
+    if is_root {
+        cases.push((0o640, Some(65_533), false));
+    }
+    for ((mode, owner, allowed), reloads) in cases.into_iter().zip(1_u8..) {
+        set(mode, owner);
+        let case = format!("{mode:o} {owner:?}");
+        let errors = reload(&mut cluster, f64::from(reloads)).await;
+        assert_eq!(errors.len(), if allowed { 0 } else { 2 }, "{case}: {errors:?}");
+        let checked = check(&cluster);
+        assert_eq!(checked.status.success(), allowed, "{case}: {checked:?}");
+        let said = if allowed {
+            "read by its group"
+        } else {
+            "read by others"
+        };
+        assert!(text(&checked.stdout).contains(said), "{case}: {checked:?}");
+        let mut start = Command::new(*PROGRAM);
+        start.args(["server", "--config"]).arg(&cluster.node(0).config);
+        let started = start.output().expect("it runs");
+        // The other one runs on its data.
+        assert!(!started.status.success());
+        assert_eq!(
+            text(&started.stderr).contains("read by others"),
+            !allowed,
+            "{case}: {started:?}"
+        );
+    }
+    set(0o600, Some(rustix::process::geteuid().as_raw()));
+
+    // The seal key alike; the node keeps what it has, and says that it will start sealed.
+    let seal_key = cluster.layout().seal_key();
+    fs::set_permissions(&seal_key, fs::Permissions::from_mode(0o644)).expect("the key is ours");
+    cluster.signal(0, Signal::HUP);
+    eventually("the status says so", PATIENCE, async || {
+        let status = cluster.status(0).await.ok_or("no answer")?;
+        match status.seal_warning {
+            Some(warning) if warning.contains("lets others read it") && !status.sealed => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+}
+
+const UNIT: &str = include_str!("../../../deployment/systemd/conclave.service");
+
+/// `ProcSubset=pid` hides /proc/stat, and without that there is no metric `process_start_time_seconds`.
+#[test]
+fn the_unit_leaves_the_node_all_of_proc() {
+    assert!(!UNIT.lines().any(|line| line.starts_with("ProcSubset=")));
+}
+
+/// The unit's `RestartPreventExitStatus`: after such an end a node stays down for good.
+fn is_final(code: Option<i32>) -> bool {
+    let codes = UNIT
+        .lines()
+        .find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
+    let mut codes = codes.expect("the unit names them").split(' ');
+    codes.any(|known| known.parse().ok() == code)
+}
+
+#[tokio::test]
+async fn what_time_or_others_may_mend_ends_no_node_for_good() {
+    let mut cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .start_only(&[])
+        .launch();
+    let folder = folder(&cluster);
+    let ends = async |cluster: &mut TestCluster| {
+        cluster.spawn(0);
+        cluster.wait_for_end(0).await.code()
+    };
+    for (missing, left) in [("node.pem", None), ("api.key", None), ("api.pem", Some("half a"))] {
+        let path = folder.join(missing);
+        let whole = fs::read(&path).expect("the file");
+        match left {
+            Some(text) => fs::write(&path, text).expect("written"),
+            None => fs::remove_file(&path).expect("it was there"),
+        }
+        let code = ends(&mut cluster).await;
+        assert!(!is_final(code), "{missing}: {code:?}");
+        fs::write(&path, whole).expect("written");
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("it is ours");
+    }
+    // What only a change of the configuration mends.
+    let config = fs::read_to_string(&cluster.node(0).config).expect("the configuration");
+    fs::write(&cluster.node(0).config, format!("unknown = 1\n{config}")).expect("written");
+    assert!(is_final(ends(&mut cluster).await));
+    fs::write(&cluster.node(0).config, config).expect("written");
+
+    // A machine whose clock is in the past: its certificate is one of tomorrow.
+    let soon = SystemTime::now() + Duration::from_secs(5);
+    write_node_certificate(&cluster, soon);
+    let code = ends(&mut cluster).await;
+    assert!(!is_final(code), "{code:?}");
+    assert!(requests::log(&cluster, 0).contains("not valid yet"));
+    cluster.spawn(0);
+    eventually("it starts once its time has come", PATIENCE, async || {
+        // As whoever supervises it does.
+        if !cluster.runs(0) {
+            cluster.wait_for_end(0).await;
+            cluster.spawn(0);
+        }
+        answers(&cluster).await
+    })
+    .await;
+}
+
+/// Whether the node tells its status to the operator.
+async fn answers(cluster: &TestCluster) -> Result<(), String> {
+    let status = cluster.status(0).await;
+    status.map(drop).ok_or_else(|| "no answer".to_owned())
+}
+
+fn write_node_certificate(cluster: &TestCluster, from: SystemTime) {
+    let layout = cluster.layout();
+    let authority = Authority::load(
+        AuthorityKind::Nodes,
+        &layout.authority(),
+        &layout.folder().join("node-ca.key"),
+    );
+    let validity = Validity {
+        from,
+        until: from + Duration::from_secs(86_400),
+    };
+    let name = NodeName::new("dev", &cluster.node(0).name).expect("the node's name");
+    let issued = authority.expect("the node CA").issue_node(&name, validity);
+    let folder = folder(cluster);
+    let (certificate, key) = (folder.join("node.pem"), folder.join("node.key"));
+    fs::remove_file(&certificate).expect("the old certificate");
+    fs::remove_file(&key).expect("the old key");
+    issued
+        .expect("a certificate")
+        .write(&certificate, &key)
+        .expect("written");
+}
+
+/// Another client CA, and one of its clients.
+fn other_client(cluster: &TestCluster) -> (String, Identity) {
+    let authority = Authority::generate(AuthorityKind::Clients, "other", Validity::days(1)).expect("a CA");
+    let name = ClientName::parse("uri:other").expect("a name");
+    let issued = authority
+        .issue_client(&name, Validity::days(1))
+        .expect("a client");
+    let path = |name: &str| -> PathBuf { cluster.path().join(name) };
+    let identity = Identity {
+        certificate: path("other.pem"),
+        key: path("other.key"),
+    };
+    issued
+        .write(&identity.certificate, &identity.key)
+        .expect("written");
+    (authority.certificate_pem().to_owned(), identity)
+}
+
+/// Where the node's configuration and its keys lie.
+fn folder(cluster: &TestCluster) -> PathBuf {
+    let folder = cluster.node(0).config.parent();
+    folder.expect("the node's folder").to_owned()
+}
+
+/// A client on connections of its own.
+fn client(cluster: &TestCluster, identity: &Identity) -> Client {
+    cluster
+        .client_as(Some(identity))
+        .with_timeout(Duration::from_secs(2))
+}
+
+/// SIGHUP, for the so many-th time; what was not taken up, as the status has it.
+async fn reload(cluster: &mut TestCluster, times: f64) -> Vec<String> {
+    cluster.signal(0, Signal::HUP);
+    eventually(
+        "the node has reloaded",
+        PATIENCE,
+        async || match requests::metric(cluster, 0, "conclave_reloads_total").await {
+            reloads if reloads >= times => Ok(()),
+            reloads => Err(format!("{reloads} of {times}")),
+        },
+    )
+    .await;
+    let status = eventually("a status", PATIENCE, async || {
+        cluster.status(0).await.ok_or_else(|| "none".to_owned())
+    })
+    .await;
+    status.reload_errors
+}
+
+fn check(cluster: &TestCluster) -> Output {
+    let config: &Path = &cluster.node(0).config;
+    let mut command = Command::new(*PROGRAM);
+    command.args(["config", "check", "--config"]).arg(config);
+    command.output().expect("it runs")
+}
+
+fn text(output: &[u8]) -> &str {
+    std::str::from_utf8(output).expect("text")
+}

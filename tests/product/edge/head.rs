@@ -1,0 +1,53 @@
+//! HEAD is answered without a body, by either version of HTTP, whatever the route says to it.
+
+use conclave_testkit::{Identity, TestCluster, raw};
+use hyper::Version;
+use reqwest::Method;
+
+const PATHS: [&str; 11] = [
+    "/",
+    "/conclave/v1/health",
+    "/conclave/v1/status",
+    "/conclave/v1/audit/list",
+    "/conclave/v1/audit/stream",
+    "/conclave/v1/events/stream",
+    "/conclave/v1/backup",
+    "/conclave/v1/nothing",
+    "/api/get",
+    "/v1/x",
+    "/nothing",
+];
+
+#[tokio::test]
+async fn no_answer_to_head_has_a_body() {
+    let cluster = TestCluster::builder().nodes(1).production().start().await;
+    let administrator = cluster.administrator();
+    for path in PATHS {
+        let mut by_second = Vec::new();
+        for identity in [Some(&administrator), None] {
+            by_second.push(head(&cluster, identity, path, "127.0.0.1").await);
+        }
+        // Refused before the route is asked.
+        head(&cluster, None, path, "elsewhere.example").await;
+        let request = format!("HEAD {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+        let answer = raw::send(&cluster, 0, &request).await;
+        assert!(answer.ends_with("\r\n\r\n"), "{path}: {answer}");
+        let status = by_second[1].to_string();
+        assert_eq!(answer.split(' ').nth(1), Some(&*status), "{path}: {answer}");
+    }
+}
+
+/// The status of HEAD by HTTP/2.
+async fn head(cluster: &TestCluster, identity: Option<&Identity>, path: &str, host: &str) -> u16 {
+    let request = cluster
+        .http(identity)
+        .request(Method::HEAD, format!("{}{path}", cluster.api(0)))
+        .header("host", host);
+    let answer = request.send().await.expect("an answer");
+    assert_eq!(answer.version(), Version::HTTP_2);
+    let status = answer.status().as_u16();
+    // A body would be against the protocol, and end the stream with an error.
+    let body = answer.bytes().await.expect("a whole answer");
+    assert!(body.is_empty(), "{path}: {body:?}");
+    status
+}

@@ -1,0 +1,410 @@
+//! Keys of Scaleway's API: whoever holds one may do what it allows, at every node and as long as it lives, and nothing of
+//! its secret half lies anywhere.
+
+use conclave_client::ClientError;
+use conclave_proto::{
+    Permission,
+    messages::{AuditListRequest, CreateApiKey, CreateAuthKey, CreateScalewayKey, ScalewayKey},
+};
+use conclave_testkit::{
+    PATIENCE, TestCluster, eventually, requests,
+    setec::{Answer, Setec, send},
+};
+use conclave_types::name::Tags;
+use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
+use serde_json::{Value, json};
+use std::{fs, path::Path};
+
+/// Whoever presents something as a secret key, to one node after the other.
+struct Holder {
+    http: Setec,
+    presents: Option<String>,
+    project_id: &'static str,
+}
+
+const DEFAULT_PROJECT: &str = "00000000-0000-4000-8000-000000000000";
+const TEAM: &str = "6170692d-7363-616c-6577-61792e636f6d";
+
+#[tokio::test]
+async fn a_key_works_everywhere_until_it_is_deleted() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let made = make(&cluster, 0, Permission::Full, None).await;
+    let holder = Holder::of(&cluster, &made.secret_key);
+    for node in [1, 2, 0] {
+        holder.at(node).list("fr-par").await.expect(200);
+    }
+    let upper_case = made.secret_key.to_uppercase();
+    Holder::of(&cluster, &upper_case).list("nl-ams").await.expect(200);
+
+    // What the others hold allows less.
+    let secret = holder.create("fr-par", "/a", "x").await.expect(200).json();
+    let reader = make(&cluster, 1, Permission::Read, Some("/a")).await;
+    let reader = Holder::of(&cluster, &reader.secret_key);
+    let writer = make(&cluster, 1, Permission::Write, Some("/b")).await;
+    let writer = Holder::of(&cluster, &writer.secret_key);
+    let path = format!("secrets/{}", secret["id"].as_str().expect("an id"));
+    reader.ask(Method::GET, "fr-par", &path, None).await.expect(200);
+    writer.ask(Method::GET, "fr-par", &path, None).await.expect(403);
+    reader.create("fr-par", "/a", "y").await.expect(403);
+    writer.create("fr-par", "/a", "y").await.expect(403);
+    writer.create("fr-par", "/b", "y").await.expect(200);
+    for holder in [&reader, &writer] {
+        holder
+            .ask(Method::DELETE, "fr-par", &path, None)
+            .await
+            .expect(403);
+    }
+
+    // A certificate counts for nothing here.
+    let nobody = Holder {
+        http: Setec::administrator(&cluster),
+        presents: None,
+        project_id: DEFAULT_PROJECT,
+    };
+    nobody.list("fr-par").await.expect(401);
+
+    let listed = cluster.succeed(&["keys", "list"]);
+    assert!(
+        listed.contains(&made.access_key) && !listed.contains(made.secret_key.as_str()),
+        "{listed}"
+    );
+    let deleted = cluster.succeed(&["keys", "delete", &made.access_key]);
+    assert!(deleted.contains(&made.access_key), "{deleted}");
+    for node in 0..cluster.len() {
+        // Also where nothing is looked up, and where the request is wrong.
+        for path in [
+            "secret-types?organization_id=00000000-0000-4000-8000-000000000000",
+            "secrets/x",
+            &path,
+            "tags",
+        ] {
+            let refused = holder.at(node).ask(Method::GET, "fr-par", path, None).await;
+            assert_eq!(denied(&refused.expect(401)), ["api_key", "not_found"]);
+        }
+    }
+    let again = cluster.run(&["keys", "delete", &made.access_key]);
+    assert_eq!(again.status.code(), Some(3), "{again:?}");
+    reader.ask(Method::GET, "fr-par", &path, None).await.expect(200);
+}
+
+#[tokio::test]
+async fn who_is_not_known_is_told_why() {
+    let mut cluster = TestCluster::builder().nodes(3).start().await;
+    let request = CreateScalewayKey {
+        ttl_ms: Some(1_000),
+        ..wanted(Permission::Read, None)
+    };
+    let short = cluster
+        .client()
+        .create_scaleway_key(&request)
+        .await
+        .expect("a key");
+    let short = Holder::of(&cluster, &short.secret_key);
+    let refused = eventually("the key expires", PATIENCE, async || {
+        match short.list("fr-par").await {
+            answer if answer.status == 401 => Ok(answer),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    assert_eq!(denied(&refused.await), ["api_key", "expired"]);
+
+    let http = Setec::new(&cluster, None);
+    let holder = |presents: Option<&str>| Holder {
+        http: http.clone(),
+        presents: presents.map(str::to_owned),
+        project_id: DEFAULT_PROJECT,
+    };
+    for (presents, told) in [
+        (None, ["api_key", "invalid_argument"]),
+        (Some(""), ["api_key", "invalid_argument"]),
+        (Some("s3cret"), ["api_key", "invalid_argument"]),
+        (Some("eyJhbGciOiJub25lIn0.e30."), ["jwt", "invalid_argument"]),
+        (Some(TEAM), ["api_key", "not_found"]),
+    ] {
+        for node in 0..cluster.len() {
+            let refused = holder(presents).at(node).list("fr-par").await.expect(401);
+            assert_eq!(denied(&refused), told, "{presents:?}");
+        }
+    }
+    let known = make(&cluster, 0, Permission::Read, None).await;
+    let known = Holder::of(&cluster, &known.secret_key);
+    let unknown_region = known.list("us-east").await.expect(400).json();
+    assert_eq!(unknown_region["details"][0]["argument_name"], "region");
+
+    // A sealed node knows nobody, and says that it is sealed.
+    cluster.stop(2).await;
+    cluster.set_environment(2, "CONCLAVE_SEAL__KEY_FILE", "/nowhere/seal.key");
+    cluster.spawn(2);
+    for presents in [known.presents.as_deref(), Some(TEAM), None] {
+        eventually("the node is sealed", PATIENCE, async || {
+            let request = holder(presents).at(2).request(Method::GET, "fr-par", "secrets");
+            let answer = request.send().await.map_err(|error| error.to_string())?;
+            let (status, after) = (
+                answer.status().as_u16(),
+                answer.headers().contains_key("retry-after"),
+            );
+            match (status, after) {
+                (503, true) => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+    }
+    known.at(0).list("fr-par").await.expect(200);
+}
+
+#[tokio::test]
+async fn a_project_is_a_namespace_and_a_region_a_store_in_it() {
+    let projects = format!(
+        r#"{{ {TEAM} = "team", {} = "nowhere" }}"#,
+        TEAM.replace("61", "00")
+    );
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .setting("scaleway.projects", &projects)
+        .start()
+        .await;
+    vault(&cluster, Method::POST, "sys/namespaces/team")
+        .await
+        .expect(200);
+    let of_team = CreateScalewayKey {
+        project_id: Some(TEAM.to_owned()),
+        ..wanted(Permission::Full, None)
+    };
+    let team = cluster
+        .client()
+        .create_scaleway_key(&of_team)
+        .await
+        .expect("a key");
+    assert_eq!(team.project_id, TEAM);
+    let team = Holder {
+        project_id: TEAM,
+        ..Holder::of(&cluster, &team.secret_key)
+    };
+    let own = make(&cluster, 0, Permission::Full, None).await;
+    let own = Holder::of(&cluster, &own.secret_key);
+
+    // Each region and project has secrets of its own, and Vault's API finds them where they are mounted.
+    for (holder, region, kept_at) in [
+        (&own, "fr-par", "secret"),
+        (&own, "nl-ams", "nl-ams"),
+        (&team, "fr-par", "team/secret"),
+        (&team, "pl-waw", "team/pl-waw"),
+    ] {
+        let secret = holder.create(region, "/a", "x").await.expect(200).json();
+        let id = secret["id"].as_str().expect("an id");
+        let path = format!("secrets/{id}");
+        for (other, elsewhere) in [
+            (&own, "fr-par"),
+            (&own, "nl-ams"),
+            (&team, "fr-par"),
+            (&team, "pl-waw"),
+        ] {
+            let is_here = std::ptr::eq(other, holder) && elsewhere == region;
+            let expected = if is_here { 200 } else { 404 };
+            other
+                .ask(Method::GET, elsewhere, &path, None)
+                .await
+                .expect(expected);
+        }
+        let data = json!({"data": "eyJhIjoiYiJ9"});
+        holder
+            .ask(Method::POST, region, &format!("{path}/versions"), Some(data))
+            .await
+            .expect(200);
+        let read = vault(&cluster, Method::GET, &format!("{kept_at}/data/a/x")).await;
+        let read = read.expect(200).json();
+        assert_eq!(read["data"]["data"]["a"], "b", "{kept_at}");
+    }
+
+    for (project, part) in [
+        ("team", "32 hexadecimal"),
+        (&*TEAM.replace("61", "00"), "no such namespace"),
+        (&*TEAM.replace("61", "11"), "scaleway.projects"),
+    ] {
+        let request = CreateScalewayKey {
+            project_id: Some(project.to_owned()),
+            ..wanted(Permission::Read, None)
+        };
+        let refused = cluster.client().create_scaleway_key(&request).await;
+        assert!(
+            matches!(&refused, Err(ClientError::Invalid(reason)) if reason.contains(part)),
+            "{project}: {:?}",
+            refused.err()
+        );
+    }
+    // Keys end with their namespace.
+    vault(&cluster, Method::DELETE, "sys/namespaces/team")
+        .await
+        .expect(200);
+    for node in 0..cluster.len() {
+        let refused = team.at(node).list("fr-par").await.expect(401);
+        assert_eq!(denied(&refused), ["api_key", "not_found"]);
+    }
+    own.list("fr-par").await.expect(200);
+}
+
+#[tokio::test]
+async fn only_who_has_the_rights_gives_them_and_nothing_is_left_of_a_secret_key() {
+    let all = ["get", "info", "put", "create-version", "activate", "delete"];
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .grant("uri:operator", &["operate"], &[])
+        .grant("uri:owner", &all, &["*"])
+        .start()
+        .await;
+    for principal in ["uri:operator", "uri:owner"] {
+        let client = cluster.client_as(Some(&cluster.identity(principal)));
+        let refused = client.create_scaleway_key(&wanted(Permission::Read, None)).await;
+        assert!(matches!(refused, Err(ClientError::Denied(_))), "{principal}");
+    }
+    // What a tag opens is not for everybody who operates.
+    let operator = cluster.client_as(Some(&cluster.identity("uri:operator")));
+    for (scopes, is_made) in [("secrets", false), ("auth_keys", false), ("all:read", true)] {
+        let request = CreateApiKey {
+            scopes: scopes.parse().expect("scopes"),
+            ..CreateApiKey::default()
+        };
+        let made = operator.create_api_key(&request).await;
+        assert_eq!(made.is_ok(), is_made, "{scopes}: {:?}", made.err());
+    }
+    let tagged = CreateAuthKey {
+        tags: Tags::new(["tag:ci".parse().expect("a tag")]).expect("it is one"),
+        ..CreateAuthKey::default()
+    };
+    let refused = operator.create_auth_key(&tagged).await;
+    assert!(matches!(refused, Err(ClientError::Denied(_))));
+    let untagged = operator.create_auth_key(&CreateAuthKey::default()).await;
+    untagged.expect("a key whose machines are granted nothing");
+    let line = [
+        "keys",
+        "create-scaleway",
+        "--permission",
+        "full",
+        "--ttl",
+        "1h",
+        "--json",
+    ];
+    let made: Value = serde_json::from_str(&cluster.succeed(&line)).expect("JSON");
+    let secret_key = made["secret_key"].as_str().expect("a secret key");
+    let holder = Holder::of(&cluster, secret_key);
+    for node in 0..cluster.len() {
+        holder.at(node).list("fr-par").await.expect(200);
+    }
+    let page = AuditListRequest {
+        limit: Some(1_000),
+        ..AuditListRequest::default()
+    };
+    let audit = cluster.client().audit_list(&page).await.expect("the audit");
+    let audit = serde_json::to_string(&audit).expect("JSON");
+    let access_key = made["access_key"].as_str().expect("an access key");
+    assert!(
+        audit.contains(&format!("key:{access_key}")),
+        "its holder is named"
+    );
+    assert!(!audit.contains(secret_key));
+
+    let digits = secret_key.replace('-', "");
+    let bytes = u128::from_str_radix(&digits, 16).expect("digits").to_be_bytes();
+    let marks = [secret_key.as_bytes(), digits.as_bytes(), &bytes];
+    for node in 0..cluster.len() {
+        assert!(!requests::log(&cluster, node).contains(secret_key));
+        assert!(!requests::metrics(&cluster, node).await.contains(secret_key));
+        let mut files = 0;
+        each_file(&cluster.node(node).data_dir, &mut |path, content| {
+            files += 1;
+            for mark in marks {
+                let found = content.windows(mark.len()).any(|window| window == mark);
+                assert!(!found, "{} has a secret key", path.display());
+            }
+        });
+        assert!(files > 4, "{files}");
+    }
+}
+
+/// Databases delete files while they are looked at.
+fn each_file(folder: &Path, look: &mut impl FnMut(&Path, &[u8])) {
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if path.is_dir() {
+            each_file(&path, look);
+        } else if let Ok(content) = fs::read(&path) {
+            look(&path, &content);
+        }
+    }
+}
+
+fn wanted(permission: Permission, path: Option<&str>) -> CreateScalewayKey {
+    CreateScalewayKey {
+        project_id: None,
+        permission,
+        path: path.map(str::to_owned),
+        ttl_ms: None,
+    }
+}
+
+async fn make(cluster: &TestCluster, node: usize, permission: Permission, path: Option<&str>) -> ScalewayKey {
+    let (client, wanted) = (cluster.client_of(node), wanted(permission, path));
+    client.create_scaleway_key(&wanted).await.expect("a key")
+}
+
+/// Asks Vault's API as the holder of its root token.
+async fn vault(cluster: &TestCluster, method: Method, path: &str) -> Answer {
+    let token = cluster.layout().root_token().expect("a root token");
+    let request = Setec::new(cluster, None).bare(method, &format!("/v1/{path}"));
+    send(request.header("X-Vault-Token", token.as_str())).await
+}
+
+fn denied(refused: &Answer) -> [String; 2] {
+    let body = refused.json();
+    assert_eq!(body["type"], "denied_authentication");
+    ["method", "reason"].map(|field| body[field].as_str().expect("a text").to_owned())
+}
+
+impl Holder {
+    fn of(cluster: &TestCluster, secret_key: &str) -> Self {
+        Self {
+            http: Setec::new(cluster, None),
+            presents: Some(secret_key.to_owned()),
+            project_id: DEFAULT_PROJECT,
+        }
+    }
+
+    fn at(&self, node: usize) -> Self {
+        Self {
+            http: self.http.at(node),
+            presents: self.presents.clone(),
+            project_id: self.project_id,
+        }
+    }
+
+    fn request(&self, method: Method, region: &str, path: &str) -> RequestBuilder {
+        let path = format!("/secret-manager/v1beta1/regions/{region}/{path}");
+        let request = self.http.bare(method, &path);
+        match &self.presents {
+            Some(presents) => request.header("X-Auth-Token", presents),
+            None => request,
+        }
+    }
+
+    async fn ask(&self, method: Method, region: &str, path: &str, body: Option<Value>) -> Answer {
+        let request = self.request(method, region, path);
+        send(match body {
+            Some(body) => request
+                .header(CONTENT_TYPE, "application/json")
+                .body(body.to_string()),
+            None => request,
+        })
+        .await
+    }
+
+    async fn list(&self, region: &str) -> Answer {
+        let path = format!("tags?project_id={}", self.project_id);
+        self.ask(Method::GET, region, &path, None).await
+    }
+
+    async fn create(&self, region: &str, path: &str, name: &str) -> Answer {
+        let body = json!({"project_id": self.project_id, "path": path, "name": name});
+        self.ask(Method::POST, region, "secrets", Some(body)).await
+    }
+}

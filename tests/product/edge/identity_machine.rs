@@ -1,0 +1,201 @@
+//! Machines that joined: each is known by the certificate that the cluster gave it, may do what is granted to its tags, and
+//! nothing more from the moment on at which somebody was told that this changed. By every node, on connections that are open.
+
+use conclave_client::ClientError;
+use conclave_pki::{Authority, AuthorityKind, ClientName, DeviceName, RequestedKey, Validity};
+use conclave_testkit::{
+    Identity, PATIENCE, TestCluster, eventually,
+    folders::{self, section},
+    requests,
+    setec::{Answer, Setec},
+    tailscale::{Machine, Tailnet, secret},
+};
+use rcgen::{CertificateParams, KeyPair, SanType};
+use serde_json::{Value, json};
+use std::{fs, time::Duration};
+
+const SECRET: &str = "ci/token";
+
+/// A machine that joined, with connections to every node.
+struct Joined {
+    id: String,
+    identity: Identity,
+    http: Setec,
+}
+
+#[tokio::test]
+async fn a_machine_may_do_what_it_is_granted_now_at_every_node() {
+    let mut cluster = TestCluster::builder()
+        .nodes(3)
+        .production()
+        .grant("tag:ci", &["get", "info"], &["ci/*"])
+        .grant("tag:none", &["get"], &["elsewhere"])
+        .start()
+        .await;
+    Setec::administrator(&cluster).put(SECRET, b"value").await;
+    let tailnet = Tailnet::full(&cluster).await;
+    what_changed_holds_at_once(&cluster, &tailnet).await;
+    nobody_poses_as_a_machine(&cluster, &tailnet).await;
+    another_authority_signs(&cluster, &tailnet).await;
+    a_node_that_cannot_tell_says_so(&mut cluster, &tailnet).await;
+}
+
+/// A test that asks the next node at once finds what a node forgot that only lags behind.
+async fn what_changed_holds_at_once(cluster: &TestCluster, tailnet: &Tailnet) {
+    for turn in 0..20 {
+        let machine = join(cluster, tailnet, &format!("runner-{turn}"), "tag:ci").await;
+        for node in 0..3 {
+            machine.at(node).await.expect(200);
+        }
+        let [first, second, third] = [turn, turn + 1, turn + 2].map(|node| node % 3);
+        machine.tag(&tailnet.at(first), "tag:none").await;
+        machine.at(second).await.expect(403);
+        machine.tag(&tailnet.at(second), "tag:ci").await;
+        machine.at(third).await.expect(200);
+        let path = format!("device/{}", machine.id);
+        tailnet.at(first).delete(&path).await.expect(200);
+        for node in [third, second, first] {
+            // A node that lagged behind finds out by the command, and says the reason from then on.
+            machine.at(node).await.expect(403);
+            let refused = machine.at(node).await.expect(403);
+            assert!(refused.text().contains("deleted"), "{}", refused.text());
+        }
+    }
+}
+
+async fn nobody_poses_as_a_machine(cluster: &TestCluster, tailnet: &Tailnet) {
+    let machine = join(cluster, tailnet, "real", "tag:ci").await;
+    let (certificate, key) = cluster.layout().client_authority();
+    let clients = Authority::load(AuthorityKind::Clients, &certificate, &key).expect("the client CA");
+    let uri = format!("{}dev/{}", DeviceName::SCHEME, machine.id);
+    assert!(
+        clients
+            .issue_client(&ClientName::Uri(uri.clone()), Validity::days(1))
+            .is_err()
+    );
+
+    // By himself, and by an authority that is called as the right one.
+    let key_pair = KeyPair::generate().expect("a key pair");
+    let mut params = CertificateParams::default();
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    params.subject_alt_names = vec![SanType::URI(uri.as_str().try_into().expect("ASCII"))];
+    let by_himself = params.self_signed(&key_pair).expect("a certificate").pem();
+    let request = CertificateParams::default().serialize_request(&key_pair);
+    let request = request.expect("a request").pem().expect("by PEM");
+    let requested = RequestedKey::of_request(&request).expect("a key");
+    let name = DeviceName::parse(&uri).expect("a machine's name");
+    let other = Authority::generate(AuthorityKind::Devices, "dev", Validity::days(1)).expect("a CA");
+    let by_another = other.certify_device(&name, &requested, Validity::days(1));
+    for posing in [by_himself, by_another.expect("a certificate")] {
+        let identity = Identity {
+            certificate: cluster.path().join("posing.pem"),
+            key: cluster.path().join("posing.key"),
+        };
+        fs::write(&identity.certificate, posing).expect("a file");
+        fs::write(&identity.key, key_pair.serialize_pem()).expect("a file");
+        for node in 0..3 {
+            let http = Setec::new(cluster, Some(&identity)).at(node);
+            get(&http).await.expect(403);
+        }
+    }
+    machine.at(0).await.expect(200);
+}
+
+async fn another_authority_signs(cluster: &TestCluster, tailnet: &Tailnet) {
+    let old = join(cluster, tailnet, "old", "tag:ci").await;
+    let said = cluster.succeed(&["pki", "rotate"]);
+    assert!(said.contains("count until"), "{said}");
+    let new = join(cluster, tailnet, "new", "tag:ci").await;
+    for node in 0..3 {
+        for machine in [&old, &new] {
+            machine.at(node).await.expect(200);
+            let anew = Setec::new(cluster, Some(&machine.identity)).at(node);
+            get(&anew).await.expect(200);
+        }
+    }
+
+    let rotated: Value =
+        serde_json::from_str(&cluster.succeed(&["--json", "pki", "rotate", "--after-leak"])).expect("JSON");
+    assert_eq!(rotated["earlier_until_ms"], Value::Null);
+    for node in 0..3 {
+        for machine in [&old, &new] {
+            machine.at(node).await.expect(403);
+        }
+    }
+    let again = join(cluster, tailnet, "again", "tag:ci").await;
+    for node in [1, 2] {
+        again.at(node).await.expect(200);
+    }
+    let recorded = requests::audit(cluster).await;
+    let rotations = recorded.iter().filter(|record| {
+        let detail = record.detail.as_deref().unwrap_or_default();
+        detail.contains("certificate authority")
+    });
+    // The first that was needed, and two others.
+    assert_eq!(rotations.count(), 3, "{recorded:#?}");
+}
+
+async fn a_node_that_cannot_tell_says_so(cluster: &mut TestCluster, tailnet: &Tailnet) {
+    let machine = join(cluster, tailnet, "last", "tag:ci").await;
+    folders::configure(cluster, 2, |config| {
+        section(config, "seal").remove("key_file");
+    });
+    cluster.stop(2).await;
+    cluster.spawn(2);
+    eventually("the node is up, and sealed", PATIENCE, async || {
+        let http = cluster.http(Some(&machine.identity));
+        let asked = http.post(format!("{}/api/get", cluster.api(2)));
+        let asked = asked.header("sec-x-tailscale-no-browsers", "setec");
+        let asked = asked.header("content-type", "application/json");
+        let answer = asked.body(json!({ "Name": SECRET }).to_string()).send().await;
+        let answer = answer.map_err(|error| error.to_string())?;
+        let (status, said) = (answer.status(), answer.text().await.unwrap_or_default());
+        if status.is_server_error() && said.contains("sealed") {
+            Ok(())
+        } else {
+            Err(format!("{status}: {said}"))
+        }
+    })
+    .await;
+    machine.at(0).await.expect(200);
+
+    // Alone the last one cannot confirm anything.
+    for node in [1, 2] {
+        cluster.kill(node).await;
+    }
+    let alone = cluster.client_as(Some(&machine.identity)).at(0);
+    let alone = alone.with_timeout(Duration::from_secs(5));
+    match alone.get(SECRET, None).await {
+        Ok(_) => panic!("nobody confirmed that the machine is there still"),
+        Err(ClientError::Denied(error)) => panic!("nobody confirmed that it is gone: {error}"),
+        Err(_) => {}
+    }
+}
+
+async fn join(cluster: &TestCluster, tailnet: &Tailnet, name: &str, tag: &str) -> Joined {
+    let key = tailnet.auth_key(json!({ "tags": [tag] })).await;
+    let machine = Machine::new(name);
+    let joined = tailnet.join(secret(&key), &machine).await.expect(200);
+    let identity = machine.identity(cluster, &joined);
+    Joined {
+        id: joined.json()["device"].as_str().expect("an id").to_owned(),
+        http: Setec::new(cluster, Some(&identity)),
+        identity,
+    }
+}
+
+async fn get(http: &Setec) -> Answer {
+    http.json("get", json!({ "Name": SECRET })).await
+}
+
+impl Joined {
+    /// Asks a node for the secret, by a connection that is open if there is one.
+    async fn at(&self, node: usize) -> Answer {
+        get(&self.http.at(node)).await
+    }
+
+    async fn tag(&self, tailnet: &Tailnet, tag: &str) {
+        let path = format!("device/{}/tags", self.id);
+        tailnet.post(&path, json!({ "tags": [tag] })).await.expect(200);
+    }
+}

@@ -1,0 +1,295 @@
+//! Moving in with what is deleted on a Vault: `conclave import vault --undelete` takes the values too, and leaves it deleted there,
+//! also after an import that was killed while it was not.
+
+use conclave_testkit::{
+    PATIENCE, TestCluster, eventually,
+    programs::{outcome, printed},
+    stand_in::{Question, Reply, StandIn},
+    vault::Vault,
+};
+use serde_json::{Map, Value, json};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    future::pending,
+    process::{Command, Output},
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+#[tokio::test]
+async fn what_is_deleted_there_is_deleted_here_and_can_be_undeleted() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let (here, there) = (Vault::root(&cluster), There::start().await);
+    let notes = cluster.path().join("undeleted");
+    let undelete = ["--undelete", notes.to_str().expect("a path in UTF-8")];
+    let import = async |more: &[&str]| -> Output {
+        let output = there.import(&cluster, more).output().await;
+        output.expect("it runs")
+    };
+
+    // Who may not delete it again undeletes nothing.
+    there.now().may_delete = false;
+    let refused = import(&undelete).await;
+    assert_eq!(refused.status.code(), Some(5), "{refused:?}");
+    assert!(outcome(&refused, "a").to_string().contains("delete it again"));
+    assert!(there.now().undeleted.is_empty());
+    there.now().may_delete = true;
+
+    // Killed while it is undeleted.
+    there.now().is_silent = true;
+    let mut killed = there.import(&cluster, &undelete).spawn().expect("it starts");
+    eventually("it is undeleted", PATIENCE, async || {
+        let is_undeleted = there.now().open.is_some();
+        is_undeleted
+            .then_some(())
+            .ok_or_else(|| "it is deleted".to_owned())
+    })
+    .await;
+    killed.kill().await.expect("it ran until now");
+    there.now().is_silent = false;
+    assert_eq!(there.now().open, Some(1));
+
+    let moved = import(&undelete).await;
+    assert!(moved.status.success(), "{moved:?}");
+    assert!(printed(&moved).contains("is deleted again"), "{moved:?}");
+    assert_eq!(
+        outcome(&moved, "a"),
+        json!({"name": "a", "versions": [1, 2, 3], "outcome": "copied"})
+    );
+    assert_eq!(there.now().open, None);
+    assert_eq!(fs::read_dir(&notes).expect("a folder").count(), 0);
+    here.get("secret/data/a?version=2").await.expect(200);
+    here.get("secret/data/a").await.expect(404);
+    let metadata = here.get("secret/metadata/a").await.expect(200).json()["data"].clone();
+    assert_eq!(metadata["current_version"], 3);
+    for deleted in ["1", "3"] {
+        let version = &metadata["versions"][deleted];
+        assert!(
+            version["destroyed"] == false && version["deletion_time"] != "",
+            "{metadata}"
+        );
+    }
+
+    // What is here is not read again.
+    let undeleted = there.now().undeleted.clone();
+    let again = import(&undelete).await;
+    assert_eq!(outcome(&again, "a")["outcome"], "alike");
+    assert_eq!(there.now().undeleted, undeleted);
+    here.post("secret/undelete/a", json!({"versions": [1, 3]}))
+        .await
+        .expect(204);
+    for version in [1, 3] {
+        let found = here
+            .get(&format!("secret/data/a?version={version}"))
+            .await
+            .expect(200);
+        assert_eq!(found.json()["data"]["data"], json!({"n": version}));
+    }
+
+    // Without the option only its number comes, and that is said, before it is done too.
+    for more in [&["--to", "other", "--dry-run"][..], &["--to", "other"]] {
+        let without = import(more).await;
+        assert!(without.status.success(), "{without:?}");
+        assert_eq!(outcome(&without, "a")["only_numbers"], json!([1, 3]));
+        assert!(printed(&without).contains("--undelete"), "{without:?}");
+    }
+    assert_eq!(there.now().undeleted, undeleted);
+}
+
+#[tokio::test]
+async fn only_what_is_wanted_is_undeleted_and_nothing_stays_so_without_a_word() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let there = There::start().await;
+    let notes = cluster.path().join("undeleted");
+    let undelete = ["--undelete", notes.to_str().expect("a path in UTF-8")];
+
+    // The server fails while one is undeleted, and has not recovered when the next import begins.
+    there.now().fails_while_open = true;
+    for _ in 0..2 {
+        let mut import = there.import(&cluster, &undelete);
+        let failed = import.args(["--timeout-s", "3"]).output().await.expect("it runs");
+        assert_eq!(failed.status.code(), Some(6), "{failed:?}");
+        let told = String::from_utf8_lossy(&failed.stderr).into_owned();
+        let left: Value = serde_json::from_str(told.lines().next().expect("a line")).expect("JSON");
+        let left = &left["undeleted"];
+        assert!(left["secret"] == "a" && left["versions"] == json!([1]), "{told}");
+    }
+    there.now().fails_while_open = false;
+
+    // What became of another secret cannot be printed while one is undeleted.
+    there.now().other = Other::Listed;
+    let full = File::options().write(true).open("/dev/full").expect("a device");
+    let unprinted = there.import(&cluster, &undelete).stdout(full).status().await;
+    assert_eq!(unprinted.expect("it runs").code(), Some(1));
+    assert_eq!(there.now().other, Other::None);
+    assert_eq!(there.now().open, None);
+    assert_eq!(fs::read_dir(&notes).expect("a folder").count(), 0);
+
+    // Of more than the cluster makes at once each is undeleted once, and none that is here already.
+    let import = async || {
+        let moved = there.import(&cluster, &undelete).output().await.expect("it runs");
+        assert!(moved.status.success(), "{moved:?}");
+    };
+    import().await;
+    there.now().undeleted.clear();
+    there.now().deleted = (1..=210).collect();
+    import().await;
+    assert_eq!(there.now().undeleted, (4..=210).collect::<Vec<u32>>());
+    assert_eq!(there.now().open, None);
+}
+
+/// A server of Vault's kind with one secret, of whose three versions the second alone is not deleted.
+struct There {
+    server: StandIn,
+    does: Arc<Mutex<Does>>,
+}
+
+struct Does {
+    /// The newest is among them.
+    deleted: BTreeSet<u32>,
+    /// The one of them that is undeleted now.
+    open: Option<u32>,
+    may_delete: bool,
+    /// Whoever asks for a value waits.
+    is_silent: bool,
+    fails_while_open: bool,
+    other: Other,
+    /// All that ever were.
+    undeleted: Vec<u32>,
+}
+
+/// Another secret, of which the caller hears that it is gone while a version of the first is undeleted.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Other {
+    None,
+    Listed,
+    Gone,
+}
+
+impl There {
+    async fn start() -> Self {
+        let does = Arc::new(Mutex::new(Does {
+            deleted: [1, 3].into(),
+            open: None,
+            may_delete: true,
+            is_silent: false,
+            fails_while_open: false,
+            other: Other::None,
+            undeleted: Vec::new(),
+        }));
+        let doing = does.clone();
+        let server = StandIn::start(move |question: Question| {
+            let reply = lock(&doing).answer(&question);
+            async move {
+                match reply {
+                    Some(reply) => reply,
+                    None => pending().await,
+                }
+            }
+        });
+        Self {
+            server: server.await,
+            does,
+        }
+    }
+
+    fn now(&self) -> MutexGuard<'_, Does> {
+        lock(&self.does)
+    }
+
+    fn import(&self, cluster: &TestCluster, more: &[&str]) -> tokio::process::Command {
+        let mut command: Command = cluster.command();
+        command
+            .args([
+                "--json",
+                "import",
+                "vault",
+                "--only-secrets",
+                "--address",
+                &self.server.url,
+            ])
+            .args(more)
+            .env("VAULT_TOKEN", "s.token")
+            .env("NO_PROXY", "127.0.0.1");
+        let mut command = tokio::process::Command::from(command);
+        command.kill_on_drop(true);
+        command
+    }
+}
+
+fn lock(does: &Mutex<Does>) -> MutexGuard<'_, Does> {
+    does.lock().expect("nobody panicked with it")
+}
+
+impl Does {
+    fn is_deleted(&self, number: u32) -> bool {
+        self.deleted.contains(&number) && self.open != Some(number)
+    }
+
+    fn version(&self, number: u32) -> Value {
+        let deletion_time = if self.is_deleted(number) {
+            "2026-02-01T00:00:00Z"
+        } else {
+            ""
+        };
+        let created_time = format!("2026-01-01T00:00:00.{number:03}Z");
+        json!({"created_time": created_time, "deletion_time": deletion_time, "destroyed": false})
+    }
+
+    /// `None`: it says nothing.
+    fn answer(&mut self, question: &Question) -> Option<Reply> {
+        let data = |data: Value| Some(Reply::of(json!({"data": data})));
+        let busy = || Some(Reply::with(503, json!({"errors": ["not now"]})));
+        if self.fails_while_open && self.open.is_some() {
+            return busy();
+        }
+        let (path, query) = question.path.split_once('?').unwrap_or((&question.path, ""));
+        match path.strip_prefix("/v1/")? {
+            "auth/token/lookup-self" => data(json!({})),
+            "sys/internal/ui/mounts" => data(json!({
+                "auth": {}, "secret": {"secret/": {"type": "kv", "options": {"version": "2"}}},
+            })),
+            "secret/metadata/" if self.other == Other::Listed => data(json!({"keys": ["a", "b"]})),
+            "secret/metadata/" => data(json!({"keys": ["a"]})),
+            "secret/metadata/a" => {
+                let newest = *self.deleted.last()?;
+                let versions = (1..=newest).map(|number| (number.to_string(), self.version(number)));
+                let versions: Map<String, Value> = versions.collect();
+                data(json!({"current_version": newest, "custom_metadata": null, "versions": versions}))
+            }
+            "secret/metadata/b" if self.open.is_none() => busy(),
+            "secret/metadata/b" => {
+                self.other = Other::Gone;
+                Some(Reply::with(404, json!({"errors": []})))
+            }
+            "secret/data/a" if self.other != Other::None => {
+                if self.other == Other::Gone {
+                    self.other = Other::None;
+                }
+                busy()
+            }
+            "secret/data/a" if self.is_silent => None,
+            "secret/data/a" => {
+                let number: u32 = query.strip_prefix("version=")?.parse().ok()?;
+                match self.is_deleted(number) {
+                    true => Some(Reply::with(404, json!({"data": {"data": null}}))),
+                    false => data(json!({"data": {"n": number}, "metadata": {}})),
+                }
+            }
+            "secret/delete/a" if !self.may_delete => Some(Reply::with(403, json!({"errors": ["denied"]}))),
+            change @ ("secret/delete/a" | "secret/undelete/a") => {
+                let body: BTreeMap<String, Vec<u32>> = serde_json::from_str(&question.body).ok()?;
+                let &[version] = body["versions"].as_slice() else {
+                    return Some(Reply::with(400, json!({"errors": ["more than one at a time"]})));
+                };
+                if !self.deleted.contains(&version) || self.open.is_some_and(|open| open != version) {
+                    return Some(Reply::with(400, json!({"errors": ["not this one, or not now"]})));
+                }
+                self.open = (change == "secret/undelete/a").then_some(version);
+                self.undeleted.extend(self.open);
+                Some(Reply::with(204, ""))
+            }
+            _ => Some(Reply::with(404, json!({"errors": []}))),
+        }
+    }
+}

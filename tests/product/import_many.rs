@@ -1,0 +1,228 @@
+//! Moving in with many secrets: from a server of Vault's kind that makes up as many as it is asked for.
+
+use conclave_testkit::{
+    TestCluster,
+    programs::json_lines,
+    stand_in::{Question, Reply, StandIn},
+};
+use serde_json::{Value, json};
+use std::{
+    collections::BTreeSet,
+    env,
+    fs::{self, File},
+    future::pending,
+    path::Path,
+    process::{Command, Output},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::{Duration, Instant},
+};
+use tokio::{process::Child, time::interval};
+
+/// Names are listed while others are copied, a few folders ahead: all at once would be a matter of how many there are.
+#[tokio::test]
+async fn a_large_store_is_never_in_memory_whole() {
+    const SECRETS: usize = 8_000;
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let many = Many::start(SECRETS).await;
+    let tried = many.import(&cluster, &["--dry-run"]).output().await;
+    let summary = json_lines(&tried.expect("it runs")).pop().expect("a summary");
+    assert_eq!(summary["copied_versions"], SECRETS, "{summary}");
+    let ahead = many.asked.ahead.load(SeqCst);
+    assert!((1..SECRETS / 2).contains(&ahead), "{ahead}");
+    // In all of this each was asked for once.
+    assert_eq!(many.asked.secrets.load(SeqCst), SECRETS);
+    assert_eq!(many.asked.values.load(SeqCst), 0);
+}
+
+/// Nobody knows how large a value is before it is read: until then there is room for 64, however many are copied at a time.
+#[tokio::test]
+async fn values_of_a_store_without_versions_wait_for_room() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let values = Arc::new(Mutex::new(BTreeSet::new()));
+    let asked = values.clone();
+    let server = StandIn::start(move |question: Question| {
+        let data = match question.path.split('?').next().unwrap_or_default() {
+            "/v1/auth/token/lookup-self" => Some(json!({})),
+            "/v1/sys/internal/ui/mounts" => Some(json!({"secret": {"many/": {"type": "kv"}}})),
+            "/v1/many/" => Some(json!({"keys": (0..200).map(|name| format!("{name}")).collect::<Vec<_>>()})),
+            value => {
+                asked
+                    .lock()
+                    .expect("nobody panicked with it")
+                    .insert(value.to_owned());
+                None
+            }
+        };
+        async move {
+            match data {
+                Some(data) => Reply::of(json!({"data": data})),
+                None => pending().await,
+            }
+        }
+    });
+    let silent = Many {
+        server: server.await,
+        asked: Arc::default(),
+    };
+    let more = ["--at-once", "128", "--timeout-s", "3"];
+    let ended = silent.import(&cluster, &more).output().await.expect("it runs");
+    assert_eq!(ended.status.code(), Some(6), "{ended:?}");
+    let values = values.lock().expect("nobody panicked with it").len();
+    assert!((1..=64).contains(&values), "{values}");
+}
+
+/// How fast a store moves, and what the command takes of memory: `CONCLAVE_IMPORT_SECRETS=1000000 cargo test --release --test
+/// product -- --ignored --nocapture import_many::figures`
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "it measures, which takes a machine that does nothing else"]
+async fn figures() {
+    let secrets = env::var("CONCLAVE_IMPORT_SECRETS").map_or(20_000, |said| said.parse().expect("a number"));
+    let cluster = TestCluster::builder().start().await;
+    let many = Many::start(secrets).await;
+    for (run, outcome) in [("first", "copied_versions"), ("second", "alike")] {
+        let begun = Instant::now();
+        let (output, peak_kib) = watched(many.import(&cluster, &[]), &cluster.path().join("told")).await;
+        let took = begun.elapsed();
+        let summary = json_lines(&output).pop().expect("a summary");
+        assert_eq!(summary[outcome], secrets, "{summary}");
+        let values = many.asked.values.swap(0, SeqCst);
+        println!(
+            "{run}: {secrets} secrets in {:.1} s, {:.0} a second; {} MiB of memory; {values} values read",
+            took.as_secs_f64(),
+            secrets as f64 / took.as_secs_f64(),
+            peak_kib >> 10,
+        );
+    }
+}
+
+/// The server.
+struct Many {
+    server: StandIn,
+    asked: Arc<Asked>,
+}
+
+/// What it was asked for.
+#[derive(Default)]
+struct Asked {
+    names: AtomicUsize,
+    secrets: AtomicUsize,
+    values: AtomicUsize,
+    /// The most names that somebody knew of whose secrets were not asked for yet.
+    ahead: AtomicUsize,
+}
+
+/// Secrets in each folder.
+const IN_FOLDER: usize = 100;
+
+impl Many {
+    async fn start(secrets: usize) -> Self {
+        let asked = Arc::new(Asked::default());
+        let (answering, text) = (asked.clone(), "x".repeat(200));
+        let server = StandIn::start(move |question: Question| {
+            let data = answering.answer(&question.path, secrets, &text);
+            async move {
+                match data {
+                    Some(data) => Reply::of(json!({"data": data})),
+                    None => Reply::with(404, json!({"errors": []})),
+                }
+            }
+        });
+        Self {
+            server: server.await,
+            asked,
+        }
+    }
+
+    fn import(&self, cluster: &TestCluster, more: &[&str]) -> tokio::process::Command {
+        let mut command: Command = cluster.command();
+        command
+            .args(["--json", "import", "vault", "--only-secrets", "--mount", "many"])
+            .args(["--address", &self.server.url])
+            .args(more)
+            .env("VAULT_TOKEN", "s.token")
+            .env("NO_PROXY", "127.0.0.1");
+        let mut command = tokio::process::Command::from(command);
+        command.kill_on_drop(true);
+        command
+    }
+}
+
+impl Asked {
+    fn answer(&self, path: &str, secrets: usize, text: &str) -> Option<Value> {
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+        let is_list = query.contains("list=true");
+        Some(match path.strip_prefix("/v1/")? {
+            "auth/token/lookup-self" => json!({}),
+            "sys/internal/ui/mounts" => json!({
+                "auth": {}, "secret": {"many/": {"type": "kv", "options": {"version": "2"}}},
+            }),
+            "many/config" => json!({"max_versions": 0, "cas_required": false, "delete_version_after": "0s"}),
+            "many/metadata/" => {
+                let folders = (0..secrets.div_ceil(IN_FOLDER)).map(|folder| format!("{folder}/"));
+                json!({"keys": page(folders.collect(), query)})
+            }
+            folder if is_list => {
+                let folder = folder.strip_prefix("many/metadata/")?.strip_suffix('/')?;
+                let first = folder.parse::<usize>().ok()? * IN_FOLDER;
+                let names = (first..secrets.min(first + IN_FOLDER)).map(|number| number.to_string());
+                let names = page(names.collect(), query);
+                let known = self.names.fetch_add(names.len(), SeqCst) + names.len();
+                self.ahead
+                    .fetch_max(known.saturating_sub(self.secrets.load(SeqCst)), SeqCst);
+                json!({"keys": names})
+            }
+            secret if secret.starts_with("many/metadata/") => {
+                self.secrets.fetch_add(1, SeqCst);
+                json!({
+                    "cas_required": false, "current_version": 1, "custom_metadata": null, "delete_version_after": "0s",
+                    "max_versions": 0,
+                    "versions": {"1": {"created_time": "2026-01-01T00:00:00.5Z", "deletion_time": "", "destroyed": false}},
+                })
+            }
+            value if value.starts_with("many/data/") => {
+                self.values.fetch_add(1, SeqCst);
+                json!({"data": {"of": value, "text": text}, "metadata": {}})
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// As OpenBao gives them.
+fn page(mut names: Vec<String>, query: &str) -> Vec<String> {
+    let said = |key: &str| query.split('&').find_map(|pair| pair.strip_prefix(key));
+    let after = said("after=").unwrap_or_default().replace("%2F", "/");
+    let limit = said("limit=").and_then(|limit| limit.parse().ok());
+    names.sort_unstable();
+    names.retain(|name| *name > after);
+    names.truncate(limit.unwrap_or(usize::MAX));
+    names
+}
+
+/// Runs a command to its end. Answers what it said, and the most memory that it had, in KiB.
+async fn watched(mut command: tokio::process::Command, told: &Path) -> (Output, u64) {
+    let file = File::create(told).expect("a new file");
+    let mut process: Child = command.stdout(file).spawn().expect("it starts");
+    let status = format!("/proc/{}/status", process.id().expect("it runs"));
+    let (mut peak_kib, mut often) = (0, interval(Duration::from_millis(50)));
+    let ended = loop {
+        tokio::select! {
+            ended = process.wait() => break ended,
+            _ = often.tick() => {
+                let status = fs::read_to_string(&status).unwrap_or_default();
+                let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+                let peak = peak.and_then(|peak| peak.trim().trim_end_matches(" kB").parse().ok());
+                peak_kib = peak.unwrap_or(peak_kib);
+            }
+        }
+    };
+    let output = Output {
+        status: ended.expect("it can be waited for"),
+        stdout: fs::read(told).expect("it is there"),
+        stderr: Vec::new(),
+    };
+    (output, peak_kib)
+}

@@ -1,0 +1,364 @@
+//! Moving from Scaleway's Secret Manager: `conclave import scaleway` against another cluster, which speaks the same API, and against
+//! a service that does what Conclave does not: it is down, says nothing, hangs up, or forbids in the middle what it allowed.
+
+use crate::bridges::server::Port;
+use conclave_testkit::{
+    TestCluster,
+    programs::{outcome, printed},
+    scaleway::{Scaleway, id},
+    stand_in::{Question, Reply, StandIn},
+};
+use http_body_util::Full;
+use hyper::{Request, Response, body::Bytes};
+use serde_json::{Value, json};
+use std::{
+    fs, future,
+    process::Output,
+    sync::{Arc, Mutex},
+};
+use tokio::task::JoinSet;
+
+const HIDDEN: &[u8] = b"a value that nobody may see\0\xff";
+
+#[tokio::test]
+async fn a_project_moves_with_its_history() {
+    let (old, new) = tokio::join!(
+        TestCluster::builder().nodes(1).start(),
+        TestCluster::builder()
+            .nodes(1)
+            .grant(
+                "uri:mover",
+                &["put", "create-version", "activate", "delete"],
+                &["*"]
+            )
+            .start(),
+    );
+    let there = Scaleway::full(&old).await;
+    let here = Scaleway::full(&new).await;
+    let said = json!({"path": "/app", "description": "for the app", "tags": ["b", "a"], "protected": true});
+    let api = there.create("api", said).await;
+    let api = id(&api);
+    for value in [b"one", HIDDEN, b"three"] {
+        there.add(api, value).await;
+    }
+    there
+        .post(&format!("secrets/{api}/versions/3/disable"), json!({}))
+        .await
+        .expect(200);
+    there
+        .delete(&format!("secrets/{api}/versions/1"))
+        .await
+        .expect(204);
+    let policy = json!({"expires_once_accessed": true, "action": "disable"});
+    let once = there.create("once", json!({"ephemeral_policy": policy})).await;
+    there.add(id(&once), b"read once").await;
+    there.create("empty", json!({"type": "key_value"})).await;
+
+    let key = old.scaleway().await.read_only_secret_key;
+    let import = async |project: &str, more: &[&str]| {
+        let more = [&["--project", project], more].concat();
+        run(&new, &old.api(0), &old, &key, &more).await
+    };
+    let project = &there.project_id;
+    let tried = import(project, &["--dry-run"]).await;
+    assert!(tried.status.success(), "{tried:?}");
+    assert!(printed(&tried).contains("to copy: 3 (4 versions)"), "{tried:?}");
+    assert_eq!(new.client().list().await, Ok(vec![]));
+
+    let moved = import(project, &["--json"]).await;
+    assert!(moved.status.success(), "{moved:?}");
+    assert_eq!(
+        outcome(&moved, "app/api"),
+        json!({"name": "app/api", "versions": [1, 2, 3], "only_numbers": [1, 3], "outcome": "copied"})
+    );
+    // It was not read, and can be there.
+    assert_eq!(outcome(&moved, "once")["only_numbers"], json!([1]));
+    assert_eq!(there.data(id(&once), "1").await, b"read once");
+
+    let shown = here
+        .get(&format!(
+            "secrets?project_id={}&order_by=name_asc",
+            here.project_id
+        ))
+        .await
+        .expect(200)
+        .json();
+    let [api_here, empty, _] = shown["secrets"].as_array().expect("a list").as_slice() else {
+        panic!("{shown}");
+    };
+    for (field, value) in [
+        ("path", json!("/app")),
+        ("description", json!("for the app")),
+        ("tags", json!(["b", "a"])),
+        ("protected", json!(true)),
+    ] {
+        assert_eq!(api_here[field], value, "{field}");
+    }
+    assert_eq!(empty["type"], "key_value");
+    assert_eq!(here.data(id(api_here), "latest_enabled").await, HIDDEN);
+    let value = new.client().get("app/api", None).await.expect("a value");
+    assert_eq!((value.version, &value.value[..]), (2, HIDDEN));
+
+    // Again: all is alike, but for what came since.
+    there.add(api, b"four").await;
+    let again = import(project, &["--json"]).await;
+    assert!(again.status.success(), "{again:?}");
+    assert_eq!(outcome(&again, "app/api")["versions"], json!([4]));
+    assert_eq!(outcome(&again, "empty")["outcome"], "alike");
+    assert!(printed(&again).contains("removed or renamed there"), "{again:?}");
+    assert_eq!(here.data(id(api_here), "latest").await, b"four");
+
+    // A version's description follows, until somebody gives it another here.
+    let [second, second_here] = [api, id(api_here)].map(|id| format!("secrets/{id}/versions/2"));
+    let described = async || here.get(&second_here).await.expect(200).json()["description"].clone();
+    there
+        .patch(&second, json!({"description": "new"}))
+        .await
+        .expect(200);
+    for more in [&["--json", "--dry-run"][..], &["--json"]] {
+        assert_eq!(
+            outcome(&import(project, more).await, "app/api")["outcome"],
+            "copied"
+        );
+    }
+    assert_eq!(described().await, "new");
+    here.patch(&second_here, json!({"description": "own"}))
+        .await
+        .expect(200);
+    let told = outcome(&import(project, &["--json"]).await, "app/api").to_string();
+    assert!(told.contains("version 2 has another description"), "{told}");
+    assert_eq!(described().await, "own");
+    here.patch(&second_here, json!({"description": "new"}))
+        .await
+        .expect(200);
+
+    // One version after the other is disabled there, the newest first, until none can be read. Then one is enabled again.
+    let switch = async |version: u32, verb: &str| {
+        let path = format!("secrets/{api}/versions/{version}/{verb}");
+        there.post(&path, json!({})).await.expect(200);
+        for expected in ["copied", "alike"] {
+            let followed = import(project, &["--json"]).await;
+            assert!(followed.status.success(), "{followed:?}");
+            assert_eq!(outcome(&followed, "app/api")["outcome"], expected);
+        }
+    };
+    switch(4, "disable").await;
+    switch(2, "disable").await;
+    for version in [None, Some(1), Some(2), Some(3), Some(4)] {
+        assert!(new.client().get("app/api", version).await.is_err(), "{version:?}");
+    }
+    switch(4, "enable").await;
+    let value = new.client().get("app/api", None).await.expect("a value");
+    assert_eq!(value.version, 4);
+
+    let wrong = import("no project", &[]).await;
+    assert_eq!(wrong.status.code(), Some(2), "{wrong:?}");
+    for output in [&tried, &moved, &again] {
+        assert!(!format!("{output:?}").contains("nobody may see"));
+    }
+    what_the_service_does_ends_in_words_and_is_gone_on_with(&new).await;
+    lists_that_change_between_their_pages_are_no_success(&new).await;
+}
+
+async fn lists_that_change_between_their_pages_are_no_success(new: &TestCluster) {
+    /// What happens to a list once a page of it was given.
+    type Change = fn(&mut Vec<u32>);
+    #[derive(Default)]
+    struct List {
+        numbers: Vec<u32>,
+        change: Option<Change>,
+    }
+    // Of secrets, and of the versions of the last of them.
+    let lists = Arc::new(Mutex::new([List::default(), List::default()]));
+    let listed = lists.clone();
+    let service = StandIn::start(move |question: Question| {
+        let (path, query) = question.path.split_once('?').expect("a query");
+        let page = query.split('&').find_map(|pair| pair.strip_prefix("page="));
+        let page: usize = page.expect("a page").parse().expect("a number");
+        let mut lists = listed.lock().expect("nobody panicked with it");
+        let mut none = List::default();
+        let (field, list) = match path {
+            path if path.ends_with("/secrets") => ("secrets", &mut lists[0]),
+            path if path.ends_with("/120/versions") => ("versions", &mut lists[1]),
+            _ => ("versions", &mut none),
+        };
+        let shown = |number: &u32| {
+            let name = number.to_string();
+            json!({"id": name, "name": name, "path": "/paged", "revision": number, "status": "deleted"})
+        };
+        let shown: Vec<Value> = list
+            .numbers
+            .iter()
+            // Fewer than the requested 100.
+            .skip((page - 1) * 70)
+            .take(70)
+            .map(shown)
+            .collect();
+        let reply = Reply::of(json!({field: shown, "total_count": list.numbers.len()}));
+        if let Some(change) = list.change.take() {
+            change(&mut list.numbers);
+        }
+        future::ready(reply)
+    })
+    .await;
+    let import = async |changes: [Option<Change>; 2]| {
+        *lists.lock().expect("nobody panicked with it") = changes.map(|change| List {
+            numbers: (1..=120).collect(),
+            change,
+        });
+        run(new, &service.url, new, "key", &["--project", "p", "--json"]).await
+    };
+    let one_goes: Change = |numbers| numbers.retain(|number| *number != 1);
+    let another_comes: Change = |numbers| *numbers = (2..=121).collect();
+    let versions = import([None, Some(one_goes)]).await;
+    assert_eq!(versions.status.code(), Some(5), "{versions:?}");
+    assert_eq!(outcome(&versions, "paged/120")["outcome"], "differs");
+    for change in [one_goes, another_comes] {
+        let shifted = import([Some(change), None]).await;
+        let told = String::from_utf8_lossy(&shifted.stderr).into_owned();
+        assert!(
+            shifted.status.code() == Some(1) && told.contains("run it again"),
+            "{shifted:?}"
+        );
+        assert_eq!(outcome(&shifted, "paged/119")["outcome"], "alike");
+    }
+    let whole = import([None, None]).await;
+    assert!(whole.status.success(), "{whole:?}");
+    assert_eq!(outcome(&whole, "paged/101")["outcome"], "alike");
+}
+
+async fn what_the_service_does_ends_in_words_and_is_gone_on_with(new: &TestCluster) {
+    let service = Service::start(new);
+    let import = async |answers: usize, then: Then| {
+        *service.does.lock().expect("nobody panicked with it") = (answers, then);
+        let more = ["--project", "p", "--at-once", "1", "--timeout-s", "2", "--json"];
+        run(new, &service.address, new, "key", &more).await
+    };
+    let here = async || {
+        let all = new.client().list().await.expect("a list");
+        let is_of_it = |name: &str| name.starts_with("service/");
+        all.iter().filter(|secret| is_of_it(&secret.name)).count()
+    };
+    for (then, reason) in [
+        (Then::IsDown, "under maintenance"),
+        (Then::SaysNothing, "unavailable"),
+    ] {
+        let ended = import(0, then).await;
+        let told = String::from_utf8_lossy(&ended.stderr).into_owned();
+        assert!(
+            ended.status.code() == Some(6) && told.contains(reason),
+            "{ended:?}"
+        );
+    }
+    // Of three it has told the versions, and of two the values.
+    let cut_off = import(6, Then::HangsUp).await;
+    assert_eq!(cut_off.status.code(), Some(6), "{cut_off:?}");
+    assert_eq!(here().await, 2);
+    // What is here already is not read again, so that it gets farther.
+    let forbidden = import(6, Then::Forbids).await;
+    assert_eq!(forbidden.status.code(), Some(4), "{forbidden:?}");
+    for (name, expected) in [
+        ("service/1", "alike"),
+        ("service/2", "copied"),
+        ("service/3", "unreadable"),
+    ] {
+        assert_eq!(outcome(&forbidden, name)["outcome"], expected, "{name}");
+    }
+    assert_eq!(here().await, 3);
+    let whole = import(usize::MAX, Then::IsDown).await;
+    assert!(whole.status.success(), "{whole:?}");
+    assert_eq!(here().await, Service::SECRETS);
+}
+
+/// Answers as Scaleway's does, as far as an import asks it, and after so many answers does something else. It ends when dropped.
+struct Service {
+    address: String,
+    does: Arc<Mutex<(usize, Then)>>,
+    _serving: JoinSet<()>,
+}
+
+#[derive(Clone, Copy)]
+enum Then {
+    IsDown,
+    SaysNothing,
+    HangsUp,
+    Forbids,
+}
+
+impl Service {
+    const SECRETS: usize = 5;
+
+    fn start(cluster: &TestCluster) -> Self {
+        let does = Arc::new(Mutex::new((0_usize, Then::IsDown)));
+        let port = Port::take();
+        let address = format!("https://127.0.0.1:{}", port.number());
+        let doing = does.clone();
+        let serving = port.serve(cluster, move |request| {
+            let now = {
+                let mut does = doing.lock().expect("nobody panicked with it");
+                let is_over = does.0 == 0;
+                does.0 = does.0.saturating_sub(1);
+                is_over.then_some(does.1)
+            };
+            async move {
+                match now {
+                    None => Some(Self::answer(&request)),
+                    Some(Then::IsDown) => Some(said(503, &json!({"message": "under maintenance"}))),
+                    Some(Then::SaysNothing) => future::pending().await,
+                    Some(Then::HangsUp) => None,
+                    Some(Then::Forbids) => Some(said(403, &json!({"message": "insufficient permissions"}))),
+                }
+            }
+        });
+        Self {
+            address,
+            does,
+            _serving: serving,
+        }
+    }
+
+    fn answer(request: &Request<Bytes>) -> Response<Full<Bytes>> {
+        let path = request.uri().path();
+        let rest = path.strip_prefix("/secret-manager/v1beta1/regions/fr-par/secrets");
+        let parts: Vec<&str> = rest.expect("a path of the API").split('/').skip(1).collect();
+        match parts[..] {
+            [] => {
+                let secret = |number| json!({"id": format!("id-{number}"), "name": format!("{number}"), "path": "/service"});
+                said(
+                    200,
+                    &json!({"secrets": (0..Self::SECRETS).map(secret).collect::<Vec<_>>()}),
+                )
+            }
+            [_, "versions"] => {
+                let version =
+                    json!({"revision": 1, "status": "enabled", "created_at": "2026-01-01T00:00:00.5Z"});
+                said(200, &json!({"versions": [version]}))
+            }
+            [_, "versions", "1", "access"] => said(200, &json!({"data": "dmFsdWU="})),
+            _ => said(404, &json!({"message": "resource is not found"})),
+        }
+    }
+}
+
+fn said(status: u16, body: &Value) -> Response<Full<Bytes>> {
+    let response = Response::builder().status(status);
+    response
+        .body(Full::new(body.to_string().into()))
+        .expect("a response")
+}
+
+/// Runs the command against a service, whose certificate has the authority of this cluster.
+async fn run(new: &TestCluster, address: &str, trusted: &TestCluster, key: &str, more: &[&str]) -> Output {
+    let file = new.path().join("key");
+    fs::write(&file, key).expect("the key is written");
+    let mut command = new.command_as(Some(&new.identity("uri:mover")));
+    command
+        .args(["import", "scaleway", "--address", address, "--from-ca"])
+        .arg(trusted.layout().authority())
+        .arg("--key-file")
+        .arg(file)
+        .args(more)
+        .env("NO_PROXY", "127.0.0.1");
+    let output = tokio::process::Command::from(command).output().await;
+    output.expect("it runs")
+}

@@ -1,0 +1,47 @@
+//! The official, unmodified setec client for Go against a real cluster.
+
+use conclave_testkit::{
+    TestCluster,
+    go::{GoModule, version_in},
+};
+
+#[tokio::test]
+async fn the_upstream_client_works() {
+    let Some(module) = GoModule::find("setec-go", "the setec client for Go") else {
+        return;
+    };
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    // Whichever node the Go client talks to, the leader included.
+    for node in 0..cluster.len() {
+        let mut environment = cluster.command();
+        environment
+            .env("CONCLAVE_ADDRESSES", cluster.api(node))
+            // Numbers are never used twice at a name, so each run has names of its own.
+            .env("CONCLAVE_INTEROP_PREFIX", format!("node-{node}/"));
+        let tested = module
+            .go(&environment, &["test", "-count=1", "-v", "./..."])
+            .await;
+        assert!(
+            tested.status.success(),
+            "node {node}:\n{}{}",
+            String::from_utf8_lossy(&tested.stdout),
+            String::from_utf8_lossy(&tested.stderr)
+        );
+    }
+
+    // The program of the README's tour.
+    let value = b"s3cret".as_slice();
+    cluster.client().put("tour", value).await.expect("a put");
+    let tour = module.go(&cluster.command(), &["run", "./tour", "tour"]).await;
+    assert!(tour.status.success(), "{tour:?}");
+    assert_eq!(String::from_utf8_lossy(&tour.stdout), "version 1: s3cret\n");
+}
+
+#[test]
+fn versions_of_go_are_compared_to_the_patch() {
+    assert_eq!(version_in("go1.25.5\n"), Some([1, 25, 5]));
+    assert_eq!(version_in("go1.26rc1"), Some([1, 26, 0]));
+    assert_eq!(version_in("go1.25.4 X:nothing"), Some([1, 25, 4]));
+    assert_eq!(version_in("devel"), None);
+    assert!(version_in("go1.25.4") < version_in("go 1.25.5"));
+}

@@ -1,0 +1,469 @@
+//! What a machine's administrator has of joining: one command, and from then on every other one works there, until the
+//! machine is deleted.
+
+use conclave_fault_layer::FaultLayer;
+use conclave_pki::NewKeyPair;
+use conclave_testkit::{PATIENCE, PROGRAM, TestCluster, eventually, requests};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::{
+    fs::{self, File},
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+    process::{Child, Command, Output, Stdio},
+};
+
+/// What its service manager is told.
+const UNIT: &str = include_str!("../../deployment/systemd/conclave-device.service");
+const MINUTE_MS: i64 = 60 * 1_000;
+const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
+
+/// A machine, with nothing but the key that somebody made for it.
+struct Machine {
+    folder: PathBuf,
+    name: &'static str,
+    /// By which its commands go, where that is not this machine's.
+    clock: Option<FaultLayer>,
+}
+
+/// `conclave join --stay`, as a service manager runs it.
+struct Service {
+    process: Child,
+    log: PathBuf,
+}
+
+impl Machine {
+    fn new(cluster: &TestCluster, name: &'static str) -> Self {
+        let folder = cluster.path().join("machines").join(name);
+        fs::create_dir_all(&folder).expect("a folder");
+        let clock = None;
+        Self { folder, name, clock }
+    }
+
+    /// Gives it a key that an operator makes with these options.
+    fn with_key(self, cluster: &TestCluster, options: &[&str]) -> Self {
+        let key = self.folder.join("key");
+        let _ = fs::remove_file(&key);
+        let made = ["keys", "create", "--tag", "tag:ci", "--out", text(&key)];
+        cluster.succeed(&[&made, options].concat());
+        self
+    }
+
+    /// The command as it runs there: it knows nothing of the cluster.
+    fn command(&self) -> Command {
+        let mut command = Command::new(*PROGRAM);
+        for variable in ["ADDRESSES", "CA", "CLIENT_CERT", "CLIENT_KEY"] {
+            command.env_remove(format!("CONCLAVE_{variable}"));
+        }
+        command.env("CONCLAVE_DEVICE_DIR", self.folder.join("state"));
+        command.envs(self.clock.iter().flat_map(FaultLayer::environment));
+        command
+    }
+
+    fn run(&self, arguments: &[&str]) -> Output {
+        self.command().args(arguments).output().expect("it runs")
+    }
+
+    fn join(&self, cluster: &TestCluster, trust: &[&str]) -> Output {
+        self.joining(cluster, trust).output().expect("it runs")
+    }
+
+    fn joining(&self, cluster: &TestCluster, trust: &[&str]) -> Command {
+        let servers: Vec<String> = (0..cluster.len()).map(|node| cluster.api(node)).collect();
+        let mut command = self.command();
+        command
+            .args([
+                "join",
+                "--json",
+                "--name",
+                self.name,
+                "--server",
+                &servers.join(","),
+            ])
+            .args(["--key-file", text(&self.folder.join("key"))])
+            .args(trust);
+        command
+    }
+
+    fn identity(&self) -> String {
+        fs::read_to_string(self.folder.join("state/device.pem")).expect("it has joined")
+    }
+
+    /// Has its service join, and stay.
+    fn serve(&self, cluster: &TestCluster, trust: &[&str]) -> Service {
+        let log = self.folder.join("service.log");
+        let file = File::create(&log).expect("a file");
+        let mut command = self.joining(cluster, trust);
+        let command = command.arg("--stay").stdout(Stdio::null()).stderr(file);
+        let process = command.spawn().expect("it runs");
+        Service { process, log }
+    }
+}
+
+impl Service {
+    /// Waits until it has said this, and goes on.
+    async fn says(&mut self, part: &str) {
+        eventually("the service says so", PATIENCE, async || {
+            let said = fs::read_to_string(&self.log).expect("its log");
+            said.contains(part).then_some(()).ok_or(said)
+        })
+        .await;
+        assert!(self.process.try_wait().expect("its state").is_none(), "it ended");
+    }
+
+    /// Waits until it ends by itself: with this code, which keeps it down, once it has said this.
+    async fn ends(&mut self, code: i32, part: &str) {
+        let ended = eventually("the service ends", PATIENCE, async || {
+            let ended = self.process.try_wait().expect("its state");
+            ended.ok_or_else(|| fs::read_to_string(&self.log).expect("its log"))
+        })
+        .await;
+        let said = fs::read_to_string(&self.log).expect("its log");
+        assert!(
+            ended.code() == Some(code) && said.contains(part),
+            "{ended}: {said}"
+        );
+        let kept_down = UNIT
+            .lines()
+            .find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
+        let mut codes = kept_down.expect("such a line").split(' ');
+        assert!(codes.any(|kept_down| kept_down == code.to_string()), "{code}");
+    }
+}
+
+impl Drop for Service {
+    fn drop(&mut self) {
+        // It may have ended.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("our own path")
+}
+
+fn done(output: &Output) -> Value {
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice(&output.stdout).expect("JSON")
+}
+
+/// The command ended so, and said this.
+fn refused(output: &Output, code: i32, part: &str) {
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains(part), "{said}");
+}
+
+#[tokio::test]
+async fn a_machine_joins_by_one_command_and_stays_until_it_is_deleted() {
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .production()
+        .setting("tailnet.device_approval", "true")
+        .grant("tag:ci", &["get"], &["ci/*"])
+        .start()
+        .await;
+    let authority = cluster.layout().authority();
+    let trust = ["--ca", text(&authority)];
+    let put = cluster.path().join("value");
+    fs::write(&put, "s3cret").expect("written");
+    cluster.succeed(&["put", "ci/token", "--file", text(&put)]);
+    cluster.succeed(&["put", "else", "--file", text(&put)]);
+
+    let build = Machine::new(&cluster, "build-1").with_key(&cluster, &["--preauthorized"]);
+    refused(&build.run(&["get", "ci/token"]), 2, "conclave join");
+    let joined = done(&build.join(&cluster, &trust));
+    assert_eq!(
+        (&joined["state"], &joined["name"]),
+        (&"joined".into(), &"build-1".into())
+    );
+    let got = build.run(&["get", "ci/token"]);
+    assert!(got.status.success() && got.stdout == b"s3cret", "{got:?}");
+    refused(&build.run(&["get", "else"]), 4, "denied");
+    for file in fs::read_dir(build.folder.join("state")).expect("the folder") {
+        let (mode, file) = (0o777, file.expect("a file"));
+        let mode = file.metadata().expect("its mode").permissions().mode() & mode;
+        assert_eq!(mode, 0o600, "{:?}", file.path());
+    }
+
+    // Whoever runs it again changes nothing, and a second machine cannot use the key.
+    let identity = build.identity();
+    assert_eq!(done(&build.join(&cluster, &trust))["device"], joined["device"]);
+    assert_eq!(build.identity(), identity);
+    let second = Machine::new(&cluster, "build-2");
+    fs::copy(build.folder.join("key"), second.folder.join("key")).expect("copied");
+    refused(&second.join(&cluster, &trust), 5, "already used");
+    // Its service ends too, so that somebody sees it: no time mends that.
+    second.serve(&cluster, &trust).ends(5, "already used").await;
+
+    // Whoever manages its files may bring it another key: it is still the same machine.
+    let build = build.with_key(&cluster, &["--preauthorized"]);
+    assert_eq!(done(&build.join(&cluster, &trust))["device"], joined["device"]);
+    fs::copy(second.folder.join("key"), build.folder.join("key")).expect("copied");
+
+    nothing_comes_of_wrong_requests(&cluster).await;
+    its_certificate_is_renewed(&build).await;
+    a_fingerprint_is_enough(&cluster, &authority);
+    somebody_approves_a_machine(&cluster, &trust).await;
+
+    // Once its deletion is answered it is refused, and it does not come back by itself.
+    let device = joined["device"].as_str().expect("an id");
+    cluster.succeed(&["devices", "delete", device]);
+    refused(&cluster.run(&["devices", "delete", device]), 3, "no such machine");
+    refused(&cluster.run(&["keys", "delete", device]), 3, "no such key");
+    refused(&build.run(&["get", "ci/token"]), 4, "");
+    refused(&build.run(&["join", "--stay"]), 4, "");
+    refused(&build.join(&cluster, &trust), 5, "already used");
+}
+
+/// What is no request to join is refused as such, and burns no key.
+async fn nothing_comes_of_wrong_requests(cluster: &TestCluster) {
+    let machine = Machine::new(cluster, "wrong").with_key(cluster, &["--preauthorized"]);
+    let key = fs::read_to_string(machine.folder.join("key")).expect("a key");
+    let pair = NewKeyPair::generate().expect("a key pair");
+    let csr = pair.request_pem().expect("a request");
+    let right = json!({ "key": key.trim(), "csr": csr, "name": "right", "kind": "linux" });
+    let with = |field: &str, value: Value| {
+        let mut request = right.clone();
+        request[field] = value;
+        request.to_string().into_bytes()
+    };
+    let ask = async |node: usize, body: Vec<u8>| {
+        let asked = cluster
+            .http(None)
+            .post(format!("{}/conclave/v1/join", cluster.api(node)));
+        let answer = asked.body(body).send().await.expect("an answer");
+        (answer.status().as_u16(), answer.text().await.expect("a text"))
+    };
+    let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels)).into_bytes();
+    let twice = format!("{right}{right}");
+    for (status, wrong) in [
+        (400, Vec::new()),
+        (400, b"no JSON".to_vec()),
+        (400, b"null".to_vec()),
+        (400, b"{}".to_vec()),
+        (400, twice.into_bytes()),
+        (400, json!([right]).to_string().into_bytes()),
+        (400, nested(8_000)),
+        (413, nested(20_000)),
+        (400, b"{\"key\": \"\xff\"}".to_vec()),
+        (400, with("key", json!(1))),
+        (400, with("csr", json!(null))),
+        (400, with("csr", json!([csr]))),
+        (400, with("name", json!("a\0b"))),
+        (400, with("kind", json!("x".repeat(33)))),
+    ] {
+        let sent = String::from_utf8_lossy(&wrong[..wrong.len().min(60)]).into_owned();
+        let (answered, said) = ask(0, wrong).await;
+        assert_eq!(answered, status, "{sent}: {said}");
+        let said: Value = serde_json::from_str(&said).expect("JSON");
+        let message = said["error"]["message"].as_str().expect("a message");
+        assert!(
+            !message.is_empty() && !message.contains(key.trim()),
+            "{sent}: {said}"
+        );
+    }
+    let (status, said) = ask(1, right.to_string().into_bytes()).await;
+    assert_eq!(status, 200, "{said}");
+}
+
+/// Any command that finds the certificate due renews it, with a new key pair; past its end it says what to do.
+async fn its_certificate_is_renewed(machine: &Machine) {
+    let clock = FaultLayer::new(&machine.folder);
+    let get = |days: i64| {
+        clock.set_clock_offset_ms(days * DAY_MS);
+        let mut command = machine.command();
+        let got = command
+            .args(["get", "ci/token"])
+            .envs(clock.environment())
+            .output();
+        got.expect("it runs")
+    };
+    let first = machine.identity();
+    assert!(get(4).status.success());
+    assert_eq!(machine.identity(), first, "it is not due yet");
+    let got = get(5);
+    assert!(got.status.success() && got.stderr.is_empty(), "{got:?}");
+    let renewed = machine.identity();
+    let block = |text: &str, kind: &str| {
+        let parts: Vec<_> = text.split(&format!("{kind}-----")).map(str::to_owned).collect();
+        parts[1].clone()
+    };
+    for kind in ["CERTIFICATE", "PRIVATE KEY"] {
+        assert_ne!(block(&first, kind), block(&renewed, kind), "{kind}");
+    }
+    assert!(get(0).status.success(), "by the new one");
+    refused(&get(8), 4, "join with a key");
+}
+
+/// The key goes only to a server that is known by its CA's digest.
+fn a_fingerprint_is_enough(cluster: &TestCluster, authority: &Path) {
+    let machine = Machine::new(cluster, "build-3").with_key(cluster, &["--preauthorized"]);
+    let certificate = CertificateDer::from_pem_file(authority).expect("a certificate");
+    let wrong = format!("{:x}", Sha256::digest(b"another CA"));
+    refused(
+        &machine.join(cluster, &["--ca-sha256", &wrong]),
+        4,
+        "the key was not sent",
+    );
+    refused(&machine.join(cluster, &[]), 2, "--ca");
+    let digest = format!("{:x}", Sha256::digest(&certificate));
+    done(&machine.join(cluster, &["--ca-sha256", &digest]));
+    let got = machine.run(&["get", "ci/token"]);
+    assert!(got.status.success(), "{got:?}");
+}
+
+/// It waits, has no rights meanwhile, and goes on by itself once somebody approved it.
+async fn somebody_approves_a_machine(cluster: &TestCluster, trust: &[&str]) {
+    let machine = Machine::new(cluster, "build-4").with_key(cluster, &[]);
+    let mut joining = machine.joining(cluster, trust);
+    let joining = joining.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let joining = joining.expect("it runs");
+    let device = eventually("it is listed", PATIENCE, async || {
+        let listed: Value =
+            serde_json::from_str(&cluster.succeed(&["devices", "list", "--json"])).expect("JSON");
+        let devices = listed["devices"].as_array().ok_or("no list")?;
+        let found = devices.iter().find(|device| device["name"] == machine.name);
+        let id = found.and_then(|device| device["id"].as_str());
+        id.map(str::to_owned).ok_or(format!("{listed}"))
+    })
+    .await;
+    refused(&machine.run(&["get", "ci/token"]), 2, "conclave join");
+    cluster.succeed(&["devices", "approve", &device]);
+    let joined = joining.wait_with_output().expect("it ends");
+    assert_eq!(done(&joined)["device"], device.as_str());
+    assert!(String::from_utf8_lossy(&joined.stderr).contains("waiting"));
+    let got = machine.run(&["get", "ci/token"]);
+    assert!(got.status.success(), "{got:?}");
+    // Withdrawn is not deleted: a service that keeps it known goes on.
+    cluster.succeed(&["devices", "approve", "--withdraw", &device]);
+    refused(&machine.run(&["get", "ci/token"]), 4, "denied");
+    refused(&machine.run(&["join"]), 5, "waits for approval");
+    machine.serve(cluster, trust).says("waits for approval").await;
+    cluster.succeed(&["devices", "approve", &device]);
+    done(&machine.run(&["join", "--json"]));
+}
+
+/// A machine's service, over two weeks: the cluster's clock and the machines' go forward together.
+#[tokio::test]
+async fn a_service_keeps_a_machine_known_for_weeks() {
+    let mut cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .with_faults()
+        .grant("tag:ci", &["get"], &["ci/*"])
+        .start()
+        .await;
+    let authority = cluster.layout().authority();
+    let trust = ["--ca", text(&authority)];
+    let put = cluster.path().join("value");
+    fs::write(&put, "s3cret").expect("written");
+    cluster.succeed(&["put", "ci/token", "--file", text(&put)]);
+    let folder = cluster.path().join("clock");
+    fs::create_dir(&folder).expect("a folder");
+    let mut weeks = Weeks {
+        clock: FaultLayer::new(&folder),
+        passed_ms: 0,
+    };
+
+    while_it_runs_an_ephemeral_one_lives(&mut cluster, &mut weeks, &trust).await;
+    it_renews_and_joins_again(&mut cluster, &mut weeks, &trust).await;
+}
+
+/// What has passed since the test began, for everybody but the test.
+struct Weeks {
+    clock: FaultLayer,
+    passed_ms: i64,
+}
+
+impl Weeks {
+    async fn pass(&mut self, cluster: &mut TestCluster, ms: i64) {
+        self.passed_ms += ms;
+        self.clock.set_clock_offset_ms(self.passed_ms);
+        // Whoever leads goes by the clock as it was when it began to.
+        cluster.stop(0).await;
+        cluster.set_clock_offset_ms(0, self.passed_ms);
+        cluster.restart(0).await;
+    }
+
+    fn machine(&self, cluster: &TestCluster, name: &'static str, options: &[&str]) -> Machine {
+        let clock = Some(self.clock.clone());
+        let machine = Machine::new(cluster, name).with_key(cluster, options);
+        Machine { clock, ..machine }
+    }
+}
+
+async fn while_it_runs_an_ephemeral_one_lives(cluster: &mut TestCluster, weeks: &mut Weeks, trust: &[&str]) {
+    let runner = weeks.machine(cluster, "runner", &["--reusable", "--ephemeral"]);
+    let device = done(&runner.join(cluster, trust))["device"].clone();
+    let device = device.as_str().expect("an id");
+    weeks.pass(cluster, 20 * MINUTE_MS).await;
+    let service = runner.serve(cluster, trust);
+    eventually("its time is renewed", PATIENCE, async || {
+        let records = requests::audit(cluster).await;
+        let renewed = records.iter().filter(|record| record.action == "renew");
+        let told: Vec<_> = renewed.filter_map(|record| record.detail.clone()).collect();
+        let is_told = told.iter().any(|detail| detail.contains(device));
+        is_told.then_some(()).ok_or_else(|| format!("{told:?}"))
+    })
+    .await;
+    weeks.pass(cluster, 20 * MINUTE_MS).await;
+    assert_eq!(devices(cluster), ["runner"], "it called less than 30 minutes ago");
+    drop(service);
+    weeks.pass(cluster, 31 * MINUTE_MS).await;
+    assert_eq!(devices(cluster), Vec::<String>::new());
+    refused(&runner.run(&["get", "ci/token"]), 4, "");
+}
+
+async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut Weeks, trust: &[&str]) {
+    let server = weeks.machine(cluster, "server", &["--reusable"]);
+    let known_as = || {
+        let kept = fs::read(server.folder.join("state/device.json")).expect("it has joined");
+        let kept: Value = serde_json::from_slice(&kept).expect("JSON");
+        kept["device"].as_str().expect("an id").to_owned()
+    };
+    let reads = || {
+        let got = server.run(&["get", "ci/token"]);
+        assert!(got.status.success() && got.stdout == b"s3cret", "{got:?}");
+    };
+    done(&server.join(cluster, trust));
+    let (first, identity) = (known_as(), server.identity());
+    weeks.pass(cluster, 5 * DAY_MS).await;
+    server
+        .serve(cluster, trust)
+        .says("The certificate is renewed")
+        .await;
+    assert!(known_as() == first && server.identity() != identity);
+    reads();
+
+    // It was switched off until its certificate had ended.
+    weeks.pass(cluster, 8 * DAY_MS).await;
+    refused(&server.run(&["get", "ci/token"]), 4, "join with a key");
+    let joins_anew = async || {
+        let (former, identity) = (known_as(), server.identity());
+        let _service = server.serve(cluster, trust);
+        eventually("it has joined anew", PATIENCE, async || {
+            let is_new = server.identity() != identity;
+            is_new.then_some(()).ok_or_else(|| former.clone())
+        })
+        .await;
+        assert_ne!(known_as(), former, "it is another machine now");
+        reads();
+        assert_eq!(devices(cluster), ["server"]);
+    };
+    joins_anew().await;
+    cluster.succeed(&["devices", "delete", "server"]);
+    refused(&server.run(&["get", "ci/token"]), 4, "");
+    joins_anew().await;
+}
+
+/// The names of all machines.
+fn devices(cluster: &TestCluster) -> Vec<String> {
+    let listed = cluster.succeed(&["devices", "list", "--json"]);
+    let listed: Value = serde_json::from_str(&listed).expect("JSON");
+    let devices = listed["devices"].as_array().expect("a list").iter();
+    let names = devices.map(|device| device["name"].as_str().expect("a name").to_owned());
+    names.collect()
+}

@@ -1,0 +1,41 @@
+//! Black-box tests: they start the `conclave` binary and use it through its APIs and its CLI.
+//!
+//! May depend on the testkit, the client and their dependencies. It must not depend on a server crate, so that a change
+//! to the server does not recompile it. All tests are one program because each program costs compile and link time.
+
+mod audit_mirror;
+mod audit_proofs;
+mod authorization;
+mod backup;
+mod bad_input;
+mod bridges;
+mod chart;
+mod client_failover;
+mod command;
+mod crud;
+mod dev_mode;
+mod edge;
+mod first_path;
+mod import_deleted;
+mod import_many;
+mod import_permissions;
+mod import_scaleway;
+mod import_setec;
+mod import_vault;
+mod interop_setec;
+mod joining;
+mod monitoring;
+mod native_api;
+mod operator_commands;
+mod providers;
+mod recovery;
+mod resource_limits;
+mod scaleway;
+mod setec_document;
+mod shared_rules;
+mod streams;
+mod tailscale;
+mod token_limits;
+mod unrouted;
+mod vault;
+mod vault_reference;

@@ -1,0 +1,315 @@
+//! Requests that are wrong: each hears which argument, why, and what to change, and nothing is half done.
+
+use super::document::says;
+use conclave_testkit::{
+    PATIENCE, TestCluster, eventually, raw,
+    scaleway::{Scaleway, id},
+    setec::{Answer, send},
+};
+use reqwest::header::CONTENT_TYPE;
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn wrong_requests_name_the_argument_and_change_nothing() {
+    let mut cluster = TestCluster::builder()
+        .nodes(3)
+        .setting("limits.value_bytes", "65536")
+        .setting("limits.body_bytes", "131072")
+        .setting("limits.body_timeout_ms", "1000")
+        .start()
+        .await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let secret = scaleway
+        .create("there", json!({ "tags": ["a"], "description": "b" }))
+        .await;
+
+    types(&scaleway, &secret).await;
+    names(&scaleway, &secret).await;
+    bodies(&scaleway, &secret).await;
+    half_sent(&cluster, &scaleway).await;
+    addresses(&scaleway, &secret).await;
+    callers(&scaleway, &secret).await;
+    read_only(&cluster, &secret).await;
+
+    let there = scaleway
+        .get(&format!("secrets/{}", id(&secret)))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(there, secret);
+    let project = &scaleway.project_id;
+    let all = scaleway
+        .get(&format!("secrets?project_id={project}"))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(all, json!({ "secrets": [secret], "total_count": 1 }));
+
+    sealed(&mut cluster, &scaleway).await;
+}
+
+async fn types(scaleway: &Scaleway, secret: &Value) {
+    let project = scaleway.project_id.as_str();
+    let change = format!("secrets/{}", id(secret));
+    for (field, wrong, reason) in [
+        ("name", json!(1), "format"),
+        ("path", json!(["/"]), "format"),
+        ("description", json!({}), "format"),
+        ("tags", json!("a"), "format"),
+        ("tags", json!([1]), "format"),
+        ("tags", json!([""]), "constraint"),
+        ("ephemeral_policy", json!("1h"), "format"),
+        (
+            "key_id",
+            json!("11111111-1111-4111-8111-111111111111"),
+            "constraint",
+        ),
+    ] {
+        let mut said = json!({ "name": "new", "project_id": project });
+        said[field] = wrong.clone();
+        says(&scaleway.post("secrets", said).await, field, reason, "");
+        says(
+            &scaleway.patch(&change, json!({ field: wrong })).await,
+            field,
+            reason,
+            "",
+        );
+    }
+    for (field, wrong, reason, words) in [
+        ("name", Value::Null, "required", "a name"),
+        ("type", json!("password"), "unknown", "basic_credentials"),
+        ("type", json!(1), "format", "a text"),
+        ("protected", json!("yes"), "format", "true or false"),
+        ("project_id", Value::Null, "required", project),
+        ("project_id", json!("default"), "format", project),
+    ] {
+        let mut said = json!({ "name": "new", "project_id": project });
+        said[field] = wrong;
+        says(&scaleway.post("secrets", said).await, field, reason, words);
+    }
+    let many: Vec<String> = (0..1_000).map(|number| format!("{number:0100}")).collect();
+    let said = json!({ "name": "new", "project_id": project, "tags": many });
+    for answer in [
+        scaleway.post("secrets", said).await,
+        scaleway.patch(&change, json!({ "tags": many })).await,
+    ] {
+        says(&answer, "description", "constraint", "tags included");
+    }
+    let other = json!({ "name": "new", "project_id": "11111111-1111-4111-8111-111111111111" });
+    let answer = scaleway.post("secrets", other).await.expect(403).json();
+    assert_eq!(
+        (&answer["type"], &answer["details"][0]["resource"]),
+        (&json!("permissions_denied"), &json!("project"))
+    );
+}
+
+async fn names(scaleway: &Scaleway, secret: &Value) {
+    let change = format!("secrets/{}", id(secret));
+    let long = "n".repeat(1_025);
+    for (field, wrong) in [
+        ("name", ""),
+        ("name", "a/b"),
+        ("name", ".."),
+        ("name", "a\nb"),
+        ("name", "a\u{0}"),
+        ("name", "a\u{202e}b"),
+        ("name", &long),
+        ("path", "a"),
+        ("path", "/a//b"),
+        ("path", "/../a"),
+        ("path", "/a\tb"),
+        ("path", "/a\u{202e}b"),
+    ] {
+        let mut said = json!({ "name": "new", "project_id": scaleway.project_id });
+        said[field] = wrong.into();
+        says(&scaleway.post("secrets", said).await, field, "format", "");
+        says(
+            &scaleway.patch(&change, json!({ field: wrong })).await,
+            field,
+            "format",
+            "",
+        );
+    }
+}
+
+async fn bodies(scaleway: &Scaleway, secret: &Value) {
+    let change = format!("secrets/{}", id(secret));
+    let large = format!("{{\"description\":\"{}\"}}", "x".repeat(200_000));
+    for (body, reason, words) in [
+        (&b"{"[..], "format", "malformed JSON"),
+        (b"[]", "format", "not an object"),
+        (b"name=hidden", "format", "malformed JSON"),
+        (b"{\"name\":\"hidden}", "format", "malformed JSON"),
+        (b"{\"name\":\"hidden\"} {}", "format", "malformed JSON"),
+        (
+            b"{\"name\":\"hidden\",\"name\":\"b\"}",
+            "format",
+            "same key twice",
+        ),
+        (b"{\"name\":\"hidden\xff\"}", "format", "not UTF-8"),
+        (large.as_bytes(), "constraint", "131072 bytes"),
+    ] {
+        for (method, path) in [("POST", "secrets"), ("PATCH", change.as_str())] {
+            let answer = send(scaleway.request(method, path).body(body.to_vec())).await;
+            says(&answer, "body", reason, words);
+            assert!(!answer.text().contains("hidden"), "{}", answer.text());
+        }
+    }
+}
+
+/// The rest of a body never comes.
+async fn half_sent(cluster: &TestCluster, scaleway: &Scaleway) {
+    let request = scaleway.request("POST", "secrets").build().expect("it is one");
+    let key = request.headers()["x-auth-token"].to_str().expect("a text");
+    let begun = format!(
+        "POST {} HTTP/1.1\r\nhost: 127.0.0.1\r\nx-auth-token: {key}\r\ncontent-length: 99\r\nconnection: close\r\n\r\n\
+         {{\"name\":\"new\"",
+        request.url().path()
+    );
+    let answer = raw::send(cluster, 0, &begun).await;
+    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+    assert!(answer.contains(r#""argument_name":"body""#), "{answer}");
+}
+
+async fn addresses(scaleway: &Scaleway, secret: &Value) {
+    let path = format!("secrets/{}", id(secret));
+    for wrong in ["there", "%3CSECRET_ID%3E", "1", "%ff", "..%2F.."] {
+        says(
+            &scaleway.get(&format!("secrets/{wrong}")).await,
+            "secret_id",
+            "format",
+            "UUID",
+        );
+    }
+    let elsewhere = scaleway.in_region("us-east");
+    says(&elsewhere.get(&path).await, "region", "unknown", "fr-par");
+    // What lies in one region is not there in another.
+    scaleway.in_region("nl-ams").get(&path).await.expect(404);
+
+    let is_typed = |answer: &Answer, status: u16, name: &str| {
+        assert_eq!(
+            (answer.status, answer.header("content-type")),
+            (status, "application/json"),
+            "{}",
+            answer.text()
+        );
+        assert_eq!(answer.json()["type"], name);
+        assert!(answer.json()["message"].is_string());
+    };
+    for nowhere in ["", "secret", "secrets/", "secrets/a/b/c/d/e/f"] {
+        is_typed(&scaleway.get(nowhere).await, 404, "not_found");
+    }
+    for nowhere in [
+        "/secret-manager",
+        "/secret-manager/",
+        "/secret-manager/v1alpha1/regions/fr-par/secrets",
+    ] {
+        is_typed(&send(scaleway.bare("GET", nowhere)).await, 404, "not_found");
+    }
+    for method in ["PUT", "DELETE", "OPTIONS"] {
+        let answer = send(scaleway.request(method, "secrets")).await;
+        is_typed(&answer, 405, "method_not_allowed");
+        assert!(
+            answer.header("allow").contains("POST"),
+            "{}",
+            answer.header("allow")
+        );
+    }
+    // It would be recorded that something was shown.
+    assert_eq!(send(scaleway.request("HEAD", &path)).await.status, 405);
+
+    let metadata = send(scaleway.bare("GET", "/metadata")).await.expect(200);
+    assert_eq!(metadata.header("content-type"), "application/json");
+    assert!(metadata.json()["domain"].is_string());
+    is_typed(
+        &send(scaleway.bare("POST", "/metadata")).await,
+        405,
+        "method_not_allowed",
+    );
+}
+
+async fn callers(scaleway: &Scaleway, secret: &Value) {
+    let path = format!("/secret-manager/v1beta1/regions/fr-par/secrets/{}", id(secret));
+    for (key, method, reason) in [
+        (None, "api_key", "invalid_argument"),
+        (Some(""), "api_key", "invalid_argument"),
+        (Some("not-a-key"), "api_key", "invalid_argument"),
+        (Some("eyJhbGciOiJIUzI1NiJ9.e30.x"), "jwt", "invalid_argument"),
+        (
+            Some("11111111-1111-4111-8111-111111111111"),
+            "api_key",
+            "not_found",
+        ),
+    ] {
+        let mut request = scaleway.bare("GET", &path);
+        if let Some(key) = key {
+            request = request.header("X-Auth-Token", key);
+        }
+        let answer = send(request).await.expect(401).json();
+        assert_eq!(answer["type"], "denied_authentication");
+        assert_eq!(
+            (&answer["method"], &answer["reason"]),
+            (&json!(method), &json!(reason)),
+            "{key:?}"
+        );
+    }
+    // A body says nothing of who sends it.
+    let request = scaleway
+        .bare("POST", &path)
+        .header(CONTENT_TYPE, "application/json");
+    assert_eq!(send(request.body("{")).await.status, 405);
+}
+
+async fn read_only(cluster: &TestCluster, secret: &Value) {
+    let reader = Scaleway::read_only(cluster).await;
+    let path = format!("secrets/{}", id(secret));
+    reader.get(&path).await.expect(200);
+    let refused = [
+        reader
+            .post(
+                "secrets",
+                json!({ "name": "new", "project_id": reader.project_id }),
+            )
+            .await,
+        reader.patch(&path, json!({ "description": "x" })).await,
+        reader.delete(&path).await,
+        reader.post(&format!("{path}/protect"), json!({})).await,
+        reader.post(&format!("{path}/add-owner"), json!({})).await,
+        reader
+            .post(&format!("{path}/versions"), json!({ "data": "aGk=" }))
+            .await,
+    ];
+    for answer in refused {
+        let answer = answer.expect(403).json();
+        assert_eq!(
+            (&answer["type"], &answer["details"][0]["resource"]),
+            (&json!("permissions_denied"), &json!("secret"))
+        );
+    }
+}
+
+/// A node without its keys knows nobody, and says so: clients take a 401 for final.
+async fn sealed(cluster: &mut TestCluster, scaleway: &Scaleway) {
+    let sealed = (cluster.leader().await + 1) % cluster.len();
+    let nowhere = cluster.path().join("nowhere.key");
+    cluster.stop(sealed).await;
+    cluster.set_environment(sealed, "CONCLAVE_SEAL__KEY_FILE", &nowhere);
+    cluster.spawn(sealed);
+    let nobody = scaleway.with("11111111-1111-4111-8111-111111111111");
+    for caller in [scaleway, &nobody] {
+        let path = format!("secrets?project_id={}", caller.project_id);
+        eventually("the node answers", PATIENCE, async || {
+            let request = caller.at(sealed).request("GET", &path);
+            let response = request.send().await.map_err(|error| error.to_string())?;
+            assert_eq!(response.status().as_u16(), 503);
+            assert!(response.headers().contains_key("retry-after"));
+            let refusal: Value = response.json().await.map_err(|error| error.to_string())?;
+            assert_eq!(refusal["type"], "transient_state");
+            match refusal["current_state"].as_str() {
+                Some(state) if state.contains("sealed") => Ok(()),
+                state => Err(format!("{state:?}")),
+            }
+        })
+        .await;
+    }
+}

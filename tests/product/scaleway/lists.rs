@@ -1,0 +1,310 @@
+//! Lists: what is in them, in which order, a page at a time.
+
+use super::document::says;
+use conclave_proto::{Permission, messages::CreateScalewayKey};
+use conclave_testkit::{
+    TestCluster,
+    scaleway::{Scaleway, id},
+    setec::Setec,
+};
+use serde_json::{Value, json};
+
+/// Secrets as they are made, each with what is said of it. Names are sorted without their folders.
+const MADE: [(&str, &str); 5] = [
+    ("/app", "db"),
+    ("/web/public", "api"),
+    ("/", "top"),
+    ("/app", "api"),
+    ("/", "zone"),
+];
+
+#[tokio::test]
+async fn secrets_are_found_by_all_that_is_said_of_them() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let setec = Setec::administrator(&cluster);
+    let secrets = make(&scaleway).await;
+    // One that another API made, and one whose name is no path.
+    setec.put("legacy/key", b"old").await;
+    setec.put("odd//name", b"old").await;
+
+    orders_and_pages(&scaleway, &secrets).await;
+    filters(&scaleway, &secrets).await;
+    folders(&scaleway).await;
+    tags_and_types(&scaleway).await;
+    a_key_of_a_folder(&cluster, &scaleway).await;
+    wrong_queries(&scaleway).await;
+    left_out(&cluster).await;
+}
+
+async fn make(scaleway: &Scaleway) -> Vec<Value> {
+    let policy = json!({ "time_to_live": null, "expires_once_accessed": true, "action": "delete" });
+    let said = [
+        json!({ "tags": ["prod", "db"], "type": "basic_credentials" }),
+        json!({ "tags": ["prod"], "ephemeral_policy": policy }),
+        json!({ "tags": ["db"], "description": "what it is for" }),
+        json!({ "tags": ["prod", "db", "a b"] }),
+        json!({}),
+    ];
+    let mut made = Vec::new();
+    for ((path, name), mut said) in MADE.into_iter().zip(said) {
+        said["path"] = path.into();
+        made.push(scaleway.create(name, said).await);
+    }
+    made
+}
+
+/// What a list says, as paths, and how many there are in all.
+async fn listed(scaleway: &Scaleway, query: &str) -> (Vec<String>, u64) {
+    let path = format!("secrets?project_id={}&{query}", scaleway.project_id);
+    let answer = scaleway.get(&path).await.expect(200).json();
+    let secrets = answer["secrets"].as_array().expect("a list").iter();
+    let path_of = |secret: &Value| {
+        let text = |field: &str| secret[field].as_str().expect("a text").to_owned();
+        format!("{}/{}", text("path").trim_end_matches('/'), text("name"))
+    };
+    let total = answer["total_count"].as_u64().expect("a number");
+    (secrets.map(path_of).collect(), total)
+}
+
+async fn orders_and_pages(scaleway: &Scaleway, secrets: &[Value]) {
+    // A new version is no change of the secret, and a description is one.
+    scaleway.add(id(&secrets[1]), b"x").await;
+    let described = json!({ "description": "changed" });
+    let path = format!("secrets/{}", id(&secrets[0]));
+    scaleway.patch(&path, described).await.expect(200);
+
+    let by_name = [
+        "/app/api",
+        "/web/public/api",
+        "/app/db",
+        "/legacy/key",
+        "/top",
+        "/zone",
+    ];
+    let by_made = [
+        "/app/db",
+        "/web/public/api",
+        "/top",
+        "/app/api",
+        "/zone",
+        "/legacy/key",
+    ];
+    let by_updated = [
+        "/web/public/api",
+        "/top",
+        "/app/api",
+        "/zone",
+        "/legacy/key",
+        "/app/db",
+    ];
+    for (order, expected) in [
+        ("name", by_name),
+        ("created_at", by_made),
+        ("updated_at", by_updated),
+    ] {
+        let ascending = format!("order_by={order}_asc");
+        assert_eq!(listed(scaleway, &ascending).await.0, expected, "{order}");
+        let mut reversed = expected;
+        reversed.reverse();
+        let descending = format!("order_by={order}_desc");
+        assert_eq!(listed(scaleway, &descending).await.0, reversed, "{order}");
+        // Together the pages are the whole, and each node has the same ones.
+        let mut together = Vec::new();
+        for page in 1..=4 {
+            let (part, total) = listed(scaleway, &format!("{ascending}&page_size=2&page={page}")).await;
+            assert_eq!(total, 6);
+            together.extend(part);
+        }
+        assert_eq!(together, expected, "{order}");
+    }
+    // External Secrets checks a store so.
+    assert_eq!(
+        listed(scaleway, "page=1&page_size=0").await,
+        (by_name.map(str::to_owned).into(), 6)
+    );
+}
+
+async fn filters(scaleway: &Scaleway, secrets: &[Value]) {
+    for (query, expected) in [
+        ("name=api", &["/app/api", "/web/public/api"][..]),
+        ("name=ap", &[]),
+        ("name=API", &[]),
+        ("name=api&path=/app", &["/app/api"]),
+        ("name=api&path=/app/", &["/app/api"]),
+        ("path=/web", &[]),
+        ("path=%2F", &["/top", "/zone"]),
+        ("tags=prod", &["/app/api", "/web/public/api", "/app/db"]),
+        ("tags=prod&tags=db", &["/app/api", "/app/db"]),
+        ("tags=a+b", &["/app/api"]),
+        ("tags=prod&tags=none", &[]),
+        ("type=basic_credentials", &["/app/db"]),
+        ("type=certificate", &[]),
+        ("type=opaque&tags=db", &["/app/api", "/top"]),
+        ("type=unknown_type&name=top", &["/top"]),
+        ("ephemeral=true", &["/web/public/api"]),
+        ("ephemeral=False&name=api", &["/app/api"]),
+    ] {
+        let (found, total) = listed(scaleway, query).await;
+        assert_eq!(found, expected, "{query}");
+        assert_eq!(total, expected.len() as u64, "{query}");
+    }
+    // A list shows of a secret what the secret itself does.
+    let project = &scaleway.project_id;
+    let shown = scaleway.get(&format!("secrets/{}", id(&secrets[1]))).await;
+    let found = scaleway
+        .get(&format!("secrets?organization_id={project}&ephemeral=true"))
+        .await;
+    assert_eq!(
+        found.expect(200).json(),
+        json!({ "secrets": [shown.expect(200).json()], "total_count": 1 })
+    );
+
+    // What is deleted is in a list of its own, until it is restored.
+    let path = format!("secrets/{}", id(&secrets[1]));
+    scaleway.delete(&path).await.expect(204);
+    assert_eq!(listed(scaleway, "name=api").await.0, ["/app/api"]);
+    let (deleted, total) = listed(scaleway, "scheduled_for_deletion=true").await;
+    assert_eq!((deleted, total), (vec!["/web/public/api".to_owned()], 1));
+    scaleway
+        .post(&format!("{path}/restore"), json!({}))
+        .await
+        .expect(200);
+    assert_eq!(listed(scaleway, "scheduled_for_deletion=true").await.1, 0);
+    assert_eq!(listed(scaleway, "name=api").await.1, 2);
+}
+
+async fn folders(scaleway: &Scaleway) {
+    let project = &scaleway.project_id;
+    let browse = async |query: &str| {
+        let path = format!("secrets/browse?project_id={project}&{query}");
+        let level = scaleway.get(&path).await.expect(200).json();
+        let items = level["items"].as_array().expect("a list").iter();
+        let names = items.map(|item| {
+            let name = item["name"].as_str().expect("a text");
+            // Precisely one of both is there.
+            match (item.get("folder"), item.get("secret")) {
+                (Some(_), None) => format!("{name}/"),
+                (None, Some(secret)) if secret["id"].is_string() => name.to_owned(),
+                _ => panic!("{item}"),
+            }
+        });
+        let names: Vec<String> = names.collect();
+        let current = level["current_path"].as_str().expect("a text").to_owned();
+        (current, names, level["total_count"].as_u64().expect("a number"))
+    };
+    let all = ["app/", "legacy/", "web/", "top", "zone"];
+    assert_eq!(
+        browse("").await,
+        ("/".to_owned(), all.map(str::to_owned).into(), 5)
+    );
+    for (query, current, expected, total) in [
+        ("prefix=/app/&order_by=name_desc", "/app", &["db", "api"][..], 2),
+        ("prefix=/web", "/web", &["public/"], 1),
+        ("prefix=/none", "/none", &[], 0),
+        ("page_size=2&page=2", "/", &["web/", "top"], 5),
+        ("tags=prod", "/", &["app/", "web/"], 2),
+        ("type=basic_credentials", "/", &["app/"], 1),
+    ] {
+        let (path, names, count) = browse(query).await;
+        assert_eq!((path.as_str(), count), (current, total), "{query}");
+        assert_eq!(names, expected, "{query}");
+    }
+}
+
+async fn tags_and_types(scaleway: &Scaleway) {
+    let project = &scaleway.project_id;
+    let get = async |path: String| scaleway.get(&path).await.expect(200).json();
+    assert_eq!(
+        get(format!("tags?project_id={project}")).await,
+        json!({ "tags": ["a b", "db", "prod"], "total_count": 3 })
+    );
+    assert_eq!(
+        get(format!("tags?project_id={project}&page=2&page_size=2")).await,
+        json!({ "tags": ["prod"], "total_count": 3 })
+    );
+    let types = get(format!("secret-types?project_id={project}")).await;
+    assert_eq!(
+        (&types["total_count"], &types["types"][0]),
+        (&json!(6), &json!("opaque"))
+    );
+}
+
+/// It sees what it may see, and nothing else counts.
+async fn a_key_of_a_folder(cluster: &TestCluster, scaleway: &Scaleway) {
+    let request = CreateScalewayKey {
+        project_id: None,
+        permission: Permission::Read,
+        path: Some("/app".to_owned()),
+        ttl_ms: None,
+    };
+    let made = cluster.client().create_scaleway_key(&request).await;
+    let reader = scaleway.with(&made.expect("a key").secret_key);
+    let (found, total) = listed(&reader, "").await;
+    assert_eq!(
+        (found, total),
+        (vec!["/app/api".to_owned(), "/app/db".to_owned()], 2)
+    );
+    assert_eq!(listed(&reader, "name=top").await.1, 0);
+    assert_eq!(listed(&reader, "name=api").await.0, ["/app/api"]);
+    let path = format!("secrets/browse?project_id={}", reader.project_id);
+    let level = reader.get(&path).await.expect(200).json();
+    assert_eq!(
+        (&level["total_count"], &level["items"][0]["name"]),
+        (&json!(1), &json!("app"))
+    );
+}
+
+async fn wrong_queries(scaleway: &Scaleway) {
+    let project = &scaleway.project_id;
+    for (query, argument, reason) in [
+        ("page=0", "page", "constraint"),
+        ("page=-1", "page", "format"),
+        ("page_size=101", "page_size", "constraint"),
+        ("order_by=size_asc", "order_by", "unknown"),
+        ("type=password", "type", "unknown"),
+        ("ephemeral=perhaps", "ephemeral", "format"),
+        ("path=app", "path", "format"),
+        ("path=/../app", "path", "format"),
+    ] {
+        let answer = scaleway
+            .get(&format!("secrets?project_id={project}&{query}"))
+            .await;
+        says(&answer, argument, reason, "");
+    }
+    for path in ["secrets", "tags", "secret-types"] {
+        says(
+            &scaleway.get(path).await,
+            "project_id",
+            "required",
+            "organization_id",
+        );
+        let other = format!("{path}?project_id=11111111-1111-4111-8111-111111111111");
+        scaleway.get(&other).await.expect(403);
+    }
+    says(
+        &scaleway.get("secrets/browse?prefix=app").await,
+        "prefix",
+        "format",
+        "slash",
+    );
+    scaleway.get("secrets/browse").await.expect(200);
+}
+
+/// Operators are told how many secrets this API cannot name.
+async fn left_out(cluster: &TestCluster) {
+    let mut counts = Vec::new();
+    for node in 0..cluster.len() {
+        let url = format!("http://127.0.0.1:{}/metrics", cluster.node(node).ports.metrics);
+        let scraped = cluster.http(None).get(url).send().await.expect("scraped");
+        let metrics = scraped.text().await.expect("a text");
+        let lines = metrics
+            .lines()
+            .filter(|line| line.starts_with("conclave_secrets_without_path{"));
+        counts.extend(lines.filter_map(|line| Some(line.rsplit_once(' ')?.1.to_owned())));
+    }
+    assert!(
+        !counts.is_empty() && counts.iter().all(|count| count == "1"),
+        "{counts:?}"
+    );
+}

@@ -1,0 +1,313 @@
+//! Secrets, from their making to their end.
+
+use conclave_testkit::{
+    TestCluster,
+    scaleway::{Scaleway, id},
+    setec::{Setec, send},
+};
+use futures::future::join_all;
+use reqwest::header::CONTENT_TYPE;
+use serde_json::{Value, json};
+use std::iter;
+
+#[tokio::test]
+async fn a_secret_is_made_changed_protected_deleted_and_restored() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let setec = Setec::administrator(&cluster);
+
+    changes(&scaleway).await;
+    what_clients_add(&scaleway).await;
+    renames(&scaleway, &setec).await;
+    one_name_for_many(&scaleway).await;
+    protection(&scaleway, &setec).await;
+    deletion(&scaleway, &setec).await;
+    owners(&scaleway).await;
+    what_is_not_there(&scaleway).await;
+}
+
+async fn changes(scaleway: &Scaleway) {
+    let policy =
+        json!({ "time_to_live": "1800.000000000s", "expires_once_accessed": false, "action": "disable" });
+    let made = scaleway
+        .create(
+            "app",
+            json!({ "tags": ["b", "a", "b"], "description": "what it is for", "path": "/changed/", "type": "unknown_type",
+                    "ephemeral_policy": policy, "unknown": { "x": [1] } }),
+        )
+        .await;
+    assert_eq!(made.as_object().expect("an object").len(), 18);
+    assert_eq!(
+        (&made["path"], &made["type"]),
+        (&json!("/changed"), &json!("opaque"))
+    );
+    assert_eq!(
+        (&made["tags"], &made["version_count"]),
+        (&json!(["b", "a"]), &json!(0))
+    );
+    assert_eq!(made["ephemeral_policy"]["time_to_live"], "1800s");
+    assert_eq!(made["created_at"], made["updated_at"]);
+    let path = format!("secrets/{}", id(&made));
+    assert_eq!(scaleway.get(&path).await.expect(200).json(), made);
+
+    // What is not said stays, `null` says nothing, and an empty list clears.
+    let change = async |said: Value| scaleway.patch(&path, said).await.expect(200).json();
+    let described = change(json!({ "description": "" , "tags": null })).await;
+    assert_eq!(
+        (&described["description"], &described["tags"]),
+        (&json!(""), &json!(["b", "a"]))
+    );
+    assert!(described["updated_at"].as_str() > made["updated_at"].as_str());
+    let cleared = change(json!({ "tags": [] })).await;
+    assert_eq!(
+        (&cleared["tags"], &cleared["ephemeral_policy"]),
+        (&json!([]), &made["ephemeral_policy"])
+    );
+    let nothing = json!({ "time_to_live": null, "expires_once_accessed": null, "action": "unknown_action" });
+    let endless = change(json!({ "ephemeral_policy": nothing })).await;
+    assert_eq!(endless["ephemeral_policy"], Value::Null);
+    assert_eq!(change(json!({})).await, endless);
+}
+
+/// A charset, a body where none is wanted, Python's way to write yes and no, and types that say nothing.
+async fn what_clients_add(scaleway: &Scaleway) {
+    for said in ["", "unknown_type", "opaque"] {
+        let made = scaleway
+            .create("added", json!({ "type": said, "key_id": null }))
+            .await;
+        assert_eq!(made["type"], "opaque", "{said:?}");
+        let path = format!("secrets/{}", id(&made));
+        let project = &scaleway.project_id;
+        let listed = format!("secrets?project_id={project}&name=added&scheduled_for_deletion=False");
+        for (method, path, body, status) in [
+            ("PATCH", &path, r#"{"description":"d"}"#, 200),
+            ("GET", &path, "{}", 200),
+            ("GET", &listed, "{}", 200),
+            ("DELETE", &path, "{}", 204),
+        ] {
+            let request = scaleway.request(method, path).body(body);
+            let request = request.header(CONTENT_TYPE, "application/json; charset=utf-8");
+            send(request).await.expect(status);
+        }
+    }
+}
+
+async fn renames(scaleway: &Scaleway, setec: &Setec) {
+    let made = scaleway.create("old", json!({ "path": "/a" })).await;
+    let path = format!("secrets/{}", id(&made));
+    scaleway.add(id(&made), b"kept").await;
+    let renamed = scaleway
+        .patch(&path, json!({ "name": "new", "path": "/a/b/" }))
+        .await;
+    let renamed = renamed.expect(200).json();
+    assert_eq!(
+        (&renamed["id"], &renamed["name"], &renamed["path"]),
+        (&made["id"], &json!("new"), &json!("/a/b"))
+    );
+    let value = async |name: &str| setec.json("get", json!({ "Name": name })).await;
+    assert_eq!(value("a/b/new").await.expect(200).value().0, b"kept");
+    value("a/old").await.expect(404);
+    // Its own name is free for it.
+    scaleway.patch(&path, json!({ "name": "new" })).await.expect(200);
+
+    // A name that another secret has.
+    let taken = scaleway.create("taken", json!({})).await;
+    let answer = scaleway
+        .patch(&path, json!({ "name": "taken", "path": "/" }))
+        .await
+        .expect(409)
+        .json();
+    assert_eq!(
+        (&answer["type"], &answer["resource_id"]),
+        (&json!("already_exists"), &taken["id"])
+    );
+    // One at which a former secret had a version of the same number: pollers there would keep its value.
+    setec.put("former", b"revoked").await;
+    setec
+        .json("delete", json!({ "Name": "former" }))
+        .await
+        .expect(200);
+    let answer = scaleway
+        .patch(&path, json!({ "name": "former", "path": "/" }))
+        .await
+        .expect(412)
+        .json();
+    assert_eq!(answer["type"], "precondition_failed");
+    let help = answer["help_message"].as_str().expect("a text");
+    assert!(help.contains("create a secret there"), "{help}");
+    assert_eq!(scaleway.get(&path).await.expect(200).json()["path"], "/a/b");
+    assert_eq!(value("a/b/new").await.expect(200).value().0, b"kept");
+}
+
+/// Of those that want a name at the same time one gets it, and the others change nothing.
+async fn one_name_for_many(scaleway: &Scaleway) {
+    let made = scaleway.create("runner", json!({})).await;
+    scaleway.add(id(&made), b"kept").await;
+    let path = format!("secrets/{}", id(&made));
+    for round in 0..5 {
+        let (before, goal) = (
+            scaleway.get(&path).await.expect(200).json(),
+            format!("goal-{round}"),
+        );
+        let wanted = json!({ "name": goal, "project_id": scaleway.project_id });
+        let creating = (0..4).map(|_| scaleway.post("secrets", wanted.clone()));
+        let renaming = scaleway.patch(&path, json!({ "name": goal }));
+        let (renamed, created) = futures::join!(renaming, join_all(creating));
+        let answers = iter::once(&renamed).chain(&created);
+        let mut statuses: Vec<u16> = answers.map(|answer| answer.status).collect();
+        statuses.sort_unstable();
+        assert_eq!(statuses, [200, 409, 409, 409, 409]);
+        let after = scaleway.get(&path).await.expect(200).json();
+        if renamed.status == 200 {
+            assert_eq!(after["name"], goal.as_str());
+        } else {
+            assert_eq!(after, before);
+        }
+        assert_eq!(scaleway.data(id(&made), "latest").await, b"kept");
+    }
+}
+
+/// No API deletes a protected secret.
+async fn protection(scaleway: &Scaleway, setec: &Setec) {
+    let made = scaleway.create("guarded", json!({ "protected": true })).await;
+    scaleway.add(id(&made), b"kept").await;
+    let path = format!("secrets/{}", id(&made));
+    let answer = scaleway.delete(&path).await.expect(412).json();
+    assert_eq!(
+        answer,
+        json!({ "type": "precondition_failed", "message": "precondition is not respected",
+                "precondition": "protected_resource", "help_message": "cannot delete a protected secret" })
+    );
+    setec
+        .json("delete", json!({ "Name": "guarded" }))
+        .await
+        .expect(403);
+    assert_eq!(scaleway.data(id(&made), "1").await, b"kept");
+
+    for (verb, protected) in [("unprotect", false), ("protect", true), ("unprotect", false)] {
+        let answer = scaleway
+            .post(&format!("{path}/{verb}"), json!({}))
+            .await
+            .expect(200)
+            .json();
+        assert_eq!(
+            (&answer["protected"], &answer["updated_at"]),
+            (&json!(protected), &made["updated_at"])
+        );
+    }
+    scaleway.delete(&path).await.expect(204);
+}
+
+async fn deletion(scaleway: &Scaleway, setec: &Setec) {
+    // A secret without versions is scheduled for deletion like any other.
+    let empty = scaleway.create("empty", json!({})).await;
+    let path = format!("secrets/{}", id(&empty));
+    let answer = scaleway.delete(&path).await.expect(204);
+    assert!(answer.body.is_empty());
+    let deleted = scaleway.get(&path).await.expect(200).json();
+    assert!(deleted["deletion_requested_at"].is_string(), "{deleted}");
+    scaleway.delete(&path).await.expect(204);
+
+    let made = scaleway.create("short", json!({ "path": "/lived" })).await;
+    let path = format!("secrets/{}", id(&made));
+    scaleway.add(id(&made), b"kept").await;
+    scaleway.delete(&path).await.expect(204);
+    // Whoever asks again has what they want.
+    scaleway.delete(&path).await.expect(204);
+    let deleted = scaleway.get(&path).await.expect(200).json();
+    assert!(deleted["deletion_requested_at"].is_string(), "{deleted}");
+    for (answer, what) in [
+        (scaleway.get(&format!("{path}/versions/1/access")).await, "access"),
+        (
+            scaleway
+                .post(&format!("{path}/versions"), json!({ "data": "aGk=" }))
+                .await,
+            "a new version",
+        ),
+        (
+            scaleway.patch(&path, json!({ "description": "x" })).await,
+            "a change",
+        ),
+    ] {
+        let answer = answer.expect(412).json();
+        let help = answer["help_message"].as_str().expect("a text");
+        assert!(help.contains("restore"), "{what}: {help}");
+    }
+    setec
+        .json("get", json!({ "Name": "lived/short" }))
+        .await
+        .expect(404);
+
+    // Its name is free at once, as Terraform wants it; and a restore finds it taken then.
+    let second = scaleway.create("short", json!({ "path": "/lived" })).await;
+    let restore = format!("{path}/restore");
+    let answer = scaleway.post(&restore, json!({})).await.expect(409).json();
+    assert_eq!(answer["resource_id"], second["id"]);
+    let help = answer["help_message"].as_str().expect("a text");
+    assert!(help.contains("delete that one first"), "{help}");
+    scaleway
+        .delete(&format!("secrets/{}", id(&second)))
+        .await
+        .expect(204);
+    let restored = scaleway.post(&restore, json!({})).await.expect(200).json();
+    assert_eq!(
+        (&restored["deletion_requested_at"], &restored["version_count"]),
+        (&Value::Null, &json!(1))
+    );
+    assert_eq!(scaleway.data(id(&made), "latest_enabled").await, b"kept");
+    let value = setec
+        .json("get", json!({ "Name": "lived/short" }))
+        .await
+        .expect(200)
+        .value();
+    assert_eq!(value, (b"kept".to_vec(), 1));
+}
+
+async fn owners(scaleway: &Scaleway) {
+    let made = scaleway.create("owned", json!({})).await;
+    let path = format!("secrets/{}", id(&made));
+    for said in [
+        json!({}),
+        json!({ "product": "edge_services" }),
+        json!({ "product": "s2s_vpn" }),
+        json!({ "product": "edge_services" }),
+        json!({ "product": "unknown_product" }),
+    ] {
+        scaleway
+            .post(&format!("{path}/add-owner"), said)
+            .await
+            .expect(204);
+    }
+    let malformed = json!({ "product": "Edge Services" });
+    scaleway
+        .post(&format!("{path}/add-owner"), malformed)
+        .await
+        .expect(400);
+    let owners = json!(["edge_services", "s2s_vpn"]);
+    assert_eq!(scaleway.get(&path).await.expect(200).json()["used_by"], owners);
+    let list = format!("secrets?project_id={}&name=owned", scaleway.project_id);
+    assert_eq!(
+        scaleway.get(&list).await.expect(200).json()["secrets"][0]["used_by"],
+        owners
+    );
+}
+
+async fn what_is_not_there(scaleway: &Scaleway) {
+    let path = "secrets/00000000-0000-4000-8000-000000000000";
+    let refused = [
+        scaleway.get(path).await,
+        scaleway.patch(path, json!({ "description": "x" })).await,
+        scaleway.delete(path).await,
+        scaleway.post(&format!("{path}/protect"), json!({})).await,
+        scaleway.post(&format!("{path}/restore"), json!({})).await,
+        scaleway.post(&format!("{path}/add-owner"), json!({})).await,
+    ];
+    for answer in refused {
+        let answer = answer.expect(404).json();
+        assert_eq!(
+            (&answer["type"], &answer["resource"]),
+            (&json!("not_found"), &json!("secret"))
+        );
+        assert_eq!(answer["resource_id"], "00000000-0000-4000-8000-000000000000");
+    }
+}

@@ -1,0 +1,231 @@
+//! How versions end: by time, or once they were accessed, whichever API that was.
+
+use super::versions_of;
+use conclave_testkit::{
+    PATIENCE, TestCluster, eventually,
+    scaleway::{Scaleway, id},
+    setec::{Answer, Setec},
+    vault::Vault,
+};
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+
+#[tokio::test]
+async fn versions_end_by_time_or_use_in_every_api() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let (setec, vault) = (Setec::administrator(&cluster), Vault::root(&cluster));
+
+    single_access(&scaleway, &setec, &vault).await;
+    time_to_live(&scaleway).await;
+    own_properties(&scaleway).await;
+}
+
+async fn single_access(scaleway: &Scaleway, setec: &Setec, vault: &Vault) {
+    let once =
+        |action: &str| json!({ "ephemeral_policy": { "expires_once_accessed": true, "action": action } });
+    let secret = scaleway.create("once", once("disable")).await;
+    let versions = versions_of(&secret);
+    let made = scaleway.add(id(&secret), br#"{"n":1}"#).await;
+    let properties = json!({ "expires_at": null, "expires_once_accessed": true, "action": "disable" });
+    assert_eq!(made["ephemeral_properties"], properties);
+    let used_up = async || {
+        let refused = scaleway
+            .get(&format!("{versions}/1/access"))
+            .await
+            .expect(412)
+            .json();
+        assert_eq!(refused["precondition"], "version_already_accessed");
+        let shown = scaleway.get(&format!("{versions}/1")).await.expect(200).json();
+        assert_eq!(
+            (&shown["status"], &shown["ephemeral_properties"]),
+            (&json!("disabled"), &properties)
+        );
+    };
+    let again = async || {
+        scaleway
+            .post(&format!("{versions}/1/enable"), json!({}))
+            .await
+            .expect(200)
+    };
+
+    // A look is no access. Any API's reader uses it up.
+    scaleway.get(&format!("{versions}/1")).await.expect(200);
+    scaleway.data(id(&secret), "1").await;
+    used_up().await;
+    again().await;
+    setec.json("get", json!({ "Name": "once" })).await.expect(200);
+    used_up().await;
+    again().await;
+    assert_eq!(vault.fields("once").await.0, json!({ "n": 1 }));
+    used_up().await;
+
+    // Enabled again, it follows the policy as that is by now.
+    let policy = json!({ "ephemeral_policy": { "time_to_live": "3600s", "action": "delete" } });
+    scaleway
+        .patch(&format!("secrets/{}", id(&secret)), policy)
+        .await
+        .expect(200);
+    let enabled = again().await.json();
+    let properties = &enabled["ephemeral_properties"];
+    assert!(properties["expires_at"].is_string(), "{enabled}");
+    assert_eq!(
+        (&properties["expires_once_accessed"], &properties["action"]),
+        (&json!(false), &json!("delete"))
+    );
+    scaleway.data(id(&secret), "1").await;
+    scaleway.data(id(&secret), "1").await;
+
+    let secret = scaleway.create("burnt", once("delete")).await;
+    scaleway.add(id(&secret), b"x").await;
+    scaleway.data(id(&secret), "latest").await;
+    let shown = scaleway
+        .get(&format!("{}/latest", versions_of(&secret)))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(shown["status"], "scheduled_for_deletion");
+
+    // Of a hundred, one gets it.
+    let secret = scaleway.create("contended", once("delete")).await;
+    scaleway.add(id(&secret), b"x").await;
+    let answers = race(scaleway, id(&secret), &[0, 1, 2], &Notify::new()).await;
+    let won = answers.iter().flatten().filter(|answer| answer.status == 200);
+    assert_eq!(won.count(), 1);
+    for answer in answers
+        .into_iter()
+        .flatten()
+        .filter(|answer| answer.status != 200)
+    {
+        answer.expect(412);
+    }
+}
+
+async fn time_to_live(scaleway: &Scaleway) {
+    for (action, status) in [("disable", "disabled"), ("delete", "scheduled_for_deletion")] {
+        ends_in_time(scaleway, action, status).await;
+    }
+}
+
+async fn ends_in_time(scaleway: &Scaleway, action: &str, status: &str) {
+    let policy = json!({ "time_to_live": "1s", "action": action });
+    let secret = scaleway
+        .create(action, json!({ "ephemeral_policy": policy, "path": "/brief" }))
+        .await;
+    let made = scaleway.add(id(&secret), b"x").await;
+    let expires_at = &made["ephemeral_properties"]["expires_at"];
+    let path = format!("{}/1", versions_of(&secret));
+    eventually("the version's time is over", PATIENCE, async || {
+        match scaleway.get(&format!("{path}/access")).await {
+            answer if answer.status == 200 => Err("it is still there".to_owned()),
+            answer => Ok(answer),
+        }
+    })
+    .await
+    .expect(410);
+    let refused = scaleway.get(&format!("{path}/access")).await.expect(410).json();
+    assert_eq!(
+        (&refused["type"], &refused["resource"]),
+        (&json!("resource_expired"), &json!("secret_version"))
+    );
+    assert_eq!(&refused["expired_since"], expires_at);
+    assert_eq!(scaleway.get(&path).await.expect(200).json()["status"], status);
+}
+
+async fn own_properties(scaleway: &Scaleway) {
+    let secret = scaleway.create("own", json!({})).await;
+    let made = scaleway.add(id(&secret), b"x").await;
+    assert_eq!(made["ephemeral_properties"], Value::Null);
+    let path = format!("{}/1", versions_of(&secret));
+    let changed = async |properties: Value| {
+        let body = json!({ "ephemeral_properties": properties });
+        scaleway.patch(&path, body).await.expect(200).json()["ephemeral_properties"].clone()
+    };
+    for (sent, answered) in [
+        ("2040-01-31T13:00:00.250+01:00", "2040-01-31T13:00:00.250+01:00"),
+        ("2040-01-31T12:00:00.123456", "2040-01-31T12:00:00.123456Z"),
+        ("2040-01-31T12:00:00.123456789Z", "2040-01-31T12:00:00.123456789Z"),
+    ] {
+        let properties = changed(json!({ "expires_at": sent, "action": "disable" })).await;
+        assert_eq!(
+            properties,
+            json!({ "expires_at": answered, "expires_once_accessed": false, "action": "disable" })
+        );
+        assert_eq!(
+            scaleway.get(&path).await.expect(200).json()["ephemeral_properties"],
+            properties
+        );
+    }
+    let nothing = json!({ "expires_at": null, "expires_once_accessed": null, "action": "unknown_action" });
+    assert_eq!(changed(nothing).await, Value::Null);
+    changed(json!({ "expires_once_accessed": true, "action": "delete" })).await;
+    scaleway.data(id(&secret), "1").await;
+    scaleway.get(&format!("{path}/access")).await.expect(412);
+}
+
+/// The leader dies while all of them ask. Nobody else gets what one got, and what nobody got is still there.
+#[tokio::test]
+async fn one_gets_what_can_be_accessed_once_also_while_the_leader_dies() {
+    const SECRETS: usize = 8;
+    let mut cluster = TestCluster::builder().nodes(3).start().await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let policy = json!({ "ephemeral_policy": { "expires_once_accessed": true, "action": "delete" } });
+    let mut secrets = Vec::new();
+    for number in 0..SECRETS {
+        let secret = scaleway.create(&format!("once-{number}"), policy.clone()).await;
+        scaleway.add(id(&secret), b"x").await;
+        secrets.push(id(&secret).to_owned());
+    }
+    let leader = cluster.leader().await;
+    let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
+    let answered = Notify::new();
+    let races = secrets
+        .iter()
+        .map(|secret| race(&scaleway, secret, &others, &answered));
+    let dying = async {
+        answered.notified().await;
+        cluster.kill(leader).await;
+    };
+    let ((), answers) = futures::join!(dying, join_all(races));
+    cluster.wait_until_another_leads(leader).await;
+
+    for (secret, answers) in secrets.iter().zip(answers) {
+        let won = answers
+            .iter()
+            .flatten()
+            .filter(|answer| answer.status == 200)
+            .count();
+        for answer in answers.iter().flatten() {
+            assert!([200, 412, 503].contains(&answer.status), "{}", answer.text());
+        }
+        let path = format!("secrets/{secret}/versions/latest/access");
+        let late = scaleway.at(others[0]).get(&path).await;
+        match won {
+            0 => assert!([200, 412].contains(&late.status), "{}", late.text()),
+            1 => assert_eq!(late.status, 412, "{}", late.text()),
+            won => panic!("{won} got it"),
+        }
+        scaleway.at(others[1]).get(&path).await.expect(412);
+    }
+}
+
+/// Asks for a secret's latest version a hundred times at once. `None`: no answer came.
+async fn race(scaleway: &Scaleway, secret: &str, nodes: &[usize], answered: &Notify) -> Vec<Option<Answer>> {
+    let racing = (0..100).map(|racer| {
+        let at = scaleway.at(nodes[racer % nodes.len()]);
+        let request = at.request("GET", &format!("secrets/{secret}/versions/latest/access"));
+        async move {
+            let response = request.send().await.ok()?;
+            answered.notify_one();
+            let (status, headers) = (response.status().as_u16(), response.headers().clone());
+            let body = response.bytes().await.ok()?.to_vec();
+            Some(Answer {
+                status,
+                headers,
+                body,
+            })
+        }
+    });
+    join_all(racing).await
+}

@@ -1,0 +1,419 @@
+//! A secret's versions, which every API reads.
+
+mod ends;
+mod wrong;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_testkit::{
+    TestCluster,
+    scaleway::{Scaleway, id},
+    setec::Setec,
+    vault::Vault,
+};
+use futures::future::join_all;
+use serde_json::{Value, json};
+use wrong::{assert_names, wrong_requests};
+
+#[tokio::test]
+async fn versions_are_made_read_changed_and_deleted() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let (setec, vault) = (Setec::administrator(&cluster), Vault::root(&cluster));
+
+    life(&scaleway).await;
+    lists(&scaleway).await;
+    by_path(&scaleway).await;
+    types(&scaleway).await;
+    going_back(&scaleway, &setec, &vault).await;
+    what_others_write(&scaleway, &setec, &vault).await;
+    wrong_requests(&scaleway).await;
+    access_beside_disabling(&scaleway).await;
+}
+
+/// Where a secret's versions are.
+fn versions_of(secret: &Value) -> String {
+    format!("secrets/{}/versions", id(secret))
+}
+
+async fn life(scaleway: &Scaleway) {
+    let secret = scaleway.create("life", json!({})).await;
+    let versions = versions_of(&secret);
+    scaleway.get(&format!("{versions}/latest")).await.expect(404);
+    let said = json!({ "data": "aGk=", "description": "first", "data_crc32": 3_633_523_372_u32, "other": 1 });
+    let first = scaleway.post(&versions, said).await.expect(200);
+    let created_at = first.json()["created_at"].as_str().expect("a time").to_owned();
+    assert_eq!(created_at.len(), "2026-01-01T00:00:00.000000Z".len());
+    // The fields, their order and what stands for nothing are those of the real service's recorded answers.
+    let secret_id = id(&secret);
+    assert_eq!(
+        first.text(),
+        format!(
+            r#"{{"revision":1,"secret_id":"{secret_id}","status":"enabled","created_at":"{created_at}","updated_at":"{created_at}","deleted_at":null,"description":"first","latest":true,"ephemeral_properties":null,"deletion_requested_at":null,"region":"fr-par"}}"#
+        )
+    );
+    let accessed = scaleway.get(&format!("{versions}/1/access")).await.expect(200);
+    assert_eq!(accessed.header("content-type"), "application/json");
+    assert_eq!(
+        accessed.text(),
+        format!(
+            r#"{{"secret_id":"{secret_id}","revision":1,"data":"aGk=","data_crc32":3633523372,"type":"opaque"}}"#
+        )
+    );
+
+    let second = scaleway
+        .post(&versions, json!({ "data": "Ynll", "disable_previous": true }))
+        .await;
+    assert_eq!(second.expect(200).json()["revision"], 2);
+    let first = scaleway.get(&format!("{versions}/1")).await.expect(200).json();
+    assert_eq!(
+        (&first["status"], &first["latest"]),
+        (&json!("disabled"), &json!(false))
+    );
+    let refused = scaleway
+        .get(&format!("{versions}/1/access"))
+        .await
+        .expect(412)
+        .json();
+    assert_eq!(
+        (&refused["type"], &refused["precondition"]),
+        (&json!("precondition_failed"), &json!("version_not_enabled"))
+    );
+    let accessed = scaleway
+        .get(&format!("{versions}/latest_enabled/access"))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(
+        (&accessed["data"], &accessed["data_crc32"]),
+        (&json!("Ynll"), &Value::Null)
+    );
+
+    // `latest_enabled` names the version as it was before.
+    let disabled = scaleway
+        .post(&format!("{versions}/latest_enabled/disable"), json!({}))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(
+        (&disabled["revision"], &disabled["status"]),
+        (&json!(2), &json!("disabled"))
+    );
+    scaleway
+        .get(&format!("{versions}/latest_enabled/access"))
+        .await
+        .expect(404);
+    for revision in ["1", "latest"] {
+        let enabled = scaleway
+            .post(&format!("{versions}/{revision}/enable"), json!({}))
+            .await
+            .expect(200)
+            .json();
+        assert_eq!(enabled["status"], "enabled");
+    }
+
+    let described = scaleway
+        .patch(&format!("{versions}/latest"), json!({ "description": "newest" }))
+        .await;
+    let described = described.expect(200).json();
+    assert_eq!(
+        (&described["description"], &described["revision"]),
+        (&json!("newest"), &json!(2))
+    );
+    let same = scaleway
+        .patch(&format!("{versions}/2"), json!({ "description": null }))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(same["description"], "newest");
+    // Whoever changes what is said of a version updates it; whoever deletes or disables it does not.
+    let updated_at = &described["updated_at"];
+    assert_ne!(updated_at, &described["created_at"]);
+    assert_eq!(&same["updated_at"], updated_at);
+
+    // A deleted one keeps its number, and can come back.
+    let answer = scaleway.delete(&format!("{versions}/2")).await.expect(204);
+    assert!(answer.body.is_empty());
+    let deleted = scaleway
+        .get(&format!("{versions}/latest"))
+        .await
+        .expect(200)
+        .json();
+    // Once more: the days to restore it in are counted from the first time.
+    scaleway.delete(&format!("{versions}/2")).await.expect(204);
+    let again = scaleway.get(&format!("{versions}/2")).await.expect(200).json();
+    assert_eq!(again, deleted);
+    assert_eq!(
+        (&deleted["revision"], &deleted["status"]),
+        (&json!(2), &json!("scheduled_for_deletion"))
+    );
+    assert_eq!(&deleted["updated_at"], updated_at);
+    assert!(
+        deleted["deletion_requested_at"].is_string() && deleted["deleted_at"].is_null(),
+        "{deleted}"
+    );
+    for answer in [
+        scaleway.get(&format!("{versions}/2/access")).await,
+        scaleway.post(&format!("{versions}/2/enable"), json!({})).await,
+        scaleway
+            .patch(&format!("{versions}/2"), json!({ "description": "x" }))
+            .await,
+    ] {
+        assert_eq!(answer.expect(412).json()["type"], "precondition_failed");
+    }
+    let shown = scaleway
+        .get(&format!("secrets/{secret_id}"))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(shown["version_count"], 2);
+    assert_eq!(scaleway.data(secret_id, "latest_enabled").await, b"hi");
+    assert_eq!(scaleway.add(secret_id, b"third").await["revision"], 3);
+    let restored = scaleway
+        .post(&format!("{versions}/2/restore"), json!({}))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(
+        (&restored["status"], &restored["deletion_requested_at"]),
+        (&json!("enabled"), &Value::Null)
+    );
+    assert_eq!(scaleway.data(secret_id, "2").await, b"bye");
+    assert_eq!(scaleway.data(secret_id, "latest").await, b"third");
+}
+
+async fn lists(scaleway: &Scaleway) {
+    let secret = scaleway.create("listed", json!({})).await;
+    let versions = versions_of(&secret);
+    let listed = async |query: &str| {
+        let answer = scaleway
+            .get(&format!("{versions}{query}"))
+            .await
+            .expect(200)
+            .json();
+        let versions = answer["versions"].as_array().expect("a list");
+        let revisions: Vec<u64> = versions
+            .iter()
+            .filter_map(|version| version["revision"].as_u64())
+            .collect();
+        (revisions, answer["total_count"].as_u64().expect("a number"))
+    };
+    assert_eq!(listed("").await, (vec![], 0));
+    for _ in 0..5 {
+        scaleway.add(id(&secret), b"x").await;
+    }
+    scaleway
+        .post(&format!("{versions}/2/disable"), json!({}))
+        .await
+        .expect(200);
+    scaleway.delete(&format!("{versions}/4")).await.expect(204);
+    for (query, revisions, total) in [
+        ("", vec![5, 4, 3, 2, 1], 5),
+        ("?page=2&page_size=2", vec![3, 2], 5),
+        ("?page=4&page_size=2", vec![], 5),
+        ("?page_size=0&status=unknown_status", vec![5, 4, 3, 2, 1], 5),
+        ("?status=enabled", vec![5, 3, 1], 3),
+        ("?status=disabled&status=scheduled_for_deletion", vec![4, 2], 2),
+        ("?status=enabled&page_size=1&page=2", vec![3], 3),
+        ("?status=deleted", vec![], 0),
+    ] {
+        assert_eq!(listed(query).await, (revisions, total), "{query}");
+    }
+}
+
+async fn by_path(scaleway: &Scaleway) {
+    let secret = scaleway.create("named", json!({ "path": "/by/path" })).await;
+    scaleway.add(id(&secret), b"found").await;
+    let project = &scaleway.project_id;
+    let access = async |query: &str| {
+        let path = format!("secrets-by-path/versions/latest/access?{query}");
+        scaleway.get(&path).await
+    };
+    for query in [
+        format!("secret_path=%2Fby%2Fpath&secret_name=named&project_id={project}"),
+        "secret_path=/by/path/&secret_name=named".to_owned(),
+    ] {
+        let found = access(&query).await.expect(200).json();
+        assert_eq!(
+            (&found["data"], &found["secret_id"]),
+            (&json!("Zm91bmQ="), &secret["id"])
+        );
+    }
+    let elsewhere = "secret_path=/by/path&secret_name=named&project_id=11111111-1111-4111-8111-111111111111";
+    for query in ["secret_name=named", elsewhere] {
+        assert_eq!(
+            access(query).await.expect(404).json()["type"],
+            "not_found",
+            "{query}"
+        );
+    }
+    for (query, argument) in [
+        ("secret_path=/by/path", "secret_name"),
+        ("secret_name=a%2Fb", "secret_name"),
+        ("secret_path=/a/../b&secret_name=c", "secret_path"),
+        ("secret_name=named&project_id=mine", "project_id"),
+    ] {
+        assert_names(&access(query).await, argument, query);
+    }
+}
+
+/// Data is checked before it is stored, and of what is wrong only names are repeated.
+async fn types(scaleway: &Scaleway) {
+    let certificate = "-----BEGIN CERTIFICATE-----\nAAEC\n-----END CERTIFICATE-----\n";
+    let database =
+        r#"{"engine":"postgres","username":"u","password":"p","host":"h","dbname":"d","port":"5432"}"#;
+    for (secret_type, right, wrong) in [
+        ("certificate", certificate, "geheim"),
+        (
+            "key_value",
+            r#"{"key": "value"}"#,
+            r#"{"key": "value", "invalid": {"a": "geheim"}}"#,
+        ),
+        (
+            "basic_credentials",
+            r#"{"username":"u","password":"p"}"#,
+            r#"{"username":"geheim"}"#,
+        ),
+        ("database_credentials", database, r#"{"engine":"geheim"}"#),
+        ("ssh_key", r#"{"ssh_private_key":"k"}"#, "geheim"),
+    ] {
+        let secret = scaleway
+            .create(secret_type, json!({ "type": secret_type, "path": "/types" }))
+            .await;
+        assert_eq!(secret["type"], secret_type);
+        let refused = scaleway
+            .post(&versions_of(&secret), json!({ "data": STANDARD.encode(wrong) }))
+            .await;
+        assert_names(&refused, "data", secret_type);
+        assert!(!refused.text().contains("geheim"), "{}", refused.text());
+        assert_eq!(scaleway.add(id(&secret), right.as_bytes()).await["revision"], 1);
+        let accessed = scaleway
+            .get(&format!("{}/1/access", versions_of(&secret)))
+            .await
+            .expect(200)
+            .json();
+        assert_eq!(accessed["type"], secret_type);
+    }
+}
+
+/// Whoever disables, deletes or enables the newest version here decides what setec's and Vault's readers get.
+async fn going_back(scaleway: &Scaleway, setec: &Setec, vault: &Vault) {
+    let secret = scaleway.create("back", json!({ "path": "/going" })).await;
+    let versions = versions_of(&secret);
+    scaleway.add(id(&secret), br#"{"n":1}"#).await;
+    scaleway.add(id(&secret), br#"{"n":2}"#).await;
+    let all_read = async |number: u64| {
+        let expected = format!("{{\"n\":{number}}}").into_bytes();
+        let read = setec
+            .json("get", json!({ "Name": "going/back" }))
+            .await
+            .expect(200)
+            .value();
+        assert_eq!(read, (expected.clone(), number));
+        assert_eq!(vault.fields("going/back").await, (json!({ "n": number }), number));
+        assert_eq!(scaleway.data(id(&secret), "latest_enabled").await, expected);
+    };
+    all_read(2).await;
+    scaleway
+        .post(&format!("{versions}/latest/disable"), json!({}))
+        .await
+        .expect(200);
+    all_read(1).await;
+    scaleway
+        .post(&format!("{versions}/latest/enable"), json!({}))
+        .await
+        .expect(200);
+    all_read(2).await;
+    scaleway.delete(&format!("{versions}/latest")).await.expect(204);
+    all_read(1).await;
+    scaleway
+        .post(&format!("{versions}/latest/restore"), json!({}))
+        .await
+        .expect(200);
+    all_read(2).await;
+    // An older one changes nothing for them.
+    scaleway
+        .post(&format!("{versions}/1/disable"), json!({}))
+        .await
+        .expect(200);
+    all_read(2).await;
+}
+
+async fn what_others_write(scaleway: &Scaleway, setec: &Setec, vault: &Vault) {
+    let secret = scaleway.create("shared", json!({})).await;
+    scaleway.add(id(&secret), b"first").await;
+    // Staged: setec's readers get it once somebody activates it, and those of `latest` at once.
+    assert_eq!(setec.put("shared", b"staged").await, 2);
+    let read = async || {
+        setec
+            .json("get", json!({ "Name": "shared" }))
+            .await
+            .expect(200)
+            .value()
+    };
+    assert_eq!(read().await, (b"first".to_vec(), 1));
+    assert_eq!(scaleway.data(id(&secret), "latest").await, b"staged");
+    // One that is gone for good stays the latest: nobody gets an older value for it without having asked for that.
+    setec
+        .json("delete-version", json!({ "Name": "shared", "Version": 2 }))
+        .await
+        .expect(200);
+    for revision in ["2", "latest"] {
+        scaleway
+            .get(&format!("{}/{revision}/access", versions_of(&secret)))
+            .await
+            .expect(404);
+    }
+    assert_eq!(scaleway.data(id(&secret), "latest_enabled").await, b"first");
+
+    let large = vec![b'x'; 70_000];
+    setec.put("shared", &large).await;
+    assert_eq!(scaleway.data(id(&secret), "latest").await, large);
+
+    let number = vault.put("shared", json!({ "user": "u" })).await;
+    assert_eq!(
+        scaleway.data(id(&secret), &number.to_string()).await,
+        br#"{"user":"u"}"#
+    );
+    vault.delete("secret/data/shared").await.expect(204);
+    let deleted = scaleway
+        .get(&format!("{}/{number}", versions_of(&secret)))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(deleted["status"], "scheduled_for_deletion");
+
+    // What another API made has an id here too.
+    setec.put("of/setec", b"theirs").await;
+    let path = "secrets-by-path/versions/latest/access?secret_path=/of&secret_name=setec";
+    let found = scaleway.get(path).await.expect(200).json();
+    assert_eq!(
+        scaleway
+            .data(found["secret_id"].as_str().expect("an id"), "1")
+            .await,
+        b"theirs"
+    );
+}
+
+/// Whoever is answered before the version is disabled gets its data, and nobody after that.
+async fn access_beside_disabling(scaleway: &Scaleway) {
+    let secret = scaleway.create("raced", json!({})).await;
+    scaleway.add(id(&secret), b"x").await;
+    let version = format!("{}/1", versions_of(&secret));
+    let disabling = async { scaleway.post(&format!("{version}/disable"), json!({})).await };
+    let accesses = (0..20).map(|number| {
+        let (scaleway, path) = (scaleway.at(number % 3), format!("{version}/access"));
+        async move { scaleway.get(&path).await }
+    });
+    let (disabled, accessed) = futures::join!(disabling, join_all(accesses));
+    assert_eq!(disabled.expect(200).json()["status"], "disabled");
+    for answer in accessed {
+        assert!([200, 412].contains(&answer.status), "{}", answer.text());
+    }
+    for node in 0..3 {
+        scaleway
+            .at(node)
+            .get(&format!("{version}/access"))
+            .await
+            .expect(412);
+    }
+}

@@ -1,0 +1,144 @@
+//! Requests about versions that are wrong.
+
+use super::versions_of;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_testkit::{
+    scaleway::{Scaleway, id},
+    setec::{Answer, send},
+};
+use serde_json::{Value, json};
+
+/// Each names what is wrong, and nothing of it is done.
+pub async fn wrong_requests(scaleway: &Scaleway) {
+    let secret = scaleway.create("wrong", json!({})).await;
+    let versions = versions_of(&secret);
+    scaleway.add(id(&secret), b"kept").await;
+    for revision in ["0", "-1", "4294967296", "LATEST", "1.0", "one", "%20", "%FF"] {
+        for answer in [
+            scaleway.get(&format!("{versions}/{revision}")).await,
+            scaleway.get(&format!("{versions}/{revision}/access")).await,
+            scaleway
+                .post(&format!("{versions}/{revision}/disable"), json!({}))
+                .await,
+            scaleway.delete(&format!("{versions}/{revision}")).await,
+        ] {
+            assert_names(&answer, "revision", revision);
+        }
+    }
+    for (method, path) in [
+        ("GET", "/2"),
+        ("GET", "/4294967295/access"),
+        ("DELETE", "/2"),
+        ("POST", "/2/disable"),
+    ] {
+        let answer = send(scaleway.request(method, &format!("{versions}{path}")))
+            .await
+            .expect(404)
+            .json();
+        assert_eq!(answer["resource"], "secret_version", "{method} {path}");
+    }
+
+    let too_large = STANDARD.encode(vec![0; 65_537]);
+    for (body, argument) in [
+        (json!({}), "data"),
+        (json!({ "data": null }), "data"),
+        (json!({ "data": "" }), "data"),
+        (json!({ "data": "?" }), "data"),
+        (json!({ "data": "aGk" }), "data"),
+        (json!({ "data": 1 }), "data"),
+        (json!({ "data": too_large }), "data"),
+        (json!({ "data": "aGk=", "data_crc32": 1 }), "data_crc32"),
+        (json!({ "data": "aGk=", "data_crc32": -1 }), "data_crc32"),
+        (
+            json!({ "data": "aGk=", "data_crc32": 4_294_967_296_u64 }),
+            "data_crc32",
+        ),
+        (json!({ "data": "aGk=", "description": 1 }), "description"),
+        (
+            json!({ "data": "aGk=", "disable_previous": "yes" }),
+            "disable_previous",
+        ),
+    ] {
+        let answer = scaleway.post(&versions, body).await;
+        assert_names(&answer, argument, argument);
+    }
+    // As the service's own quickstart has it.
+    let copied = scaleway.post(&versions, json!({ "your-data": "aGk=" })).await;
+    assert_names(&copied, "data", "your-data");
+    assert!(
+        copied.text().contains("rename the field `your-data` to `data`"),
+        "{}",
+        copied.text()
+    );
+    for body in [&b"[]"[..], b"{\"data\":", b"data=aGk%3D", b"{\"data\":\"\xff\"}"] {
+        let answer = send(scaleway.request("POST", &versions).body(body)).await;
+        assert_names(&answer, "body", &String::from_utf8_lossy(body));
+    }
+    let largest = STANDARD.encode(vec![0; 65_536]);
+    let made = scaleway
+        .post(&versions, json!({ "data": largest }))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(made["revision"], 2, "nothing else was stored");
+
+    for (properties, argument) in [
+        (json!([]), "ephemeral_properties"),
+        (
+            json!({ "expires_at": "soon", "action": "delete" }),
+            "ephemeral_properties.expires_at",
+        ),
+        (
+            json!({ "expires_once_accessed": true }),
+            "ephemeral_properties.action",
+        ),
+        (
+            json!({ "expires_once_accessed": true, "action": "burn" }),
+            "ephemeral_properties.action",
+        ),
+    ] {
+        let body = json!({ "description": "half", "ephemeral_properties": properties });
+        let answer = scaleway.patch(&format!("{versions}/1"), body).await;
+        assert_names(&answer, argument, argument);
+    }
+    for ttl in ["0s", "0.5s", "31708800s", "-1s", "1h"] {
+        let policy = json!({ "time_to_live": ttl, "action": "delete" });
+        let answer = scaleway
+            .patch(
+                &format!("secrets/{}", id(&secret)),
+                json!({ "ephemeral_policy": policy }),
+            )
+            .await;
+        assert_names(&answer, "ephemeral_policy.time_to_live", ttl);
+    }
+    let first = scaleway.get(&format!("{versions}/1")).await.expect(200).json();
+    assert_eq!(
+        (&first["description"], &first["ephemeral_properties"]),
+        (&json!(""), &Value::Null)
+    );
+    for (query, argument) in [
+        ("status=gone", "status"),
+        ("page=0", "page"),
+        ("page_size=101", "page_size"),
+    ] {
+        let listed = scaleway.get(&format!("{versions}?{query}")).await;
+        assert_names(&listed, argument, query);
+    }
+}
+
+/// That a request was refused for this argument.
+#[track_caller]
+pub fn assert_names(answer: &Answer, argument: &str, of: &str) {
+    assert_eq!(answer.status, 400, "{of}: {}", answer.text());
+    let json = answer.json();
+    let detail = &json["details"][0];
+    assert_eq!(
+        (&json["type"], &detail["argument_name"]),
+        (&json!("invalid_arguments"), &json!(argument)),
+        "{of}: {json}"
+    );
+    assert!(
+        detail["reason"].is_string() && detail["help_message"].is_string(),
+        "{json}"
+    );
+}

@@ -1,0 +1,763 @@
+//! Streams as clients see them: every event once and in order, whatever becomes of nodes and connections,
+//! told only to whom it may be told, and at nobody else's cost.
+
+use crate::crud::caller::Crud;
+use conclave_load::Target;
+use conclave_proto::messages::AuditListRequest;
+use conclave_testkit::{
+    Identity, PATIENCE, TestCluster, eventually, load::Load, setec::send, skip, vault::Vault,
+};
+use reqwest::{Method, Response};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::{
+    io::Write as _,
+    process::{Command, Stdio},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines},
+    net::TcpStream,
+    process::{Child, ChildStdout},
+    task::JoinSet,
+    time::timeout,
+};
+
+const AUDIT: &str = "/conclave/v1/audit/stream";
+const EVENTS: &str = "/conclave/v1/events/stream";
+const CLOSING: &str = "dev.conclave.stream.closing";
+const PRUNED: &str = "dev.conclave.stream.pruned";
+/// Its record is the last that is looked at.
+const LAST: &str = "the/last";
+
+/// A client of streams, with a certificate.
+#[derive(Clone)]
+struct Listener {
+    http: reqwest::Client,
+    nodes: Vec<String>,
+}
+
+/// An open stream.
+struct Stream {
+    response: Response,
+    unread: String,
+}
+
+/// What stands between two empty lines.
+#[derive(Debug)]
+struct Event {
+    id: Option<u64>,
+    data: Value,
+}
+
+#[tokio::test]
+async fn whoever_is_cut_off_and_moves_sees_every_record_once_and_in_order() {
+    move_while_nodes_fail(3_000).await;
+}
+
+#[tokio::test]
+#[ignore = "takes minutes: see docs/testing.md"]
+async fn whoever_moves_sees_a_hundred_thousand_records_once_and_in_order() {
+    move_while_nodes_fail(100_000).await;
+}
+
+/// While so many records are made, each node is killed once, and once cut off from the others.
+async fn move_while_nodes_fail(records: usize) {
+    let mut cluster = TestCluster::builder().with_network().start().await;
+    // Numbers begin once every node is known to give them; from here on one of them is missing now and then.
+    let mut numbered = tokio::process::Command::from(cluster.command());
+    let numbered = numbered.args(["audit", "checkpoint"]).output().await;
+    let numbered = numbered.expect("it runs");
+    assert!(numbered.status.success(), "{numbered:?}");
+    let load = Load::start(&cluster, 16);
+    let listener = Listener::new(&cluster, &cluster.administrator());
+    let restless = tokio::spawn(read_restlessly(listener, records / 50));
+    let followed = Followed::start(&cluster, &["audit", "follow", "--after", "0"]);
+    let followed = tokio::spawn(followed.until(is_last));
+
+    let part = records.div_ceil(4 * cluster.len());
+    for node in 0..cluster.len() {
+        load.wait_for_more(part).await;
+        cluster.kill(node).await;
+        load.wait_for_more(part).await;
+        cluster.restart(node).await;
+        load.wait_for_more(part).await;
+        cluster.network().cut_off(&[node]);
+        load.wait_for_more(part).await;
+        cluster.network().heal();
+    }
+    load.stop().await;
+    cluster.client().put(LAST, b"").await.expect("a put");
+
+    let recorded = recorded_until_last(&cluster).await;
+    assert!(recorded.len() > records, "{} records", recorded.len());
+    for seen in [restless.await, followed.await] {
+        let seen: Vec<Value> = seen.expect("it reads to the end");
+        for (leaf, event) in seen.iter().enumerate() {
+            assert_eq!(event["data"]["leaf"], leaf, "numbers follow each other");
+        }
+        let seen: Vec<&str> = seen
+            .iter()
+            .filter_map(|event| event["data"]["id"].as_str())
+            .collect();
+        assert!(seen == recorded, "{} records, not {}", seen.len(), recorded.len());
+    }
+}
+
+/// Reads some records at one node, at most so many, hangs up, and goes on at the next.
+async fn read_restlessly(listener: Listener, most: usize) -> Vec<Value> {
+    let (mut seen, mut position) = (Vec::new(), 0);
+    for turn in 0.. {
+        let path = format!("{AUDIT}?after={position}");
+        let Some(mut stream) = listener.open(turn % listener.nodes.len(), &path).await else {
+            continue;
+        };
+        for _ in 0..1 + turn * 7 % most {
+            let Some(event) = stream.next().await else { break };
+            position = event.id.unwrap_or(position);
+            if event.data.is_null() || event.id.is_none() {
+                continue;
+            }
+            let is_last = is_last(&event.data);
+            seen.push(event.data);
+            if is_last {
+                return seen;
+            }
+        }
+    }
+    unreachable!("turns never end")
+}
+
+fn is_last(event: &Value) -> bool {
+    event["subject"] == LAST
+}
+
+/// The ids of all records up to the last put, as the audit lists them.
+async fn recorded_until_last(cluster: &TestCluster) -> Vec<String> {
+    let (client, mut ids) = (cluster.client(), Vec::new());
+    let mut request = AuditListRequest {
+        limit: Some(1000),
+        ..AuditListRequest::default()
+    };
+    loop {
+        let page = client.audit_list(&request).await.expect("a page");
+        for record in page.records {
+            ids.push(record.id);
+            if record.secret.as_deref() == Some(LAST) {
+                return ids;
+            }
+        }
+        request.cursor = Some(page.next.expect("the last put is recorded"));
+    }
+}
+
+#[tokio::test]
+async fn changes_are_told_to_whom_they_concern_without_who_made_them() {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .grant("uri:app", &["info"], &["shared/*"])
+        .start()
+        .await;
+    let client = cluster.client();
+    client.put("shared/a", b"confidential").await.expect("a put");
+    let app = Listener::new(&cluster, &cluster.identity("uri:app"));
+    let mut live = app.open(0, EVENTS).await.expect("a stream");
+    assert!(live.next().await.expect("its place").id.is_some());
+    client.put("other/b", b"confidential").await.expect("a put");
+    client.put("shared/a", b"confidential too").await.expect("a put");
+    client.get("shared/a", None).await.expect("a get");
+    client.activate("shared/a", 2).await.expect("it is activated");
+    client.delete("shared/a").await.expect("it is deleted");
+
+    let replayed = app.open(0, &format!("{EVENTS}?after=0")).await;
+    let told = replayed.expect("a stream").events(4).await;
+    assert_eq!(
+        told[1..],
+        live.events(3).await,
+        "live and from storage are the same"
+    );
+    let changes: Vec<_> = told
+        .iter()
+        .map(|event| {
+            (
+                event["type"].as_str().expect("a type"),
+                event["data"]["version"].clone(),
+            )
+        })
+        .collect();
+    assert_eq!(
+        changes,
+        [
+            ("dev.conclave.secret.put", json!(1)),
+            ("dev.conclave.secret.put", json!(2)),
+            ("dev.conclave.secret.activated", json!(2)),
+            ("dev.conclave.secret.deleted", Value::Null),
+        ]
+    );
+    let text = json!(told).to_string();
+    for hidden in ["confidential", "other", "dev://client", "127.0.0.1"] {
+        assert!(!text.contains(hidden), "{hidden}: {text}");
+    }
+    // Nor can it be asked for.
+    let who = send(app.get(0, &format!("{EVENTS}?principal=cn:someone"))).await;
+    who.expect(400);
+    send(app.get(0, AUDIT)).await.expect(403);
+
+    let mut audit = Listener::new(&cluster, &cluster.administrator())
+        .open(
+            0,
+            &format!("{AUDIT}?after=0&secret=shared/*&action=put&outcome=done&api=setec"),
+        )
+        .await
+        .expect("a stream");
+    let records = audit.events(2).await;
+    assert_eq!(records[1]["data"]["principal"], "uri:conclave-dev://client");
+    check_schema("change-event", &told);
+    check_schema("audit-event", &records);
+}
+
+/// Also what is about other stores and tokens, and what somebody decided about.
+#[tokio::test]
+async fn what_came_by_any_api_is_told_as_the_schemas_say() {
+    const URI: &str = "openbao+kv2://kv/app";
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let vault = Vault::root(&cluster);
+    let mount = json!({"type": "kv", "options": {"version": "2"}});
+    vault.post("sys/mounts/kv", mount).await.expect(204);
+    vault.create(json!({"ttl": "1h"})).await;
+    let crud = Crud::nobody(&cluster);
+    crud.write(URI, json!({"a": "b"})).await.expect(200);
+    cluster.client().put(LAST, b"value").await.expect("a put");
+
+    // In a cluster for development whoever shows no certificate sees every store.
+    let anybody = Listener {
+        http: cluster.http(None),
+        nodes: vec![cluster.api(0)],
+    };
+    let told = async |path: &str| {
+        let mut stream = anybody.open(0, path).await.expect("a stream");
+        let mut events: Vec<Value> = Vec::new();
+        while !events.last().is_some_and(is_last) {
+            events.extend(stream.events(1).await);
+        }
+        events
+    };
+    let has =
+        |events: &[Value], field: &str, value: &str| events.iter().any(|event| event["data"][field] == value);
+    let records = told(&format!("{AUDIT}?after=0")).await;
+    assert!(has(&records, "resource_ref", URI) && has(&records, "action", "grant"));
+    check_schema("audit-event", &records);
+    let changes = told(&format!("{EVENTS}?after=0")).await;
+    assert!(has(&changes, "secret", "app"), "{changes:?}");
+    check_schema("change-event", &changes);
+
+    let writes = told(&format!("{AUDIT}?after=0&purpose=write&effect=permit")).await;
+    assert!(has(&writes, "resource_ref", URI) && !has(&writes, "action", "grant"));
+}
+
+#[tokio::test]
+async fn a_stream_ends_with_its_right_and_with_its_node_and_says_so() {
+    let mut cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .grant("uri:auditor", &["audit"], &[])
+        .start()
+        .await;
+    let auditor = Listener::new(&cluster, &cluster.identity("uri:auditor"));
+    let administrator = Listener::new(&cluster, &cluster.administrator());
+    let mut stream = auditor.open(0, AUDIT).await.expect("a stream");
+    let grants = std::fs::read_to_string(cluster.layout().grants()).expect("the grants");
+    let less: String = grants
+        .lines()
+        .filter(|line| !line.contains("uri:auditor"))
+        .map(|line| format!("{line}\n"))
+        .collect();
+    std::fs::write(cluster.layout().grants(), less).expect("the grants are written");
+    cluster.signal(0, Signal::HUP);
+    let closing = eventually("the right is gone", PATIENCE, async || {
+        // Something is told, if it is not closed.
+        let put = cluster.client().put("a", b"value").await;
+        put.map_err(|error| error.to_string())?;
+        let event = stream.next().await.expect("it says why it ends");
+        if event.data["type"] == CLOSING {
+            Ok(event.data)
+        } else {
+            Err(format!("{event:?}"))
+        }
+    })
+    .await;
+    assert_eq!(closing["data"], json!({"reason": "denied"}));
+    assert!(stream.next().await.is_none(), "nothing follows");
+    send(auditor.get(0, AUDIT)).await.expect(403);
+
+    let mut stream = administrator.open(0, AUDIT).await.expect("a stream");
+    let place = stream.next().await.expect("its place").id;
+    cluster.stop(0).await;
+    let mut last = stream.next().await;
+    while let Some(event) = &last
+        && event.data["type"] != CLOSING
+    {
+        last = stream.next().await;
+    }
+    let closing = last.expect("it says why it ends").data;
+    assert_eq!(closing["data"], json!({"reason": "stopping"}));
+    check_schema("stream-event", &[closing]);
+
+    // Nothing was missed, and both ends are recorded.
+    cluster.restart(0).await;
+    let after = place.expect("a number");
+    let path = format!("{AUDIT}?after={after}&action=audit-read&principal=uri:conclave-dev://client");
+    let mut again = administrator.open(0, &path).await.expect("a stream");
+    let details: Vec<Value> = again
+        .events(2)
+        .await
+        .into_iter()
+        .map(|event| event["data"]["detail"].clone())
+        .collect();
+    assert_eq!(details, ["audit stream closed", "audit stream opened"]);
+
+    // So is by which grants the node goes on, in its own name.
+    let request = AuditListRequest {
+        action: Some("operate".to_owned()),
+        ..AuditListRequest::default()
+    };
+    let page = cluster.client().audit_list(&request).await.expect("a page");
+    let grants_when = |done: &str| {
+        let of_node = page.records.iter().filter(|record| {
+            let principal = record.principal.as_deref();
+            principal.is_some_and(|principal| principal.starts_with("uri:conclave://"))
+        });
+        let mut details = of_node.filter_map(|record| record.detail.as_deref());
+        let grants = details.find_map(|detail| detail.strip_prefix(done)?.strip_prefix(", grants "));
+        grants.expect("it is recorded").to_owned()
+    };
+    assert_ne!(grants_when("unsealed as member 1"), grants_when("reloaded"));
+}
+
+/// By what WHATWG's document has an `EventSource` do: it connects again wherever a connection ended, and names the
+/// last number that it saw, until it is answered anything but 200.
+#[tokio::test]
+async fn a_page_stays_away_from_a_stream_that_is_over_and_leaves_one_record() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let client = cluster.client();
+    client.put("before", b"value").await.expect("a put");
+    let puts = AuditListRequest {
+        action: Some("put".to_owned()),
+        ..AuditListRequest::default()
+    };
+    let page = client.audit_list(&puts).await.expect("a page");
+    let until_ms = page.records[0].time_ms + 1;
+    eventually("it is later", PATIENCE, async || {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
+        let is_later = now > Duration::from_millis(until_ms + 50);
+        is_later.then_some(()).ok_or_else(|| format!("{now:?}"))
+    })
+    .await;
+    client.put("after", b"value").await.expect("a put");
+    let page = Listener::new(&cluster, &cluster.administrator());
+    for (beginning, expected) in [("after=0&", &["before"][..]), ("", &[])] {
+        let path = format!("{EVENTS}?{beginning}until_ms={until_ms}");
+        let (mut last, mut told) = (None::<u64>, Vec::new());
+        let mut stream = page.open(0, &path).await.expect("a stream");
+        while let Some(event) = stream.next().await {
+            last = event.id.or(last);
+            told.extend(event.data["subject"].as_str().map(str::to_owned));
+        }
+        assert_eq!(told, expected);
+        let last = last.expect("a number").to_string();
+        for _ in 0..3 {
+            let again = page.get(0, &path).header("last-event-id", &last);
+            assert!(send(again).await.expect(204).body.is_empty());
+        }
+        // Where something is left, it is told.
+        let again = page.get(0, &format!("{EVENTS}?until_ms={until_ms}"));
+        let rest = again
+            .header("last-event-id", "1")
+            .send()
+            .await
+            .expect("an answer");
+        assert_eq!(rest.status(), 200);
+    }
+    let nobody = Listener::new(&cluster, &cluster.identity("uri:nobody"));
+    let denied = nobody.get(0, &format!("{EVENTS}?until_ms={until_ms}"));
+    send(denied.header("last-event-id", "9")).await.expect(403);
+
+    let request = AuditListRequest {
+        action: Some("list".to_owned()),
+        outcome: Some("done".to_owned()),
+        ..AuditListRequest::default()
+    };
+    let page = client.audit_list(&request).await.expect("a page");
+    let records = page.records.iter();
+    let opened = records.filter(|record| record.detail.as_deref() == Some("event stream opened"));
+    assert_eq!(opened.count(), 4, "{:?}", page.records);
+}
+
+#[tokio::test]
+async fn what_cannot_be_told_is_refused_and_what_was_pruned_is_said() {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .setting("limits.streams", "7")
+        .setting("audit.limit_bytes", "32768")
+        .start()
+        .await;
+    cluster.keeps_audit_bytes(32_768).await;
+    let listener = Listener::new(&cluster, &cluster.administrator());
+    for (query, said) in [
+        ("after=x", "after: must be a number"),
+        ("after=99999999", "after: the last event has the number "),
+        ("after=1&since_ms=2", "since_ms: does not go with after"),
+        ("action=fetch", "action: is not one that is recorded"),
+        ("since=1", "since: is not known"),
+    ] {
+        let answer = send(listener.get(0, &format!("{AUDIT}?{query}")))
+            .await
+            .expect(400);
+        assert!(answer.text().contains(said), "{}", answer.text());
+    }
+    // A quarter of seven is one.
+    let held = listener.open(0, AUDIT).await.expect("a stream");
+    let refused = send(listener.get(0, AUDIT)).await.expect(503);
+    assert!(refused.text().contains("limits.streams"), "{}", refused.text());
+    assert_eq!(refused.header("retry-after"), "1");
+    drop(held);
+
+    for value in 0..200_u32 {
+        let put = cluster.client().put("a", &value.to_be_bytes()).await;
+        put.expect("a put");
+    }
+    let path = format!("{AUDIT}?after=0");
+    let mut stream = eventually("the first stream has ended", PATIENCE, async || {
+        listener.open(0, &path).await.ok_or("it is refused".to_owned())
+    })
+    .await;
+    let events = stream.events(2).await;
+    assert_eq!(events[0]["type"], PRUNED);
+    assert_eq!(events[0]["data"]["first"], 1);
+    assert_eq!(events[0]["data"]["last"], events[1]["data"]["leaf"]);
+    check_schema("stream-event", &events[..1]);
+}
+
+#[tokio::test]
+async fn whoever_resumes_where_records_are_being_pruned_misses_none_unsaid() {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .setting("audit.limit_bytes", "32768")
+        .start()
+        .await;
+    cluster.keeps_audit_bytes(32_768).await;
+    let listener = Listener::new(&cluster, &cluster.administrator());
+    let load = Load::start(&cluster, 4);
+    let (mut position, mut told, mut prunings) = (0, 0, 0);
+    // Each time it is a little farther behind. At first all that it missed is still there.
+    for behind in (10..=200).step_by(10) {
+        load.wait_for_more(behind).await;
+        let path = format!("{AUDIT}?after={position}");
+        let mut stream = listener.open(0, &path).await.expect("a stream");
+        for _ in 0..behind {
+            let event = stream.next().await.expect("it goes on");
+            let id = event.id.expect("a number");
+            if event.data["type"] == PRUNED {
+                assert_eq!(event.data["data"]["first"], position + 1);
+                prunings += 1;
+            } else if !event.data.is_null() {
+                assert_eq!(id, position + 1);
+                told += 1;
+            }
+            position = id;
+        }
+    }
+    load.stop().await;
+    assert!(
+        told > 0 && prunings > 0,
+        "{told} were told, {prunings} times some were gone"
+    );
+}
+
+#[tokio::test]
+async fn clients_that_vanish_leave_nothing_behind() {
+    vanish_and_leave_nothing(500).await;
+}
+
+#[tokio::test]
+#[ignore = "takes minutes: see docs/testing.md"]
+async fn ten_thousand_clients_that_vanish_leave_nothing_behind() {
+    vanish_and_leave_nothing(10_000).await;
+}
+
+async fn vanish_and_leave_nothing(clients: usize) {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let settings = cluster.settings(Some(&cluster.administrator()));
+    let targets = Target::all(&settings, Target::HTTP_1).expect("the client's files are there");
+    // What a node keeps of the first is no leak.
+    vanish(&targets[0], 500).await;
+    nothing_is_open(&cluster).await;
+    let before = memory_kib(cluster.pid(0));
+    vanish(&targets[0], clients).await;
+    nothing_is_open(&cluster).await;
+    let after = memory_kib(cluster.pid(0));
+    eprintln!("memory before and after {clients} clients: {before} and {after} KiB");
+    assert!(after < before + MEMORY_BOUND_KIB, "{before} and {after} KiB");
+}
+
+/// Records of streams that were opened take some; a thousand connections that stayed would take more.
+const MEMORY_BOUND_KIB: u64 = 32 << 10;
+
+/// So many clients connect, a few at once, and are gone: at once, after the handshake, within a request, or
+/// with an open stream.
+async fn vanish(target: &Target, clients: usize) {
+    const AT_ONCE: usize = 50;
+    let mut tasks = JoinSet::new();
+    for _ in 0..AT_ONCE {
+        let target = target.clone();
+        tasks.spawn(async move {
+            let request = format!(
+                "GET {AUDIT}?after=0 HTTP/1.1\r\nhost: {}\r\n\r\n",
+                target.authority()
+            );
+            for client in 0..clients / AT_ONCE {
+                if client % 4 == 0 {
+                    let connected = TcpStream::connect(target.authority()).await;
+                    drop(connected.expect("a connection"));
+                    continue;
+                }
+                let mut stream = target.connect().await.expect("a connection");
+                let sent = match client % 4 {
+                    1 => "",
+                    2 => &request[..request.len() / 2],
+                    _ => &request,
+                };
+                stream.write_all(sent.as_bytes()).await.expect("it is sent");
+                stream.flush().await.expect("it is sent");
+                if client % 4 == 3 {
+                    let mut answer = [0; 15];
+                    stream.read_exact(&mut answer).await.expect("an answer");
+                    assert_eq!(&answer, b"HTTP/1.1 200 OK");
+                }
+            }
+        });
+    }
+    tasks.join_all().await;
+}
+
+async fn nothing_is_open(cluster: &TestCluster) {
+    eventually("connections and streams are gone", PATIENCE, async || {
+        let connections = metric(cluster, "conclave_open_connections").await;
+        let streams = metric(cluster, "conclave_open_streams").await;
+        match (&*connections, &*streams) {
+            ("0", "0") => Ok(()),
+            _ => Err(format!(
+                "{connections} connections and {streams} streams are open"
+            )),
+        }
+    })
+    .await;
+}
+
+/// Of a process, without the files that it maps.
+fn memory_kib(pid: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
+    let figure = line.and_then(|line| line.split_whitespace().next());
+    figure.and_then(|kib| kib.parse().ok()).expect("a figure")
+}
+
+#[tokio::test]
+async fn a_reader_that_never_reads_is_dropped_and_hurts_nobody() {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .setting("limits.send_timeout_ms", "2000")
+        .start()
+        .await;
+    let settings = cluster.settings(Some(&cluster.administrator()));
+    // It leaves room for nothing but the headers.
+    let http = reqwest::Client::builder()
+        .tls_backend_preconfigured(settings.tls().expect("the client's files are there"))
+        .no_proxy()
+        .http2_initial_stream_window_size(Some(1))
+        .build()
+        .expect("an HTTP client");
+    let deaf = Listener {
+        http,
+        nodes: vec![cluster.api(0)],
+    };
+    let _held = deaf.open(0, &format!("{AUDIT}?after=0")).await.expect("a stream");
+    let listener = Listener::new(&cluster, &cluster.administrator());
+    let mut stream = listener.open(0, EVENTS).await.expect("a stream");
+    for version in 1..200 {
+        assert_eq!(
+            cluster.client().put("a", &u32::to_be_bytes(version)).await,
+            Ok(version)
+        );
+    }
+    assert_eq!(stream.events(199).await.len(), 199);
+    eventually("the deaf one is dropped", PATIENCE, async || {
+        match metric(&cluster, "conclave_open_streams").await.as_str() {
+            "1" => Ok(()),
+            open => Err(format!("{open} are open")),
+        }
+    })
+    .await;
+    let disconnected = "conclave_streams_ended_total{reason=\"disconnected\"}";
+    assert_eq!(metric(&cluster, disconnected).await, "1");
+}
+
+#[tokio::test]
+async fn the_command_keeps_its_place_in_a_file() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let state = cluster.path().join("place");
+    let state = state.to_str().expect("a path in UTF-8");
+    let arguments = ["events", "follow", "--after", "0", "--state", state];
+    let client = cluster.client();
+    let mut versions = Vec::new();
+    for round in 1..=3_u32 {
+        for value in 0..10 {
+            client.put("a", &[round as u8, value]).await.expect("a put");
+        }
+        let followed = Followed::start(&cluster, &arguments);
+        let is_last = move |event: &Value| event["data"]["version"] == round * 10;
+        for event in followed.until(is_last).await {
+            let version = event["data"]["version"].as_u64().expect("a version");
+            // One that was printed just before it was killed comes again, and no other.
+            if versions.last() != Some(&version) {
+                versions.push(version);
+            }
+        }
+    }
+    assert_eq!(versions, (1..=30).collect::<Vec<u64>>());
+}
+
+impl Listener {
+    fn new(cluster: &TestCluster, identity: &Identity) -> Self {
+        let settings = cluster.settings(Some(identity));
+        let http = reqwest::Client::builder()
+            .tls_backend_preconfigured(settings.tls().expect("the client's files are there"))
+            .no_proxy()
+            .build()
+            .expect("an HTTP client");
+        Self {
+            http,
+            nodes: (0..cluster.len()).map(|node| cluster.api(node)).collect(),
+        }
+    }
+
+    fn get(&self, node: usize, path: &str) -> reqwest::RequestBuilder {
+        self.http
+            .request(Method::GET, format!("{}{path}", self.nodes[node]))
+    }
+
+    /// Opens a stream, if the node does.
+    async fn open(&self, node: usize, path: &str) -> Option<Stream> {
+        let response = self.get(node, path).send().await.ok()?;
+        (response.status() == 200).then(|| Stream {
+            response,
+            unread: String::new(),
+        })
+    }
+}
+
+impl Stream {
+    /// What it says next; `None` once it has ended.
+    async fn next(&mut self) -> Option<Event> {
+        loop {
+            if let Some((block, rest)) = self.unread.split_once("\n\n") {
+                let field = |name: &str| block.lines().find_map(|line| line.strip_prefix(name));
+                let event = Event {
+                    id: field("id: ").map(|id| id.parse().expect("a number")),
+                    data: field("data: ")
+                        .map_or(Value::Null, |data| serde_json::from_str(data).expect("JSON")),
+                };
+                self.unread = rest.to_owned();
+                return Some(event);
+            }
+            let chunk = timeout(PATIENCE, self.response.chunk())
+                .await
+                .expect("it goes on");
+            self.unread += std::str::from_utf8(&chunk.ok()??).expect("text");
+        }
+    }
+
+    /// The next so many events.
+    async fn events(&mut self, count: usize) -> Vec<Value> {
+        let mut events = Vec::new();
+        while events.len() < count {
+            let event = self.next().await.expect("it goes on");
+            events.extend(Some(event.data).filter(|data| !data.is_null()));
+        }
+        events
+    }
+}
+
+/// `conclave … follow`, until dropped.
+struct Followed {
+    _command: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Followed {
+    fn start(cluster: &TestCluster, arguments: &[&str]) -> Self {
+        let mut command = cluster.command();
+        command.arg("--json").args(arguments).stdout(Stdio::piped());
+        let command = tokio::process::Command::from(command).kill_on_drop(true).spawn();
+        let mut command = command.expect("the command starts");
+        let output = command.stdout.take().expect("piped");
+        Self {
+            _command: command,
+            lines: BufReader::new(output).lines(),
+        }
+    }
+
+    /// What it prints, up to and with the first event that is the last. Kills it then.
+    async fn until(mut self, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
+        let mut events: Vec<Value> = Vec::new();
+        while !events.last().is_some_and(&is_last) {
+            let line = timeout(PATIENCE, self.lines.next_line()).await;
+            let line = line.expect("it goes on").expect("text");
+            let line = line.expect("it does not end by itself");
+            events.push(serde_json::from_str(&line).expect("JSON"));
+        }
+        events
+    }
+}
+
+/// What the first node says of itself.
+async fn metric(cluster: &TestCluster, series: &str) -> String {
+    let url = format!("http://127.0.0.1:{}/metrics", cluster.node(0).ports.metrics);
+    let scraped = cluster.http(None).get(url).send().await.expect("scraped");
+    let text = scraped.text().await.expect("a text");
+    let value = text
+        .lines()
+        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    value.expect("it is counted").to_owned()
+}
+
+/// Checks events against a schema that is published.
+fn check_schema(name: &str, events: &[Value]) {
+    const PROGRAM: &str = "import json, sys; from jsonschema import Draft202012Validator as V; \
+                           s = json.load(open(sys.argv[1])); V.check_schema(s); \
+                           [V(s).validate(event) for event in json.load(sys.stdin)]";
+    let has_package = Command::new("python3").args(["-c", "import jsonschema"]).output();
+    if !has_package.is_ok_and(|output| output.status.success()) {
+        return skip("docs/schemas: they are checked by Python 3 with the package jsonschema");
+    }
+    let schema = conclave_testkit::repository().join(format!("docs/schemas/{name}.json"));
+    let mut python = Command::new("python3")
+        .args(["-c", PROGRAM])
+        .arg(schema)
+        .stdin(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("python3 runs");
+    let mut input = python.stdin.take().expect("piped");
+    input
+        .write_all(json!(events).to_string().as_bytes())
+        .expect("it reads");
+    drop(input);
+    let output = python.wait_with_output().expect("it ends");
+    assert!(
+        output.status.success(),
+        "{name}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}

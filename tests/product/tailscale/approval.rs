@@ -1,0 +1,49 @@
+//! Machines that wait for somebody's approval, where that is asked for. It is given and taken back over the API.
+
+use conclave_testkit::{
+    TestCluster,
+    tailscale::{Machine, Tailnet, refused, secret},
+};
+use serde_json::{Value, json};
+
+/// In a cluster with `tailnet.device_approval`, where `app/a` is granted to `tag:ci`.
+pub async fn is_given_and_taken_back(cluster: &TestCluster, tailnet: &Tailnet) {
+    let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
+    let machine = Machine::new("waits");
+    let waiting = tailnet.join(secret(&key), &machine).await.expect(202).json();
+    let device = format!("device/{}", waiting["device"].as_str().expect("an id"));
+    let shown = tailnet.get(&device).await.expect(200).json();
+    // Go takes an empty text for no time.
+    assert_eq!(
+        (&shown["authorized"], &shown["expires"]),
+        (&json!(false), &json!(""))
+    );
+    assert_eq!(waiting_now(tailnet).await, [shown]);
+    // Its use of the key is spent.
+    tailnet
+        .join(secret(&key), &Machine::new("second"))
+        .await
+        .expect(409);
+
+    let authorize = async |is_authorized: bool| {
+        let body = json!({ "authorized": is_authorized });
+        tailnet.post(&format!("{device}/authorized"), body).await
+    };
+    authorize(true).await.expect(200);
+    let joined = tailnet.join(secret(&key), &machine).await.expect(200);
+    let client = cluster.client_as(Some(&machine.identity(cluster, &joined)));
+    client.get("app/a", None).await.expect("a value");
+    authorize(false).await.expect(200);
+    assert!(client.get("app/a", None).await.is_err());
+    authorize(true).await.expect(200);
+    client.get("app/a", None).await.expect("a value");
+    tailnet.delete(&device).await.expect(200);
+    refused(&authorize(true).await, 404, "");
+    assert!(client.get("app/a", None).await.is_err());
+}
+
+async fn waiting_now(tailnet: &Tailnet) -> Vec<Value> {
+    let listed = tailnet.get("tailnet/-/devices?authorized=false").await;
+    let listed = listed.expect(200).json();
+    listed["devices"].as_array().expect("a list").clone()
+}

@@ -1,0 +1,348 @@
+//! Requests that are wrong, row by row of what has to be tried: each hears what is wrong, in the one form that clients read,
+//! and no key is made.
+
+use super::document::{client, listed};
+use conclave_testkit::{
+    setec::send,
+    tailscale::{Machine, Tailnet, basic, id, refused, secret},
+};
+use serde_json::{Value, json};
+
+pub async fn nothing_comes_of_wrong_requests(tailnet: &Tailnet) {
+    let all = async || {
+        let mut keys = listed(&tailnet.get("tailnet/-/keys?all=true").await);
+        keys.sort();
+        keys
+    };
+    let client = client(tailnet, json!(["auth_keys"]), json!(["tag:ci"])).await;
+    let before = all().await;
+    bodies(tailnet).await;
+    fields(tailnet).await;
+    clients(tailnet, &client).await;
+    paths(tailnet).await;
+    assert_eq!(all().await, before);
+    devices(tailnet).await;
+    callers(tailnet).await;
+    oauth(tailnet, &client).await;
+    joiners(tailnet).await;
+}
+
+async fn bodies(tailnet: &Tailnet) {
+    let deep = format!("{}{}", "[".repeat(20_000), "]".repeat(20_000));
+    let deep_within = format!(r#"{{"capabilities":{}}}"#, "{\"\":".repeat(10_000));
+    for (body, words) in [
+        (&b""[..], ""),
+        (b"tag:ci", ""),
+        (b"{\"capabilities\":{\"devices\":{}}} {}", ""),
+        (b"[]", "object"),
+        (b"null", "object"),
+        (
+            b"{\"capabilities\":{\"devices\":{}},\"description\":\"\xff\"}",
+            "UTF-8",
+        ),
+        (deep.as_bytes(), ""),
+        (deep_within.as_bytes(), ""),
+        (
+            b"{\"capabilities\":{\"devices\":{}},\"capabilities\":null}",
+            "twice",
+        ),
+        (b"{}", "capabilities"),
+        (b"{\"capabilities\":null}", "capabilities"),
+        (b"{\"capabilities\":{}}", "devices"),
+    ] {
+        refused(
+            &tailnet.send_body("POST", "tailnet/-/keys", body).await,
+            400,
+            words,
+        );
+    }
+    let large = format!(
+        r#"{{"capabilities":{{"devices":{{}}}},"x":"{}"}}"#,
+        "x".repeat(64 << 10)
+    );
+    refused(&tailnet.send_body("POST", "tailnet/-/keys", large).await, 413, "");
+}
+
+async fn fields(tailnet: &Tailnet) {
+    let many: Vec<String> = (0..33).map(|number| format!("tag:t{number}")).collect();
+    let long = format!("tag:{}", "a".repeat(64));
+    for (field, value) in [
+        ("capabilities", json!([])),
+        ("capabilities", json!("devices")),
+        ("devices", json!(true)),
+        ("create", json!([])),
+        ("reusable", json!("false")),
+        ("reusable", json!(1)),
+        ("ephemeral", json!({})),
+        ("preauthorized", json!("yes")),
+        ("tags", json!("tag:ci")),
+        ("tags", json!([1])),
+        ("tags", json!(many)),
+        ("tags", json!([long])),
+        ("tags", json!([""])),
+        ("tags", json!(["ci"])),
+        ("tags", json!(["tag:"])),
+        ("tags", json!(["tag:1"])),
+        ("tags", json!(["tag:-a"])),
+        ("tags", json!(["tag:a b"])),
+        ("tags", json!(["tag:a_b"])),
+        ("tags", json!(["tag:größe"])),
+        ("tags", json!(["tag:a\n"])),
+        ("tags", json!(["tag:ok", "tag:a:b"])),
+        ("description", json!("x".repeat(51))),
+        ("description", json!("a\nb")),
+        ("description", json!("a\u{0}")),
+        ("description", json!(1)),
+        ("expirySeconds", json!(-1)),
+        ("expirySeconds", json!(1.5)),
+        ("expirySeconds", json!("3600")),
+        ("expirySeconds", json!(90 * 24 * 60 * 60 + 1)),
+        ("expirySeconds", json!(1e300)),
+        ("keyType", json!("federated")),
+        ("keyType", json!("api")),
+        ("keyType", json!("Auth")),
+        ("keyType", json!(1)),
+    ] {
+        let mut body = json!({ "capabilities": { "devices": { "create": {} } } });
+        match field {
+            "devices" => body["capabilities"][field] = value.clone(),
+            "create" => body["capabilities"]["devices"][field] = value.clone(),
+            "reusable" | "ephemeral" | "preauthorized" | "tags" => {
+                body["capabilities"]["devices"]["create"][field] = value.clone();
+            }
+            _ => body[field] = value.clone(),
+        }
+        let answer = tailnet.post("tailnet/-/keys", body).await;
+        assert_eq!(answer.status, 400, "{field} {value}: {}", answer.text());
+        refused(&answer, 400, field);
+    }
+}
+
+async fn clients(tailnet: &Tailnet, client: &Value) {
+    let client_path = format!("tailnet/-/keys/{}", id(client));
+    let before = tailnet.get(&client_path).await.expect(200).json();
+    for (field, scopes, tags) in [
+        ("scopes", json!([]), json!([])),
+        ("scopes", json!(["auth-keys"]), json!(["tag:ci"])),
+        ("scopes", json!(["all:write"]), json!([])),
+        ("scopes", json!("all"), json!([])),
+        ("scopes", json!([1]), json!([])),
+        ("tags", json!(["auth_keys"]), json!([])),
+        ("tags", json!(["devices:core"]), Value::Null),
+        ("tags", json!(["all:read"]), json!(["ci"])),
+    ] {
+        let body = json!({ "keyType": "client", "scopes": scopes, "tags": tags });
+        refused(&tailnet.post("tailnet/-/keys", body.clone()).await, 400, field);
+        refused(&tailnet.put(&client_path, body).await, 400, field);
+    }
+    // Only clients change, and none becomes something else.
+    let rights = json!({ "scopes": ["all:read"] });
+    let own = format!("tailnet/-/keys/{}", tailnet.key_id());
+    refused(&tailnet.put(&own, rights.clone()).await, 400, "keyType");
+    let other = json!({ "keyType": "auth", "scopes": ["all:read"] });
+    refused(&tailnet.put(&client_path, other).await, 400, "keyType");
+    refused(&tailnet.put("tailnet/-/keys/k0", rights).await, 404, "");
+    assert_eq!(tailnet.get(&client_path).await.expect(200).json(), before);
+}
+
+async fn paths(tailnet: &Tailnet) {
+    let long = "k".repeat(5_000);
+    for wrong in [
+        "k0000000000000",
+        long.as_str(),
+        "a%2Fb",
+        "%2e%2e",
+        "a%00",
+        "%ff",
+        "a%0Ab",
+        "%20",
+    ] {
+        for method in ["GET", "DELETE"] {
+            for path in [format!("tailnet/-/keys/{wrong}"), format!("device/{wrong}")] {
+                let answer = tailnet.send_body(method, &path, "").await;
+                let status = if answer.status == 400 { 400 } else { 404 };
+                refused(&answer, status, "");
+            }
+        }
+    }
+    for path in [
+        "tailnet/other.com/keys",
+        "tailnet/a%2Fb/keys",
+        "tailnet/%ff/keys",
+        "tailnet/-/acl",
+        "tailnet/-/keys/a/b",
+        "tailnet",
+        "",
+        "user/x",
+    ] {
+        refused(&tailnet.get(path).await, 404, "");
+    }
+    refused(&tailnet.get("tailnet/-/keys?all=yes").await, 400, "all");
+    for (method, path) in [
+        ("PATCH", "tailnet/-/keys"),
+        ("DELETE", "tailnet/-/keys"),
+        ("POST", "tailnet/-/devices"),
+        ("GET", "oauth/token"),
+        ("POST", "device/a"),
+    ] {
+        let answer = tailnet.send_body(method, path, "").await;
+        refused(&answer, 405, "");
+        assert!(!answer.header("allow").is_empty(), "{method} {path}");
+    }
+}
+
+async fn devices(tailnet: &Tailnet) {
+    let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
+    let machine = Machine::new("bad-input");
+    let joined = tailnet.join(secret(&key), &machine).await.expect(200).json();
+    let device = format!("device/{}", joined["device"].as_str().expect("an id"));
+    for (path, body, field) in [
+        ("authorized", json!({}), "authorized"),
+        ("authorized", json!({ "authorized": "true" }), "authorized"),
+        ("tags", json!({}), "tags"),
+        ("tags", json!({ "tags": "tag:ci" }), "tags"),
+        ("tags", json!({ "tags": ["ci"] }), "tags"),
+    ] {
+        refused(&tailnet.post(&format!("{device}/{path}"), body).await, 400, field);
+    }
+    let shown = tailnet.get(&device).await.expect(200).json();
+    assert_eq!(
+        (&shown["authorized"], &shown["tags"]),
+        (&json!(true), &json!(["tag:ci"]))
+    );
+    tailnet.delete(&device).await.expect(200);
+}
+
+/// All who have no living API key hear the same, whatever they ask for.
+async fn callers(tailnet: &Tailnet) {
+    let auth = tailnet.auth_key(json!({})).await;
+    let client = client(tailnet, json!(["all:read"]), json!([])).await;
+    let gone = tailnet.auth_key(json!({})).await;
+    tailnet
+        .delete(&format!("tailnet/-/keys/{}", id(&gone)))
+        .await
+        .expect(200);
+    let own = tailnet.key();
+    let cut = &own[..own.len() - 1];
+    let (longer, upper) = (format!("{own}a"), own.to_uppercase());
+    let (head, end) = own.split_at(own.len() - 1);
+    let other = format!("{head}{}", if end == "a" { "b" } else { "a" });
+    let mut heard = Vec::new();
+    for wrong in [
+        secret(&auth),
+        secret(&client),
+        secret(&gone),
+        cut,
+        &longer,
+        &upper,
+        &other,
+        "tskey-yourapikey123",
+        "x",
+        &"tskey-api-a-".repeat(500),
+    ] {
+        let stranger = tailnet.with(wrong);
+        for path in [
+            "tailnet/-/keys",
+            "tailnet/other.com/keys",
+            "tailnet/-/keys/k1",
+            "device/a",
+        ] {
+            let answer = stranger.get(path).await;
+            refused(&answer, 401, "");
+            heard.push(answer.text());
+        }
+        let request = tailnet.bare("GET", "tailnet/-/keys").bearer_auth(wrong);
+        refused(&send(request).await, 401, "");
+    }
+    heard.dedup();
+    assert_eq!(heard.len(), 1, "{heard:?}");
+    for header in ["Basic", "Basic !", "Basic Og==", "Bearer ", "Digest a", "tskey-a"] {
+        let request = tailnet
+            .bare("GET", "tailnet/-/keys")
+            .header("Authorization", header);
+        refused(&send(request).await, 401, "");
+    }
+    refused(&send(tailnet.bare("GET", "tailnet/-/keys")).await, 401, "");
+}
+
+/// Tokens are refused in the words of RFC 6749.
+async fn oauth(tailnet: &Tailnet, client: &Value) {
+    let (id, secret) = (id(client), secret(client));
+    let right = format!("client_id={id}&client_secret={secret}");
+    for (body, status, error) in [
+        (String::new(), 401, "invalid_client"),
+        (format!("client_id={id}"), 401, "invalid_client"),
+        (
+            format!("client_id={id}&client_secret={secret}a"),
+            401,
+            "invalid_client",
+        ),
+        (
+            format!("{right}&grant_type=password"),
+            400,
+            "unsupported_grant_type",
+        ),
+        (format!("{right}&scope=devices%3Acore"), 400, "invalid_scope"),
+        (format!("{right}&scope=nothing"), 400, "invalid_scope"),
+    ] {
+        let request = tailnet.bare("POST", "oauth/token");
+        let request = request.header("Content-Type", "application/x-www-form-urlencoded");
+        let answer = send(request.body(body.clone())).await;
+        assert_eq!(answer.status, status, "{}", answer.text());
+        assert_eq!(answer.json()["error"], error, "{}", answer.text());
+        assert!(!answer.text().contains("tskey-"), "{}", answer.text());
+    }
+    let request = tailnet
+        .bare("POST", "oauth/token")
+        .header("Authorization", basic(id, secret));
+    let answer = send(request.body("grant_type=client_credentials"))
+        .await
+        .expect(200);
+    let token = answer.json();
+    assert_eq!(
+        (&token["expires_in"], answer.header("cache-control")),
+        (&json!(3600), "no-store")
+    );
+    tailnet
+        .minted()
+        .add(token["access_token"].as_str().expect("a token"));
+}
+
+/// Nobody joins with what is no key for it, and of a certificate request only the public key counts.
+async fn joiners(tailnet: &Tailnet) {
+    let key = tailnet.auth_key(json!({})).await;
+    let machine = Machine::new("never");
+    let (upper, longer) = (secret(&key).to_uppercase(), format!("{}a", secret(&key)));
+    let cut = &secret(&key)[..secret(&key).len() - 1];
+    for wrong in [tailnet.key(), cut, &upper, &longer, "", "x"] {
+        let answer = tailnet.join(wrong, &machine).await;
+        assert_eq!(answer.status, 401, "{}", answer.text());
+        assert!(!answer.text().contains("tskey-"), "{}", answer.text());
+    }
+    for (field, wrong) in [
+        ("csr", json!("")),
+        (
+            "csr",
+            json!("-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n"),
+        ),
+        ("name", json!("")),
+        ("name", json!("a/b")),
+        ("name", json!("a\nb")),
+        ("name", json!("x".repeat(300))),
+        ("name", json!(1)),
+    ] {
+        let mut body = json!({
+            "key": secret(&key), "csr": machine.request(), "name": "never", "kind": "linux",
+        });
+        body[field] = wrong;
+        let answer = tailnet.ask_to_join(body).await;
+        assert_eq!(answer.status, 400, "{field}: {}", answer.text());
+        assert!(!answer.text().contains("tskey-"), "{}", answer.text());
+    }
+    // None of that has burnt the key.
+    tailnet
+        .join(secret(&key), &Machine::new("first"))
+        .await
+        .expect(200);
+    tailnet.join(secret(&key), &machine).await.expect(409);
+}

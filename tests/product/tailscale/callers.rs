@@ -1,0 +1,215 @@
+//! A key with the scope `secrets` calls every API, as one principal with the key's tags, and the configured grants decide.
+//! Once its deletion was answered, no node of no API lets it do anything.
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_proto::messages::AuditEntry;
+use conclave_testkit::{
+    TestCluster, eventually, requests,
+    setec::{Answer, Setec, send},
+    tailscale::Tailnet,
+};
+use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+/// Granted to [`TAG`], as the cluster that these tests share has it.
+pub const GRANTED: &[&str] = &["get", "info", "put", "activate"];
+pub const TAG: &str = "tag:reader";
+pub const NAMES: &str = "app/*";
+const VALUE: &str = r#"{"a":"b"}"#;
+
+/// One way to ask for a value.
+struct Way {
+    api: &'static str,
+    ask: fn(&Setec, &str, &str) -> RequestBuilder,
+    /// Nobody knows the key.
+    unknown: u16,
+}
+
+const WAYS: [Way; 5] = [
+    Way {
+        api: "setec",
+        ask: |http, key, name| {
+            let body = json!({ "Name": name }).to_string();
+            http.request("get").bearer_auth(key).body(body)
+        },
+        unknown: 403,
+    },
+    Way {
+        api: "vault",
+        ask: |http, key, name| {
+            let request = http.bare(Method::GET, &format!("/v1/secret/data/{name}"));
+            request.header("X-Vault-Token", key)
+        },
+        unknown: 403,
+    },
+    Way {
+        api: "scaleway",
+        ask: |http, key, name| {
+            let (folder, name) = name.split_once('/').expect("a folder");
+            let path = "/secret-manager/v1beta1/regions/fr-par/secrets-by-path/versions/latest/access";
+            let path = format!("{path}?secret_path=/{folder}&secret_name={name}");
+            http.bare(Method::GET, &path).header("X-Auth-Token", key)
+        },
+        unknown: 401,
+    },
+    Way {
+        api: "crud",
+        ask: |http, key, name| {
+            let path = format!("/api/secrets/value?uri=openbao%2Bkv2%3A%2F%2Fsecret%2F{name}");
+            http.bare(Method::GET, &path).bearer_auth(key)
+        },
+        unknown: 401,
+    },
+    Way {
+        api: "conclave",
+        ask: |http, key, name| {
+            let body = json!({ "name": name, "version": 900, "value": "eA==" }).to_string();
+            let request = http.bare(Method::POST, "/conclave/v1/secrets/create-version");
+            request
+                .bearer_auth(key)
+                .header(CONTENT_TYPE, "application/json")
+                .body(body)
+        },
+        unknown: 403,
+    },
+];
+
+pub async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
+    let client = cluster.client();
+    for name in ["app/a", "other/a"] {
+        client.put(name, VALUE.as_bytes()).await.expect("a put");
+    }
+    let options = ["--scope", "secrets", "--tag", TAG];
+    let reader = tailnet.beside(cluster, &options).await;
+    let principal = format!("key:{}", reader.key_id());
+    for way in WAYS.iter().filter(|way| way.api != "conclave") {
+        let ask = async |name| send((way.ask)(&reader.http, reader.key(), name)).await;
+        let answer = ask("app/a").await.expect(200);
+        assert!(has_value(&answer), "{}: {}", way.api, answer.text());
+        let refused = ask("other/a").await;
+        assert_eq!(refused.status, 403, "{}: {}", way.api, refused.text());
+    }
+    what_it_may_not(&reader).await;
+    recorded(cluster, &principal).await;
+
+    // `all` is everything that Tailscale's API has, and no more.
+    for way in &WAYS {
+        let answer = send((way.ask)(&tailnet.http, tailnet.key(), "app/a")).await;
+        assert_eq!(answer.status, 403, "{}: {}", way.api, answer.text());
+        assert!(!answer.text().contains("tskey-"), "{}", answer.text());
+    }
+    deleted(cluster, tailnet, &reader).await;
+}
+
+/// What grants do not decide about, a key does not open.
+async fn what_it_may_not(reader: &Tailnet) {
+    let vault = async |method: &str, path: &str, body: Value| {
+        let method = Method::from_bytes(method.as_bytes()).expect("a method");
+        let request = reader.http.bare(method, &format!("/v1/{path}"));
+        send(
+            request
+                .header("X-Vault-Token", reader.key())
+                .body(body.to_string()),
+        )
+        .await
+    };
+    for (method, path) in [
+        ("GET", "auth/token/lookup-self"),
+        ("POST", "auth/token/create"),
+        ("POST", "sys/policies/acl/mine"),
+        ("GET", "sys/mounts"),
+        ("POST", "sys/mounts/mine"),
+        ("POST", "cubbyhole/a"),
+        ("POST", "sys/wrapping/wrap"),
+        ("GET", "sys/internal/ui/mounts"),
+        ("GET", "secret/data/app/a?help=1"),
+    ] {
+        let answer = vault(method, path, json!({ "type": "kv", "policy": "" })).await;
+        assert_eq!(answer.status, 403, "{method} {path}: {}", answer.text());
+    }
+    // By this `vault kv` finds out how to ask for a secret.
+    vault("GET", "sys/internal/ui/mounts/secret/app/a", Value::Null)
+        .await
+        .expect(200);
+    let written = vault("POST", "secret/data/app/b", json!({ "data": { "a": 1 } })).await;
+    written.expect(200);
+    let listed = vault("LIST", "secret/metadata/", Value::Null)
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(listed["data"]["keys"], json!(["app/"]));
+    let request = reader.http.bare(Method::GET, "/v1/secret/data/app/a");
+    let wrapped = request
+        .header("X-Vault-Token", reader.key())
+        .header("X-Vault-Wrap-TTL", "60s");
+    let answer = send(wrapped).await.expect(403);
+    assert!(answer.text().contains("outlive"), "{}", answer.text());
+    let status = reader
+        .http
+        .bare(Method::GET, "/conclave/v1/status")
+        .bearer_auth(reader.key());
+    send(status).await.expect(403);
+}
+
+async fn recorded(cluster: &TestCluster, principal: &str) {
+    let records = requests::audit(cluster).await;
+    for api in ["setec", "vault", "scaleway", "crud"] {
+        let is_its = |record: &&AuditEntry| {
+            record.principal.as_deref() == Some(principal) && record.api.as_deref() == Some(api)
+        };
+        let of = records.iter().filter(is_its).count();
+        assert!(of > 0, "nothing of {principal} by {api}");
+    }
+}
+
+/// From the answer on, at every node, by every API; also a poll that would have been unchanged, once its time is over.
+async fn deleted(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
+    let poll = |node: usize| {
+        let body = json!({ "Name": "app/a", "Version": 1, "UpdateIfChanged": true }).to_string();
+        send(
+            reader
+                .http
+                .at(node)
+                .request("get")
+                .bearer_auth(reader.key())
+                .body(body),
+        )
+    };
+    for node in 0..cluster.len() {
+        poll(node).await.expect(304);
+    }
+    let path = format!("tailnet/-/keys/{}", reader.key_id());
+    tailnet.delete(&path).await.expect(200);
+    let deleted = Instant::now();
+    for node in 0..cluster.len() {
+        for way in &WAYS {
+            let answer = send((way.ask)(&reader.http.at(node), reader.key(), "app/a")).await;
+            let expected = [way.unknown, 403];
+            assert!(
+                expected.contains(&answer.status),
+                "{} {node}: {}",
+                way.api,
+                answer.text()
+            );
+            assert!(!has_value(&answer), "{}", answer.text());
+        }
+    }
+    for node in 0..cluster.len() {
+        eventually("a poll is refused", BOUND, async || {
+            match poll(node).await.status {
+                403 => Ok(()),
+                status => Err(format!("{status} after {:?}", deleted.elapsed())),
+            }
+        })
+        .await;
+    }
+}
+
+/// `cluster.staleness_bound_ms`'s default, and time to answer.
+const BOUND: Duration = Duration::from_secs(4);
+
+fn has_value(answer: &Answer) -> bool {
+    let text = answer.text();
+    text.contains(VALUE) || text.contains(&STANDARD.encode(VALUE)) || text.contains(r#""a":"b""#)
+}

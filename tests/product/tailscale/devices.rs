@@ -1,0 +1,131 @@
+//! Machines as callers read and select them, what is recorded of them and of their keys, and how they go with these.
+
+use super::callers::TAG;
+use conclave_client::Client;
+use conclave_testkit::{
+    TestCluster, requests,
+    tailscale::{Machine, Tailnet, id, refused, secret},
+};
+use serde_json::{Value, json};
+
+/// One that joined.
+struct Joined {
+    id: String,
+    /// Keeps its connections.
+    client: Client,
+}
+
+pub async fn they_go_with_their_key_if_that_is_wanted(cluster: &TestCluster, tailnet: &Tailnet) {
+    let key = json!({ "reusable": true, "tags": [TAG] });
+    let (first, second) = (tailnet.auth_key(key.clone()).await, tailnet.auth_key(key).await);
+    let [one, two, other] = [
+        join(cluster, tailnet, &first, "goes-1").await,
+        join(cluster, tailnet, &first, "goes-2").await,
+        join(cluster, tailnet, &second, "goes-3").await,
+    ];
+    shown_and_selected(tailnet, &one, &first).await;
+
+    let deleted = delete(cluster, &first, &[]);
+    assert_eq!(deleted["devices"], 0, "{deleted}");
+    for joined in [&one, &two, &other] {
+        assert_eq!(served(cluster, joined).await, cluster.len());
+    }
+    // Also of a key that is gone already.
+    let deleted = delete(cluster, &first, &["--with-devices"]);
+    assert_eq!(deleted["devices"], 2, "{deleted}");
+    for joined in [&one, &two] {
+        assert_eq!(served(cluster, joined).await, 0);
+        refused(&tailnet.get(&format!("device/{}", joined.id)).await, 404, "");
+    }
+    assert_eq!(served(cluster, &other).await, cluster.len());
+    // Both at once. With the key nobody comes back.
+    let deleted = delete(cluster, &second, &["--with-devices"]);
+    assert_eq!(deleted["devices"], 1, "{deleted}");
+    assert_eq!(served(cluster, &other).await, 0);
+    let again = tailnet.join(secret(&second), &Machine::new("goes-4")).await;
+    assert_eq!(again.status, 401, "{}", again.text());
+    let unknown = cluster.run(&["keys", "delete", "k0", "--with-devices"]);
+    assert_eq!(unknown.status.code(), Some(3), "{unknown:?}");
+    recorded(cluster, &second, &other).await;
+}
+
+/// As Tailscale's client reads it.
+async fn shown_and_selected(tailnet: &Tailnet, joined: &Joined, key: &Value) {
+    let path = format!("device/{}", joined.id);
+    let shown = tailnet.get(&path).await.expect(200).json();
+    for (field, expected) in [
+        ("id", json!(joined.id)),
+        ("nodeId", json!(joined.id)),
+        ("hostname", json!("goes-1")),
+        ("os", json!("linux")),
+        ("tags", json!([TAG])),
+        ("authorized", json!(true)),
+        ("isEphemeral", json!(false)),
+        ("addresses", json!([])),
+        // Whose the key is.
+        ("user", key["userId"].clone()),
+    ] {
+        assert_eq!(shown[field], expected, "{field}: {shown}");
+    }
+    for (query, is_among) in [
+        ("hostname=GOES-1", true),
+        ("hostname=goes-2&hostname=goes-1", true),
+        ("hostname=goes-2", false),
+        ("tags=tag%3Areader&authorized=true&isEphemeral=false", true),
+        ("tags=tag%3Aother", false),
+        ("authorized=false", false),
+        ("os=linux&fields=all", true),
+        ("os=windows", false),
+    ] {
+        let answer = tailnet.get(&format!("tailnet/-/devices?{query}")).await;
+        let listed = answer.expect(200).json();
+        let mut devices = listed["devices"].as_array().expect("a list").iter();
+        assert_eq!(devices.any(|device| *device == shown), is_among, "{query}");
+    }
+    // To ignore it would be to answer with all.
+    refused(&tailnet.get("tailnet/-/devices?color=red").await, 400, "query");
+}
+
+/// By the ids of the key and the machine.
+async fn recorded(cluster: &TestCluster, key: &Value, joined: &Joined) {
+    let records = requests::audit(cluster).await;
+    let (key, device) = (id(key), joined.id.as_str());
+    for (action, outcome, ids) in [
+        ("grant", "done", &[key][..]),
+        ("redeem", "done", &[key, device]),
+        ("put", "done", &[device]),
+        ("revoke", "done", &[key]),
+        ("delete", "done", &[device]),
+        // Somebody came with the key when it was gone.
+        ("login", "denied", &[key]),
+    ] {
+        let is_it = records.iter().any(|record| {
+            let detail = record.detail.as_deref().unwrap_or_default();
+            record.action == action && record.outcome == outcome && ids.iter().all(|id| detail.contains(id))
+        });
+        assert!(is_it, "no {action} of {ids:?} is {outcome}");
+    }
+}
+
+async fn join(cluster: &TestCluster, tailnet: &Tailnet, key: &Value, name: &str) -> Joined {
+    let machine = Machine::new(name);
+    let joined = tailnet.join(secret(key), &machine).await.expect(200);
+    Joined {
+        client: cluster.client_as(Some(&machine.identity(cluster, &joined))),
+        id: joined.json()["device"].as_str().expect("an id").to_owned(),
+    }
+}
+
+/// By how many nodes.
+async fn served(cluster: &TestCluster, joined: &Joined) -> usize {
+    let mut serving = 0;
+    for node in 0..cluster.len() {
+        serving += usize::from(joined.client.at(node).get("app/a", None).await.is_ok());
+    }
+    serving
+}
+
+fn delete(cluster: &TestCluster, key: &Value, options: &[&str]) -> Value {
+    let command = [&["--json", "keys", "delete", id(key)], options].concat();
+    serde_json::from_str(&cluster.succeed(&command)).expect("JSON")
+}

@@ -1,0 +1,184 @@
+//! Keys end by themselves, in the cluster's own time: then nobody lets their holders in, they are shown for a while, and others
+//! can be made in their place. The one node is started anew with a later clock.
+
+use super::{
+    approval,
+    document::{client, listed},
+};
+use conclave_testkit::{
+    TestCluster,
+    setec::send,
+    tailscale::{Machine, Tailnet, id, refused, secret},
+};
+use serde_json::{Value, json};
+
+const HOUR_S: u64 = 60 * 60;
+const DAY_S: u64 = 24 * HOUR_S;
+/// `limits.api_keys`.
+const KEYS_MAX: usize = 8;
+
+#[tokio::test]
+async fn keys_end_by_themselves_and_make_room() {
+    let mut cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .setting("limits.api_keys", &KEYS_MAX.to_string())
+        .setting("tailnet.device_approval", "true")
+        .grant("tag:ci", &["get"], &["app/*"])
+        .start()
+        .await;
+    cluster.client().put("app/a", b"value").await.expect("a put");
+    let tailnet = Tailnet::full(&cluster).await;
+    approval::is_given_and_taken_back(&cluster, &tailnet).await;
+    let used = a_used_key_is_shown_as_invalid(&tailnet).await;
+    let deleted = made(&tailnet).await;
+    tailnet.delete(&path(&deleted)).await.expect(200);
+
+    let brief = made(&tailnet).await;
+    let machine = Machine::new("stays");
+    tailnet.join(secret(&brief), &machine).await.expect(200);
+    let caller = ["--scope", "all:read", "--scope", "secrets", "--tag", "tag:ci"];
+    let caller = tailnet
+        .beside(&cluster, &[&caller[..], &["--ttl", "1h"]].concat())
+        .await;
+    assert_eq!(value(&caller).await, 200);
+    let callers_key = tailnet.get(&own_path(&caller)).await.expect(200).json();
+    let client = client(&tailnet, json!(["all:read"]), json!([])).await;
+    let token = tailnet.token(&client).await;
+    token.get("tailnet/-/keys").await.expect(200);
+    there_are_not_endlessly_many(&cluster, &tailnet, &client).await;
+
+    // All but the first key and the client were made for an hour.
+    go_on_after(&mut cluster, HOUR_S).await;
+    for holder in [&caller, &token] {
+        refused(&holder.get("tailnet/-/keys").await, 401, "");
+    }
+    assert_eq!(value(&caller).await, 403);
+    let joining = tailnet.join(secret(&brief), &Machine::new("late")).await;
+    assert_eq!(joining.status, 401, "{}", joining.text());
+    for key in [&brief, &callers_key] {
+        let shown = tailnet.get(&path(key)).await.expect(200).json();
+        assert_eq!(
+            (&shown["invalid"], &shown["revoked"]),
+            (&json!(true), &Value::Null)
+        );
+        for field in ["created", "expires", "expirySeconds", "capabilities", "scopes"] {
+            assert_eq!(shown[field], key[field], "{field}");
+        }
+    }
+    let all = listed(&tailnet.get("tailnet/-/keys?all=true").await);
+    let mut living = [tailnet.key_id(), id(&client)];
+    living.sort_unstable();
+    assert_eq!(sorted(&all), living);
+    // There is room again, and a client gets its next token.
+    tailnet.auth_key(json!({})).await;
+    tailnet.token(&client).await;
+    // What has ended can be deleted all the same, and is shown for as long from then on.
+    tailnet.delete(&own_path(&caller)).await.expect(200);
+    let shown = tailnet.get(&own_path(&caller)).await.expect(200).json();
+    assert!(
+        shown["invalid"] == true && shown["revoked"].is_string(),
+        "{shown}"
+    );
+
+    go_on_after(&mut cluster, 31 * DAY_S).await;
+    for gone in [&path(&brief), &path(&deleted), &own_path(&caller)] {
+        refused(&tailnet.get(gone).await, 404, "");
+    }
+    let shown = tailnet.get(&path(&used)).await.expect(200).json();
+    assert_eq!(shown["invalid"], true, "it was made for 90 days");
+    // Its machine is still found by it.
+    let delete = ["--json", "keys", "delete", id(&brief), "--with-devices"];
+    let answer: Value = serde_json::from_str(&cluster.succeed(&delete)).expect("JSON");
+    assert_eq!(answer["devices"], 1, "{answer}");
+    assert_eq!(cluster.run(&delete).status.code(), Some(3));
+
+    // Nothing that people call with lives longer.
+    go_on_after(&mut cluster, 90 * DAY_S).await;
+    refused(&tailnet.get("tailnet/-/keys").await, 401, "");
+    let next = tailnet.beside(&cluster, &["--scope", "all"]).await;
+    let shown = next.get(&own_path(&tailnet)).await.expect(200).json();
+    assert_eq!(shown["invalid"], true, "{shown}");
+}
+
+/// Once its one machine has joined. Nobody deleted it, until somebody does.
+async fn a_used_key_is_shown_as_invalid(tailnet: &Tailnet) -> Value {
+    let key = tailnet.auth_key(json!({ "preauthorized": true })).await;
+    tailnet
+        .join(secret(&key), &Machine::new("only"))
+        .await
+        .expect(200);
+    let shown = tailnet.get(&path(&key)).await.expect(200).json();
+    assert_eq!(
+        (&shown["invalid"], &shown["revoked"]),
+        (&json!(true), &Value::Null)
+    );
+    assert_eq!(shown["expires"], key["expires"]);
+    let listed = listed(&tailnet.get("tailnet/-/keys").await);
+    assert_eq!(listed, [tailnet.key_id()]);
+    key
+}
+
+/// Of keys, nor of the tokens of one client.
+async fn there_are_not_endlessly_many(cluster: &TestCluster, tailnet: &Tailnet, client: &Value) {
+    let living = listed(&tailnet.get("tailnet/-/keys?all=true").await).len();
+    for _ in living..KEYS_MAX {
+        made(tailnet).await;
+    }
+    let body = json!({ "capabilities": { "devices": {} } });
+    refused(
+        &tailnet.post("tailnet/-/keys", body).await,
+        409,
+        "limits.api_keys",
+    );
+    let body = json!({ "keyType": "client", "scopes": ["all:read"] });
+    refused(
+        &tailnet.post("tailnet/-/keys", body).await,
+        409,
+        "limits.api_keys",
+    );
+    let output = cluster.run(&["keys", "create"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains("limits.api_keys"),
+        "{said}"
+    );
+    let body = format!("client_id={}&client_secret={}", id(client), secret(client));
+    let answer = send(tailnet.bare("POST", "oauth/token").body(body)).await;
+    refused(&answer, 429, "");
+}
+
+/// One that lets machines in for an hour.
+async fn made(tailnet: &Tailnet) -> Value {
+    let create = json!({ "reusable": true, "preauthorized": true, "tags": ["tag:ci"] });
+    let body = json!({ "capabilities": { "devices": { "create": create } }, "expirySeconds": HOUR_S });
+    tailnet.post("tailnet/-/keys", body).await.expect(200).json()
+}
+
+/// The status of a call of another API.
+async fn value(holder: &Tailnet) -> u16 {
+    let request = holder.http.request("get").bearer_auth(holder.key());
+    send(request.body(r#"{"Name":"app/a"}"#)).await.status
+}
+
+/// Starts the node anew, so long after the test began and a little more.
+async fn go_on_after(cluster: &mut TestCluster, seconds: u64) {
+    let offset_ms = (seconds + HOUR_S / 2) * 1_000;
+    cluster.stop(0).await;
+    cluster.set_environment(0, "CONCLAVE_TEST_WALL_CLOCK_OFFSET_MS", offset_ms.to_string());
+    cluster.restart(0).await;
+}
+
+fn path(key: &Value) -> String {
+    format!("tailnet/-/keys/{}", id(key))
+}
+
+fn own_path(holder: &Tailnet) -> String {
+    format!("tailnet/-/keys/{}", holder.key_id())
+}
+
+fn sorted(ids: &[String]) -> Vec<&str> {
+    let mut ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+    ids.sort_unstable();
+    ids
+}

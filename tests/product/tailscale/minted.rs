@@ -1,0 +1,57 @@
+//! Every secret that was given out, or sent to be given something for: none lies in a data directory, a log, metrics or the
+//! audit, in clear, base64, hexadecimal or otherwise.
+
+use conclave_testkit::{
+    TestCluster,
+    disk_search::{Search, copies_of_disks},
+    requests,
+    tailscale::Tailnet,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Ends the cluster's nodes.
+pub async fn no_secret_lies_anywhere(cluster: &mut TestCluster, tailnet: &Tailnet) {
+    let minted = tailnet.minted().all();
+    assert!(minted.len() > 20, "{} secrets", minted.len());
+    let kinds = ["tskey-auth-", "tskey-api-", "tskey-client-"];
+    assert!(
+        kinds
+            .iter()
+            .all(|kind| minted.iter().any(|secret| secret.starts_with(kind)))
+    );
+    // A part of one is as good a mark: it may have been taken apart.
+    let secrets: Vec<&str> = minted.iter().map(|secret| after_id(secret)).collect();
+    let search = Search::for_marks(&secrets);
+    let planted = format!("before{}after", secrets[0]);
+    assert!(!search.look_at(planted.as_bytes()).is_empty());
+
+    for node in 0..cluster.len() {
+        let log = requests::log(cluster, node);
+        assert_eq!(
+            search.look_at(log.as_bytes()),
+            BTreeSet::new(),
+            "node {node}'s log"
+        );
+        let metrics = requests::metrics(cluster, node).await;
+        assert_eq!(
+            search.look_at(metrics.as_bytes()),
+            BTreeSet::new(),
+            "node {node}'s metrics"
+        );
+    }
+    let records = requests::audit(cluster).await;
+    let records = serde_json::to_vec(&records).expect("JSON");
+    assert_eq!(search.look_at(&records), BTreeSet::new(), "the audit");
+
+    let scratch = tempfile::tempdir().expect("a temporary folder");
+    for (node, copied) in copies_of_disks(cluster, scratch.path()).await.iter().enumerate() {
+        let found = search.through(copied);
+        assert_eq!(found.marks, BTreeMap::new(), "node {node} leaks");
+        assert!(found.files > 8, "{} files", found.files);
+    }
+}
+
+/// What nobody but its holder knows.
+fn after_id(secret: &str) -> &str {
+    secret.rsplit('-').next().expect("its last part")
+}

@@ -1,0 +1,179 @@
+//! Keys, machines and names at random, against a model of what has to become of them: a key lets in as many as it may and no
+//! more, whatever is tried with it, at whichever node.
+
+use conclave_testkit::tailscale::{Machine, Tailnet, id, secret};
+use proptest::{collection::vec, prelude::*, strategy::ValueTree, test_runner::TestRunner};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const STEPS: usize = 120;
+const NAMES: usize = 4;
+const MACHINES: usize = 6;
+
+/// What somebody does. Numbers choose among those that there are.
+#[derive(Clone, Debug)]
+enum Step {
+    MakeKey { reusable: bool },
+    DeleteKey(usize),
+    Join { key: usize, machine: usize, name: usize },
+    DeleteDevice(usize),
+}
+
+/// What has to be so.
+#[derive(Default)]
+struct Model {
+    keys: Vec<Key>,
+    /// By ids.
+    devices: BTreeMap<String, Device>,
+}
+
+struct Key {
+    shown: Value,
+    is_reusable: bool,
+    is_used: bool,
+    is_deleted: bool,
+}
+
+struct Device {
+    name: String,
+    /// With which key and which machine it came.
+    came_by: (usize, usize),
+    certificate: Value,
+}
+
+pub async fn it_lets_in_whom_a_model_does(tailnet: &Tailnet) {
+    let step = prop_oneof![
+        2 => any::<bool>().prop_map(|reusable| Step::MakeKey { reusable }),
+        1 => any::<usize>().prop_map(Step::DeleteKey),
+        8 => (any::<usize>(), 0..MACHINES, 0..NAMES)
+            .prop_map(|(key, machine, name)| Step::Join { key, machine, name }),
+        2 => any::<usize>().prop_map(Step::DeleteDevice),
+    ];
+    let steps = vec(step, STEPS).new_tree(&mut TestRunner::default());
+    let steps = steps.expect("steps").current();
+    let machines: Vec<Machine> = (0..MACHINES).map(|_| Machine::new("")).collect();
+    let mut model = Model::default();
+    for (position, step) in steps.iter().enumerate() {
+        // A failure shows what led to it.
+        let so_far = || format!("{:?}", &steps[..=position]);
+        match *step {
+            Step::MakeKey { reusable } => {
+                let shown = tailnet.auth_key(json!({ "reusable": reusable })).await;
+                model.keys.push(Key {
+                    shown,
+                    is_reusable: reusable,
+                    is_used: false,
+                    is_deleted: false,
+                });
+            }
+            Step::DeleteKey(chosen) => {
+                let Some(key) = chosen_of(&mut model.keys, chosen) else {
+                    continue;
+                };
+                let path = format!("tailnet/-/keys/{}", id(&key.shown));
+                let answer = tailnet.delete(&path).await;
+                assert!(
+                    answer.status == 200 || key.is_deleted,
+                    "{}: {}",
+                    answer.text(),
+                    so_far()
+                );
+                key.is_deleted = true;
+            }
+            Step::Join { key, machine, name } => {
+                if model.keys.is_empty() {
+                    continue;
+                }
+                let key = key % model.keys.len();
+                let name = format!("model-{name}");
+                let body = json!({
+                    "key": secret(&model.keys[key].shown), "csr": machines[machine].request(), "name": name,
+                });
+                let answer = tailnet.ask_to_join(body).await;
+                let expected = model.joins(key, machine, &name);
+                assert_eq!(answer.status, expected, "{}: {}", answer.text(), so_far());
+                if expected == 200 {
+                    model.note(key, machine, name, &answer.json(), so_far);
+                }
+            }
+            Step::DeleteDevice(chosen) => {
+                let ids: Vec<String> = model.devices.keys().cloned().collect();
+                let Some(device) = ids.get(chosen % ids.len().max(1)) else {
+                    continue;
+                };
+                tailnet.delete(&format!("device/{device}")).await.expect(200);
+                model.devices.remove(device);
+            }
+        }
+    }
+    model.compare(tailnet).await;
+}
+
+impl Model {
+    /// The status that somebody has to hear.
+    fn joins(&self, key: usize, machine: usize, name: &str) -> u16 {
+        let (devices, key_used) = (&self.devices, &self.keys[key]);
+        if devices.values().any(|device| device.came_by == (key, machine)) {
+            return 200;
+        }
+        if key_used.is_deleted {
+            return 401;
+        }
+        let is_taken = devices.values().any(|device| device.name == name);
+        let is_spent = key_used.is_used && !key_used.is_reusable;
+        if is_spent || is_taken { 409 } else { 200 }
+    }
+
+    fn note(
+        &mut self,
+        key: usize,
+        machine: usize,
+        name: String,
+        joined: &Value,
+        so_far: impl Fn() -> String,
+    ) {
+        let device = joined["device"].as_str().expect("an id").to_owned();
+        let before = self
+            .devices
+            .values()
+            .find(|device| device.came_by == (key, machine));
+        match before {
+            // Whoever comes again hears the same.
+            Some(before) => assert_eq!(before.certificate, joined["certificate"], "{}", so_far()),
+            None => {
+                let certificate = joined["certificate"].clone();
+                let came_by = (key, machine);
+                let new = Device {
+                    name,
+                    came_by,
+                    certificate,
+                };
+                assert!(self.devices.insert(device, new).is_none(), "{}", so_far());
+                self.keys[key].is_used = true;
+            }
+        }
+    }
+
+    async fn compare(&self, tailnet: &Tailnet) {
+        let shown = tailnet.devices().await;
+        let shown: BTreeMap<&str, &str> = shown
+            .iter()
+            .map(|device| (id(device), device["hostname"].as_str().expect("a name")))
+            .filter(|(_, name)| name.starts_with("model-"))
+            .collect();
+        let devices = self.devices.iter();
+        let devices = devices.map(|(id, device)| (id.as_str(), device.name.as_str()));
+        assert_eq!(shown, devices.collect());
+        for key in &self.keys {
+            let path = format!("tailnet/-/keys/{}", id(&key.shown));
+            let shown = tailnet.get(&path).await.expect(200).json();
+            let is_over = key.is_deleted || key.is_used && !key.is_reusable;
+            assert_eq!(shown["invalid"].as_bool().unwrap_or_default(), is_over, "{shown}");
+        }
+    }
+}
+
+fn chosen_of<T>(all: &mut [T], chosen: usize) -> Option<&mut T> {
+    let count = all.len().max(1);
+    all.get_mut(chosen % count)
+}

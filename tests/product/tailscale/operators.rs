@@ -1,0 +1,61 @@
+//! API keys come from operators alone, by `conclave keys`: whoever could read more by one than he may is refused. What is made
+//! with a key belongs to whom the key does.
+
+use conclave_testkit::{
+    TestCluster,
+    tailscale::{Tailnet, secret},
+};
+use serde_json::{Value, json};
+use std::process::Output;
+
+/// Granted `operate` and nothing else, as the cluster that these tests share has it.
+pub const OPERATOR: &str = "uri:operator";
+
+pub async fn only_they_make_api_keys(cluster: &TestCluster, tailnet: &Tailnet) {
+    let run = |who: &str, arguments: &[&str]| -> Output {
+        let mut command = cluster.command_as(Some(&cluster.identity(who)));
+        let command = command.args(["--json", "keys"]).args(arguments);
+        command.output().expect("it runs")
+    };
+    for (who, arguments, code) in [
+        ("uri:app", &["create-api", "--scope", "all:read"][..], 4),
+        ("uri:app", &["create"], 4),
+        ("uri:app", &["list"], 4),
+        ("uri:app", &["delete", tailnet.key_id()], 4),
+        // By these he would read secrets, or have others read them.
+        (OPERATOR, &["create-api", "--scope", "all"], 4),
+        (OPERATOR, &["create-api", "--scope", "secrets"], 4),
+        (OPERATOR, &["create", "--tag", "tag:ci"], 4),
+        (OPERATOR, &["create"], 0),
+        (OPERATOR, &["list"], 0),
+        (OPERATOR, &["create-api"], 2),
+        (OPERATOR, &["create-api", "--scope", "all:write"], 2),
+    ] {
+        let output = run(who, arguments);
+        assert_eq!(
+            output.status.code(),
+            Some(code),
+            "{who} {arguments:?}: {output:?}"
+        );
+        assert!(!String::from_utf8_lossy(&output.stderr).contains("tskey-"));
+    }
+    let output = run(OPERATOR, &["create", "--ttl", "91d"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("90 days"), "{said}");
+
+    let output = run(OPERATOR, &["create-api", "--scope", "all:read"]);
+    let made: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    tailnet.minted().add(secret(&made));
+    let reader = tailnet.with(secret(&made));
+    assert_eq!(owner_of(&reader).await, OPERATOR);
+    let owner = owner_of(tailnet).await;
+    assert!(!owner.is_empty());
+    assert_eq!(tailnet.auth_key(json!({})).await["userId"], owner);
+}
+
+/// As its own key says it.
+async fn owner_of(holder: &Tailnet) -> String {
+    let shown = holder.get(&format!("tailnet/-/keys/{}", holder.key_id())).await;
+    let shown = shown.expect(200).json();
+    shown["userId"].as_str().unwrap_or_default().to_owned()
+}

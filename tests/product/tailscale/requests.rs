@@ -1,0 +1,98 @@
+//! Certificate requests that ask for more than they may: of each only its public key counts, and not every one of these.
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_testkit::{
+    TestCluster,
+    tailscale::{Tailnet, secret},
+};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, PublicKeyData, SanType};
+use serde_json::json;
+use std::fs;
+use x509_parser::{extensions::GeneralName, pem::parse_x509_pem};
+
+/// Made by `openssl req -new -newkey rsa:2048`: what we use makes none.
+const RSA: &str = include_str!("rsa.pem");
+const BEGIN: &str = "-----BEGIN CERTIFICATE REQUEST-----";
+const END: &str = "-----END CERTIFICATE REQUEST-----";
+
+pub async fn only_their_public_key_counts(cluster: &TestCluster, tailnet: &Tailnet) {
+    let key = tailnet.auth_key(json!({ "reusable": true })).await;
+    let ask = async |name: &str, request: &str| {
+        let body = json!({ "key": secret(&key), "csr": request, "name": name, "kind": "linux" });
+        tailnet.ask_to_join(body).await
+    };
+
+    let key_pair = KeyPair::generate().expect("a key pair");
+    let mut asked = CertificateParams::new(["node-1".to_owned()]).expect("names");
+    asked.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    asked.distinguished_name.push(DnType::CommonName, "admin");
+    let admin = SanType::URI("conclave://cluster/node-1".try_into().expect("ASCII"));
+    asked.subject_alt_names.push(admin);
+    let asked = asked.serialize_request(&key_pair).expect("a request");
+    let joined = ask("greedy", &asked.pem().expect("by PEM"))
+        .await
+        .expect(200)
+        .json();
+    let (_, shown) =
+        parse_x509_pem(joined["certificate"].as_str().expect("a certificate").as_bytes()).expect("by PEM");
+    let shown = shown.parse_x509().expect("a certificate");
+    let names = shown.subject_alternative_name().expect("names").expect("names");
+    match &names.value.general_names[..] {
+        [GeneralName::URI(name)] => {
+            assert!(name.starts_with("conclave-device://"), "{name}");
+            assert!(
+                name.ends_with(joined["device"].as_str().expect("an id")),
+                "{name}"
+            );
+        }
+        others => panic!("{others:?}"),
+    }
+    assert!(!shown.is_ca());
+    assert_eq!(
+        shown.subject().iter_common_name().count(),
+        0,
+        "{}",
+        shown.subject()
+    );
+    assert_eq!(shown.public_key().raw, key_pair.subject_public_key_info());
+
+    // One byte of the signature is another.
+    let mut forged = asked.der().to_vec();
+    *forged.last_mut().expect("a signature") ^= 1;
+    let lines: Vec<String> = STANDARD
+        .encode(forged)
+        .as_bytes()
+        .chunks(64)
+        .map(written)
+        .collect();
+    let forged = format!("{BEGIN}\n{}\n{END}\n", lines.join("\n"));
+    let own = cluster.node(0).config.with_file_name("node.key");
+    let nodes = fs::read_to_string(own).expect("a node's key");
+    let nodes = KeyPair::from_pem(&nodes).expect("a key pair");
+    let nodes = CertificateParams::default().serialize_request(&nodes);
+    let nodes = nodes.expect("a request").pem().expect("by PEM");
+    for wrong in [forged.as_str(), RSA, &nodes] {
+        let answer = ask("never", wrong).await;
+        assert_eq!(answer.status, 400, "{}", answer.text());
+    }
+    assert!(
+        !tailnet
+            .devices()
+            .await
+            .iter()
+            .any(|device| device["hostname"] == "never")
+    );
+
+    for algorithm in [&rcgen::PKCS_ED25519, &rcgen::PKCS_ECDSA_P384_SHA384] {
+        let key_pair = KeyPair::generate_for(algorithm).expect("a key pair");
+        let request = CertificateParams::default()
+            .serialize_request(&key_pair)
+            .expect("a request");
+        let name = format!("{algorithm:?}").to_lowercase().replace('_', "-");
+        ask(&name, &request.pem().expect("by PEM")).await.expect(200);
+    }
+}
+
+fn written(line: &[u8]) -> String {
+    String::from_utf8_lossy(line).into_owned()
+}

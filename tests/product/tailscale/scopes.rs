@@ -1,0 +1,165 @@
+//! What each scope opens: every request is tried with a key of each. Whoever may only read changes nothing.
+
+use super::document::{client, listed};
+use conclave_testkit::{
+    TestCluster, requests,
+    tailscale::{Machine, Tailnet, id, refused, secret},
+};
+use serde_json::{Value, json};
+
+const SCOPES: [&str; 11] = [
+    "auth_keys",
+    "auth_keys:read",
+    "oauth_keys",
+    "oauth_keys:read",
+    "devices:core",
+    "devices:core:read",
+    "api_access_tokens",
+    "api_access_tokens:read",
+    "all",
+    "all:read",
+    "secrets",
+];
+
+/// What a request is about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Target {
+    Keys,
+    AuthKey,
+    ApiKey,
+    Client,
+    Devices,
+    Device,
+}
+
+pub async fn each_opens_its_own(cluster: &TestCluster, tailnet: &Tailnet) {
+    let mut holders = Vec::new();
+    for scope in SCOPES {
+        holders.push((scope, tailnet.beside(cluster, &["--scope", scope]).await));
+    }
+    let auth = json!({ "capabilities": { "devices": {} } });
+    let reader = json!({ "keyType": "client", "scopes": ["oauth_keys:read"] });
+    let (nothing, yes, tags) = (
+        Value::Null,
+        json!({ "authorized": true }),
+        json!({ "tags": ["tag:scopes"] }),
+    );
+    for (method, target, behind, body, opened_by) in [
+        (
+            "GET",
+            Target::Keys,
+            "",
+            &nothing,
+            &["auth_keys", "oauth_keys", "api_access_tokens"][..],
+        ),
+        ("POST", Target::Keys, "", &auth, &["auth_keys"]),
+        ("POST", Target::Keys, "", &reader, &["oauth_keys"]),
+        ("GET", Target::AuthKey, "", &nothing, &["auth_keys"]),
+        ("GET", Target::Client, "", &nothing, &["oauth_keys"]),
+        ("GET", Target::ApiKey, "", &nothing, &["api_access_tokens"]),
+        ("PUT", Target::Client, "", &reader, &["oauth_keys"]),
+        ("DELETE", Target::AuthKey, "", &nothing, &["auth_keys"]),
+        ("DELETE", Target::Client, "", &nothing, &["oauth_keys"]),
+        ("DELETE", Target::ApiKey, "", &nothing, &["api_access_tokens"]),
+        ("GET", Target::Devices, "", &nothing, &["devices:core"]),
+        ("GET", Target::Device, "", &nothing, &["devices:core"]),
+        ("POST", Target::Device, "/authorized", &yes, &["devices:core"]),
+        ("POST", Target::Device, "/tags", &tags, &["devices:core"]),
+        ("DELETE", Target::Device, "", &nothing, &["devices:core"]),
+    ] {
+        let is_opened_by = |held: &str| {
+            let reads = method == "GET";
+            let mut scopes = ["all"].iter().chain(opened_by);
+            scopes.any(|scope| held == *scope || reads && held.strip_suffix(":read") == Some(*scope))
+        };
+        let ask = async |holder: &Tailnet, path: &str| {
+            let body = Some(body).filter(|body| !body.is_null());
+            let body = body.map(Value::to_string).unwrap_or_default();
+            holder.send_body(method, &format!("{path}{behind}"), body).await
+        };
+        let (open, closed): (Vec<_>, Vec<_>) = holders.iter().partition(|(held, _)| is_opened_by(held));
+        let path = target.path(cluster, tailnet).await;
+        let before = tailnet.get(&path).await.expect(200).json();
+        for (held, holder) in closed {
+            let answer = ask(holder, &path).await;
+            let what = format!("{method} {target:?}{behind} with {held}: {}", answer.text());
+            assert_eq!(answer.status, 403, "{what}");
+            refused(&answer, 403, opened_by[0]);
+        }
+        let after = tailnet.get(&path).await.expect(200).json();
+        assert_eq!(before, after, "{method} {target:?}{behind}");
+        for (held, holder) in open {
+            let path = if method == "DELETE" {
+                target.path(cluster, tailnet).await
+            } else {
+                path.clone()
+            };
+            let answer = ask(holder, &path).await;
+            let what = format!("{method} {target:?}{behind} with {held}: {}", answer.text());
+            assert_eq!(answer.status, 200, "{what}");
+        }
+    }
+    lists_show_what_one_may_see(&holders).await;
+    whoever_sees_nothing_sees_himself(&holders).await;
+    let records = requests::audit(cluster).await;
+    let denied = records.iter().filter(|record| record.outcome == "denied");
+    let words = "the key lacks the scope devices:core:read";
+    let mut denied = denied.filter_map(|record| record.detail.as_deref());
+    assert!(denied.any(|detail| detail == words), "{words}");
+}
+
+async fn lists_show_what_one_may_see(holders: &[(&str, Tailnet)]) {
+    for (held, expected) in [
+        ("auth_keys:read", &["auth"][..]),
+        ("oauth_keys", &["client"]),
+        ("api_access_tokens", &["api"]),
+        ("all:read", &["api", "auth", "client"]),
+    ] {
+        let answer = holder_of(holders, held).get("tailnet/-/keys?all=true").await;
+        let listed = answer.expect(200).json();
+        let keys = listed["keys"].as_array().expect("a list").iter();
+        let mut kinds: Vec<&str> = keys.map(|key| key["keyType"].as_str().expect("a kind")).collect();
+        kinds.sort_unstable();
+        kinds.dedup();
+        assert_eq!(kinds, expected, "{held}");
+    }
+}
+
+/// And does not even hear whether there is a key of some id.
+async fn whoever_sees_nothing_sees_himself(holders: &[(&str, Tailnet)]) {
+    let secrets = holder_of(holders, "secrets");
+    let own = format!("tailnet/-/keys/{}", secrets.key_id());
+    let shown = secrets.get(&own).await.expect(200).json();
+    assert_eq!(shown["scopes"], json!(["secrets"]));
+    refused(&secrets.delete(&own).await, 403, "scope");
+    refused(&secrets.get("tailnet/-/keys/k0").await, 403, "scope");
+    let all = holder_of(holders, "all");
+    refused(&all.get("tailnet/-/keys/k0").await, 404, "");
+    assert!(listed(&all.get("tailnet/-/keys").await).contains(&secrets.key_id().to_owned()));
+}
+
+fn holder_of<'a>(holders: &'a [(&str, Tailnet)], scope: &str) -> &'a Tailnet {
+    let mut holders = holders.iter();
+    let found = holders.find(|(held, _)| *held == scope);
+    &found.expect("one of each").1
+}
+
+impl Target {
+    /// Where it lies. Single ones are made for that.
+    async fn path(self, cluster: &TestCluster, tailnet: &Tailnet) -> String {
+        let key = |id: &str| format!("tailnet/-/keys/{id}");
+        match self {
+            Self::Keys => "tailnet/-/keys".to_owned(),
+            Self::Devices => "tailnet/-/devices".to_owned(),
+            Self::AuthKey => key(id(&tailnet.auth_key(json!({})).await)),
+            Self::Client => key(id(&client(tailnet, json!(["all:read"]), json!([])).await)),
+            Self::ApiKey => key(tailnet.beside(cluster, &["--scope", "all:read"]).await.key_id()),
+            Self::Device => {
+                let made = tailnet.auth_key(json!({ "ephemeral": true })).await;
+                let joined = tailnet.join(secret(&made), &Machine::new("scopes")).await;
+                let joined = joined.expect(200).json();
+                format!("device/{}", joined["device"].as_str().expect("an id"))
+            }
+        }
+    }
+}

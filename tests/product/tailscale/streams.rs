@@ -1,0 +1,159 @@
+//! Streams end with the right to them: once a key has ended, or a machine is deleted or has other tags, nothing is told that was
+//! changed afterwards, at whichever node.
+
+use super::{callers::TAG, document::client};
+use conclave_testkit::{
+    PATIENCE, TestCluster, eventually,
+    setec::Setec,
+    tailscale::{Machine, Tailnet, id, secret},
+};
+use reqwest::{Method, RequestBuilder, Response};
+use serde_json::json;
+use tokio::time::timeout;
+
+const EVENTS: &str = "/conclave/v1/events/stream";
+const SEEN: &str = "app/seen-by-streams";
+const UNSEEN: &str = "app/unseen-by-streams";
+const TOO_LATE: &str = "app/too-late-for-streams";
+
+/// Somebody who follows what changes, and how his right to that ends.
+struct Follower {
+    who: &'static str,
+    stream: Response,
+    told: String,
+    /// Method, path and body.
+    end: (&'static str, String, &'static str),
+}
+
+pub async fn they_end_with_keys_and_machines(cluster: &TestCluster, tailnet: &Tailnet) {
+    let all = tailnet
+        .beside(cluster, &["--scope", "all", "--scope", "secrets"])
+        .await;
+    let administrator = cluster.client();
+    // Nobody deletes it.
+    let (key, mut expiring) = by_key(cluster, &all, &["--ttl", "10s"]).await;
+    administrator.put(SEEN, b"first").await.expect("a put");
+    expiring.read_until(SEEN).await;
+    let mut followers = [
+        by_key(cluster, &all, &[]).await.1,
+        by_token(cluster, &all, "DELETE", "").await,
+        by_token(
+            cluster,
+            &all,
+            "PUT",
+            r#"{"scopes":["secrets"],"tags":["tag:reader"]}"#,
+        )
+        .await,
+        by_machine(cluster, &all, "deleted", ("DELETE", "", "")).await,
+        by_machine(
+            cluster,
+            &all,
+            "retagged",
+            ("POST", "/tags", r#"{"tags":["tag:other"]}"#),
+        )
+        .await,
+        by_machine(
+            cluster,
+            &all,
+            "withdrawn",
+            ("POST", "/authorized", r#"{"authorized":false}"#),
+        )
+        .await,
+    ];
+    administrator.put(SEEN, b"second").await.expect("a put");
+    for follower in &mut followers {
+        follower.read_until(SEEN).await;
+    }
+    for Follower { who, end, .. } in &followers {
+        let (method, path, body) = end;
+        let answer = all.send_body(method, path, *body).await;
+        assert_eq!(answer.status, 200, "{who}: {}", answer.text());
+    }
+    administrator.put(UNSEEN, b"value").await.expect("a put");
+    for follower in followers {
+        follower.ends_before(UNSEEN).await;
+    }
+    eventually("the key has expired", PATIENCE, async || {
+        match key.get("tailnet/-/keys").await.status {
+            401 => Ok(()),
+            status => Err(status.to_string()),
+        }
+    })
+    .await;
+    administrator.put(TOO_LATE, b"value").await.expect("a put");
+    expiring.ends_before(TOO_LATE).await;
+}
+
+async fn by_key(cluster: &TestCluster, all: &Tailnet, options: &[&str]) -> (Tailnet, Follower) {
+    let options = [&["--scope", "secrets", "--tag", TAG], options].concat();
+    let key = all.beside(cluster, &options).await;
+    let end = ("DELETE", format!("tailnet/-/keys/{}", key.key_id()), "");
+    let stream = key.http.bare(Method::GET, EVENTS).bearer_auth(key.key());
+    let follower = Follower::of("a key", stream, end).await;
+    (key, follower)
+}
+
+/// Whoever changes a client ends its tokens too.
+async fn by_token(
+    cluster: &TestCluster,
+    all: &Tailnet,
+    method: &'static str,
+    body: &'static str,
+) -> Follower {
+    let client = client(all, json!(["secrets"]), json!([TAG])).await;
+    let token = all.token(&client).await.at(1 % cluster.len());
+    let end = (method, format!("tailnet/-/keys/{}", id(&client)), body);
+    let stream = token.http.bare(Method::GET, EVENTS).bearer_auth(token.key());
+    Follower::of("a token", stream, end).await
+}
+
+async fn by_machine(
+    cluster: &TestCluster,
+    all: &Tailnet,
+    name: &'static str,
+    (method, behind, body): (&'static str, &str, &'static str),
+) -> Follower {
+    let key = all.auth_key(json!({ "tags": [TAG] })).await;
+    let machine = Machine::new(&format!("{name}-follower"));
+    let joined = all.join(secret(&key), &machine).await.expect(200);
+    let http = Setec::new(cluster, Some(&machine.identity(cluster, &joined)));
+    let joined = joined.json();
+    let device = joined["device"].as_str().expect("an id");
+    let end = (method, format!("device/{device}{behind}"), body);
+    Follower::of(name, http.bare(Method::GET, EVENTS), end).await
+}
+
+impl Follower {
+    async fn of(
+        who: &'static str,
+        request: RequestBuilder,
+        end: (&'static str, String, &'static str),
+    ) -> Self {
+        let stream = request.send().await.expect("an answer");
+        assert_eq!(stream.status(), 200, "{who}: {:?}", stream.text().await);
+        let told = String::new();
+        Self {
+            who,
+            stream,
+            told,
+            end,
+        }
+    }
+
+    /// It ends for want of the right, and has told nothing of this secret.
+    async fn ends_before(mut self, secret: &str) {
+        self.read_until(r#""reason":"denied""#).await;
+        let rest = timeout(PATIENCE, self.stream.text()).await;
+        let told = self.told + &rest.expect("it ends").expect("a text");
+        assert!(!told.contains(secret), "{}: {told}", self.who);
+    }
+
+    async fn read_until(&mut self, text: &str) {
+        while !self.told.contains(text) {
+            let part = timeout(PATIENCE, self.stream.chunk()).await;
+            let part = part.expect("something is told").expect("a part");
+            let part = part.unwrap_or_else(|| panic!("{} ends without {text}: {}", self.who, self.told));
+            self.told.push_str(&String::from_utf8_lossy(&part));
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! OAuth clients and their tokens: nobody gets by them what whoever made them lacks, and tokens end with their clients.
+
+use super::document::client;
+use conclave_testkit::{
+    TestCluster,
+    tailscale::{Machine, Tailnet, id, refused, secret},
+};
+use serde_json::{Value, json};
+
+pub async fn they_give_what_they_have(cluster: &TestCluster, tailnet: &Tailnet) {
+    let scopes = json!(["auth_keys", "oauth_keys", "devices:core"]);
+    let made = client(tailnet, scopes, json!(["tag:ci", "tag:prod"])).await;
+    let token = tailnet.token(&made).await;
+    for (tags, status) in [
+        (json!([]), 403),
+        (json!(["tag:other"]), 403),
+        (json!(["tag:ci", "tag:other"]), 403),
+        (json!(["tag:ci"]), 200),
+    ] {
+        let body = json!({ "capabilities": { "devices": { "create": { "tags": tags } } } });
+        let answer = token.post("tailnet/-/keys", body).await;
+        assert_eq!(answer.status, status, "{tags}: {}", answer.text());
+        if status == 403 {
+            refused(&answer, 403, "tag");
+        }
+    }
+    for (scopes, tags, status) in [
+        (json!(["all"]), json!([]), 403),
+        (json!(["secrets"]), json!([]), 403),
+        (json!(["api_access_tokens:read"]), json!([]), 403),
+        (json!(["auth_keys"]), json!(["tag:other"]), 403),
+        (json!(["auth_keys"]), json!(["tag:ci"]), 200),
+        (json!(["devices:core:read"]), json!([]), 200),
+    ] {
+        let body = json!({ "keyType": "client", "scopes": scopes, "tags": tags });
+        let created = token.post("tailnet/-/keys", body.clone()).await;
+        assert_eq!(created.status, status, "{body}: {}", created.text());
+        if status == 403 {
+            // Nor by changing what is there.
+            refused(&token.put(&path(&made), body).await, 403, "than his own");
+        }
+    }
+    // A machine of others gets no tag from it that it lacks.
+    let others = tailnet.auth_key(json!({ "tags": ["tag:other"] })).await;
+    let joined = tailnet.join(secret(&others), &Machine::new("tagged")).await;
+    let joined = joined.expect(200).json();
+    let device = format!("device/{}", joined["device"].as_str().expect("an id"));
+    for tags in [json!([]), json!(["tag:ci", "tag:other"])] {
+        let body = json!({ "tags": tags });
+        refused(&token.post(&format!("{device}/tags"), body).await, 403, "tag");
+    }
+    let shown = tailnet.get(&device).await.expect(200).json();
+    assert_eq!(shown["tags"], json!(["tag:other"]));
+
+    // Whoever changes a client ends its tokens, also his own.
+    let less = json!({ "scopes": ["devices:core:read"], "tags": ["tag:ci"] });
+    let changed = token.put(&path(&made), less.clone()).await.expect(200).json();
+    assert_eq!(
+        (&changed["scopes"], changed.get("key")),
+        (&json!(["devices:core:read"]), None)
+    );
+    ended(cluster, &token).await;
+    // None takes the client as it was before its last change.
+    for _ in 0..10 {
+        tailnet.put(&path(&made), less.clone()).await.expect(200);
+        for node in 0..cluster.len() {
+            tailnet.at(node).token(&made).await;
+        }
+    }
+    let reader = tailnet.token(&made).await;
+    reader.get("tailnet/-/devices").await.expect(200);
+    let body = json!({ "capabilities": { "devices": {} } });
+    refused(&reader.post("tailnet/-/keys", body).await, 403, "auth_keys");
+    tailnet.delete(&path(&made)).await.expect(200);
+    ended(cluster, &reader).await;
+    // What is gone is shown for a while, and changed by nobody.
+    let again = json!({ "scopes": ["all:read"] });
+    refused(&tailnet.put(&path(&made), again).await, 404, "key");
+    let shown = tailnet.get(&path(&made)).await.expect(200).json();
+    assert_eq!(shown["scopes"], json!(["devices:core:read"]));
+}
+
+/// At every node, from the answer on.
+async fn ended(cluster: &TestCluster, token: &Tailnet) {
+    for node in 0..cluster.len() {
+        refused(&token.at(node).get("tailnet/-/devices").await, 401, "");
+    }
+}
+
+fn path(key: &Value) -> String {
+    format!("tailnet/-/keys/{}", id(key))
+}

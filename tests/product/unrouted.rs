@@ -1,0 +1,80 @@
+//! What no route takes: in plain text everywhere but below `/v1/`, `/secret-manager/`, `/api/secrets/` and `/api/v2/`, where
+//! Vault's, Scaleway's, the CRUD and Tailscale's API answer everything.
+
+use conclave_testkit::{
+    TestCluster,
+    setec::{Setec, send},
+};
+use reqwest::{Method, header::ALLOW};
+use serde_json::json;
+
+#[tokio::test]
+async fn each_apis_clients_are_told_in_its_form_that_nothing_is_there() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let caller = Setec::administrator(&cluster);
+    for path in [
+        "/api",
+        "/api/",
+        "/api/nothing",
+        "/api/v20/tailnet",
+        "/conclave/v1/nothing",
+        "/conclave/v1/seal/",
+        "/v2/secret",
+        "/nothing",
+    ] {
+        for method in [Method::GET, Method::POST] {
+            let answer = send(caller.bare(method, path)).await;
+            let found = (answer.status, answer.text());
+            assert_eq!(found, (404, "not found\n".to_owned()), "{path}");
+        }
+    }
+    for path in ["/v1", "/v1/", "/v1/nothing/at/all"] {
+        let answer = send(caller.bare(Method::GET, path)).await;
+        // Who has no token is not told what there is.
+        assert_eq!(answer.status, 403, "{path}");
+        assert!(answer.json()["errors"].is_array(), "{path}: {}", answer.text());
+    }
+    for path in [
+        "/secret-manager",
+        "/secret-manager/",
+        "/secret-manager/v1beta1/regions/fr-par/nothing",
+    ] {
+        let answer = send(caller.bare(Method::GET, path)).await.expect(404);
+        assert_eq!(answer.json()["type"], json!("not_found"), "{path}");
+    }
+    for path in ["/api/secrets/", "/api/secrets/nothing/at/all"] {
+        let answer = send(caller.bare(Method::GET, path)).await.expect(404);
+        assert_eq!(answer.json()["error"]["code"], json!("NOT_FOUND"), "{path}");
+    }
+    for path in ["/api/v2", "/api/v2/", "/api/v2/tailnet", "/api/v2/tailnet/-/acl"] {
+        let answer = send(caller.bare(Method::GET, path)).await.expect(404);
+        assert!(answer.json()["message"].is_string(), "{path}: {}", answer.text());
+    }
+}
+
+#[tokio::test]
+async fn whoever_takes_another_method_says_which() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let caller = Setec::administrator(&cluster);
+    for (method, path, taken) in [
+        (Method::POST, "/conclave/v1/status", "GET"),
+        (Method::HEAD, "/conclave/v1/backup", "GET"),
+        (Method::GET, "/conclave/v1/audit/list", "POST"),
+        (Method::PUT, "/conclave/v1/audit/checkpoint", "GET, POST"),
+        (Method::DELETE, "/conclave/v1/health", "GET, HEAD, OPTIONS"),
+        (Method::POST, "/conclave/v1/events/stream", "GET"),
+        (
+            Method::PUT,
+            "/secret-manager/v1beta1/regions/fr-par/secrets",
+            "GET, POST",
+        ),
+        (Method::HEAD, "/metadata", "GET"),
+    ] {
+        let answer = send(caller.bare(method.clone(), path)).await;
+        assert_eq!(answer.status, 405, "{path}");
+        if method != Method::HEAD {
+            assert!(answer.text().contains("method_not_allowed"), "{}", answer.text());
+        }
+        assert_eq!(answer.headers[ALLOW], taken, "{path}");
+    }
+}

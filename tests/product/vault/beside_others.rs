@@ -1,0 +1,95 @@
+//! One secret through several APIs.
+
+use conclave_testkit::{TestCluster, setec::Setec, vault::Vault};
+use serde_json::json;
+
+#[tokio::test]
+async fn what_one_api_writes_the_others_read() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let (vault, setec) = (Vault::root(&cluster), Setec::administrator(&cluster));
+
+    // An object of several fields is JSON for others, one text is that text.
+    vault.put("app/api", json!({"a": "x", "b": {"c": 1}})).await;
+    assert_eq!(cluster.succeed(&["get", "app/api"]), r#"{"a":"x","b":{"c":1}}"#);
+    vault.put("app/plain", json!({"value": "hunter2"})).await;
+    assert_eq!(cluster.succeed(&["get", "app/plain"]), "hunter2");
+    setec.put("app/other", b"from setec").await;
+    assert_eq!(
+        vault.fields("app/other").await,
+        (json!({"value": "from setec"}), 1)
+    );
+    setec.put("app/bytes", b"\xff\x00").await;
+    assert_eq!(vault.fields("app/bytes").await.0, json!({"value_base64": "/wA="}));
+    setec
+        .put("app/json", br#"{ "big": 123456789012345678901234567890 }"#)
+        .await;
+    let answer = vault.get("secret/data/app/json").await.expect(200);
+    assert!(
+        answer
+            .text()
+            .contains(r#""data":{"big":123456789012345678901234567890}"#)
+    );
+
+    // All of it is in one log, with the API and the holder of the token.
+    let log = cluster.succeed(&["--json", "audit", "list"]);
+    for said in ["\"vault\"", "\"setec\"", "token:root", "app/api"] {
+        assert!(log.contains(said), "{said} is not in {log}");
+    }
+}
+
+#[tokio::test]
+async fn the_current_version_is_the_active_one() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let (vault, setec) = (Vault::root(&cluster), Setec::administrator(&cluster));
+    setec.put("staged", b"one").await;
+    assert_eq!(setec.put("staged", b"two").await, 2);
+    // setec's second put waits to be activated.
+    assert_eq!(vault.fields("staged").await, (json!({"value": "one"}), 1));
+    let write = |cas: u64| json!({"data": {"value": "three"}, "options": {"cas": cas}});
+    for not_current in [0, 2] {
+        let refused = vault.post("secret/data/staged", write(not_current)).await;
+        assert!(
+            refused
+                .expect(400)
+                .text()
+                .contains("did not match the current version")
+        );
+    }
+    let written = vault.post("secret/data/staged", write(1)).await.expect(200);
+    assert_eq!(written.json()["data"]["version"], 3);
+    let (value, version) = setec
+        .json("get", json!({"Name": "staged"}))
+        .await
+        .expect(200)
+        .value();
+    assert_eq!((value.as_slice(), version), (&b"three"[..], 3));
+
+    // To setec a deleted version is none, and its next put is what everybody gets.
+    vault.delete("secret/data/staged").await.expect(204);
+    setec.json("get", json!({"Name": "staged"})).await.expect(404);
+    let gone = vault.get("secret/data/staged").await.expect(404).json();
+    assert_eq!(gone["data"]["metadata"]["version"], 3);
+    // After it, check-and-set still means the version that is shown.
+    assert!(
+        vault
+            .post("secret/data/staged", write(0))
+            .await
+            .expect(400)
+            .text()
+            .contains("did not match")
+    );
+    assert_eq!(setec.put("staged", b"four").await, 4);
+    assert_eq!(vault.fields("staged").await, (json!({"value": "four"}), 4));
+
+    // A secret that is gone for good leaves its numbers behind: none ever stands for two values.
+    vault.delete("secret/metadata/staged").await.expect(204);
+    vault.get("secret/data/staged").await.expect(404);
+    assert_eq!(
+        vault
+            .post("secret/data/staged", write(0))
+            .await
+            .expect(200)
+            .json()["data"]["version"],
+        5
+    );
+}

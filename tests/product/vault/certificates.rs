@@ -1,0 +1,515 @@
+//! Logins by client certificate: whom a role speaks for gets a token, at every node, and nothing else.
+
+use conclave_client::ClientError;
+use conclave_testkit::{
+    Identity, PATIENCE, TestCluster, eventually,
+    setec::{Answer, Setec, send},
+    vault::Vault,
+};
+use futures::future::join_all;
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DistinguishedName,
+    DnType, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber,
+    date_time_ymd,
+};
+use reqwest::Method;
+use rustls::{
+    SignatureScheme,
+    client::ResolvesClientCert,
+    sign::{CertifiedKey, SingleCertAndKey},
+};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use serde_json::{Value, json};
+use std::{fs, sync::Arc, time::Duration};
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+type Authority = CertifiedIssuer<'static, KeyPair>;
+
+#[tokio::test]
+async fn whom_a_role_speaks_for_logs_in_at_every_node_and_does_nothing_else() {
+    let mut cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    root.put("app", json!({"a": "b"})).await;
+    let policy = r#"path "secret/data/app" { capabilities = ["read"] }"#;
+    root.policy("app", policy).await;
+    let enabled = json!({"type": "cert"});
+    root.post("sys/auth/cert", enabled).await.expect(204);
+
+    let ours = authority("workloads");
+    let web = issue(&cluster, "web", &ours, |_| {});
+    assert!(cannot_connect(&cluster, &web).await, "nobody speaks for it yet");
+    role(
+        &root,
+        "web",
+        json!({"certificate": ours.pem(), "allowed_common_names": "web*"}),
+    )
+    .await;
+    // Also at nodes that lag behind.
+    for node in 0..3 {
+        let http = Setec::new(&cluster, Some(&web)).at(node);
+        log_in(&http, None).await.expect(200);
+    }
+
+    it_opens_nothing_else(&cluster, &web).await;
+    others_do_not_log_in(&cluster, &root, &ours).await;
+    clients_choose_their_certificates_as_before(&cluster, &web).await;
+    namespaces_keep_to_themselves(&cluster, &root, &web).await;
+    what_was_changed_counts_at_once(&cluster, &root).await;
+    tokens_are_renewed_by_the_same_certificate(&cluster, &root, &ours).await;
+    revoked_ones_do_not_log_in(&cluster, &root, &ours).await;
+    no_login_outruns_a_revocation(&cluster, &root, &ours).await;
+    a_sealed_node_says_so(&mut cluster, &web).await;
+}
+
+async fn it_opens_nothing_else(cluster: &TestCluster, web: &Identity) {
+    let http = Setec::new(cluster, Some(web));
+    let token = log_in(&http, Some("WEB")).await.expect(200).json()["auth"].clone();
+    assert_eq!(token["policies"], json!(["app", "default"]));
+    assert_eq!(token["metadata"]["cert_name"], "web");
+    assert_eq!(token["metadata"]["common_name"], "web");
+    let token = token["client_token"].as_str().expect("a token");
+    for node in 0..3 {
+        let http = http.at(node);
+        http.json("list", json!({})).await.expect(403);
+        http.json("get", json!({"Name": "app"})).await.expect(403);
+        for path in ["/conclave/v1/status", "/v1/secret/data/app"] {
+            send(http.bare(Method::GET, path)).await.expect(403);
+        }
+        // The token does, by the same connection.
+        let read = http.bare(Method::GET, "/v1/secret/data/app");
+        send(read.header("X-Vault-Token", token)).await.expect(200);
+    }
+    for arguments in [&["list"][..], &["get", "app"], &["audit", "list"]] {
+        let output = cluster.command_as(Some(web)).args(arguments).output();
+        let output = output.expect("it runs");
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(
+            !output.status.success() && said.contains("denied"),
+            "{arguments:?}: {said}"
+        );
+    }
+}
+
+async fn others_do_not_log_in(cluster: &TestCluster, root: &Vault, ours: &Authority) {
+    let other = issue(cluster, "db", ours, |_| {});
+    let refused = log_in(&Setec::new(cluster, Some(&other)), Some("web"))
+        .await
+        .expect(400);
+    assert!(refused.text().contains("no chain matching all constraints"));
+    let without = log_in(&Setec::new(cluster, None), None).await.expect(400);
+    assert!(without.text().contains("no client certificate found"));
+
+    let stranger = issue(cluster, "stranger", &authority("workloads"), |_| {});
+    let expired = issue(cluster, "expired", ours, |params| {
+        params.not_after = date_time_ymd(2020, 1, 1);
+    });
+    for (identity, reason) in [
+        (&stranger, "no CA that the node trusts"),
+        (&expired, "expired on"),
+    ] {
+        assert!(cannot_connect(cluster, identity).await);
+        match cluster.client_as(Some(identity)).list().await.err() {
+            Some(ClientError::Denied(said)) => assert!(said.contains(reason), "{said}"),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    // The clients' CA is one like another: a role has to name it.
+    let client = Setec::principal(cluster, "uri:app");
+    log_in(&client, None).await.expect(400);
+    let clients = fs::read_to_string(cluster.layout().client_authority().0).expect("the CA");
+    role(
+        root,
+        "clients",
+        json!({"certificate": clients, "allowed_uri_sans": "app"}),
+    )
+    .await;
+    let answer = log_in(&client, None).await.expect(200).json();
+    assert_eq!(answer["auth"]["metadata"]["cert_name"], "clients");
+
+    // One certificate may speak for itself, and for nobody whom its key signs.
+    let single = authority_of("single", |_| {});
+    role(root, "single", json!({"certificate": single.pem()})).await;
+    let itself = identity(cluster, "single", &single.pem(), single.key());
+    log_in(&Setec::new(cluster, Some(&itself)), None)
+        .await
+        .expect(200);
+    assert!(cannot_connect(cluster, &issue(cluster, "below", &single, |_| {})).await);
+
+    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    assert!(
+        log.contains("login as web") && log.contains("token:cert-web"),
+        "{log}"
+    );
+}
+
+/// Roles take from nobody who they are: nodes name the same authorities as before.
+async fn clients_choose_their_certificates_as_before(cluster: &TestCluster, web: &Identity) {
+    let administrator = cluster.administrator();
+    let both = chooses_by_authority(cluster, &[web, &administrator]);
+    both.json("list", json!({})).await.expect(200);
+    let refused = log_in(&chooses_by_authority(cluster, &[web]), None).await;
+    let said = refused.expect(400).text();
+    assert!(said.contains("tls.api_asks_for_any_certificate"), "{said}");
+}
+
+/// What one names lets nobody in elsewhere, and keeps nobody out: not with a hundred authorities of the same name either.
+async fn namespaces_keep_to_themselves(cluster: &TestCluster, root: &Vault, web: &Identity) {
+    root.post("sys/namespaces/team", json!({})).await.expect(200);
+    let enabled = json!({"type": "cert"});
+    root.post("team/sys/auth/cert", enabled).await.expect(204);
+    for number in 0..7 {
+        let authorities: String = (0..16).map(|_| authority("workloads").pem()).collect();
+        let named = json!({ "certificate": authorities });
+        let path = format!("team/auth/cert/certs/web-{number}");
+        root.post(&path, named).await.expect(204);
+        for node in 0..3 {
+            let http = Setec::new(cluster, Some(web)).at(node);
+            log_in(&http, Some("web")).await.expect(200);
+            let elsewhere = http.bare(Method::POST, "/v1/team/auth/cert/login");
+            send(elsewhere.body("{}")).await.expect(400);
+        }
+    }
+    let theirs = authority("theirs");
+    let named = json!({"certificate": theirs.pem()});
+    root.post("team/auth/cert/certs/own", named).await.expect(204);
+    let own = Setec::new(cluster, Some(&issue(cluster, "web", &theirs, |_| {})));
+    send(own.bare(Method::POST, "/v1/team/auth/cert/login").body("{}"))
+        .await
+        .expect(200);
+    for name in [None, Some("web")] {
+        log_in(&own, name).await.expect(400);
+    }
+}
+
+/// A test that asks the next node at once finds what a node forgot that only lags behind.
+async fn what_was_changed_counts_at_once(cluster: &TestCluster, root: &Vault) {
+    for turn in 0..10 {
+        let [first, second, third] = [turn, turn + 1, turn + 2].map(|node| node % 3);
+        let (old, new) = (authority("turn"), authority("turn"));
+        let [by_old, by_new] =
+            [&old, &new].map(|by| Setec::new(cluster, Some(&issue(cluster, "turn", by, |_| {}))));
+        role(&root.at(first), "turn", json!({"certificate": old.pem()})).await;
+        log_in(&by_old.at(second), Some("turn")).await.expect(200);
+        role(&root.at(second), "turn", json!({"certificate": new.pem()})).await;
+        // By an open connection, and by a new one.
+        log_in(&by_old.at(second), Some("turn")).await.expect(400);
+        log_in(&by_new.at(third), Some("turn")).await.expect(200);
+        root.at(third).delete("auth/cert/certs/turn").await.expect(204);
+        log_in(&by_new.at(third), None).await.expect(400);
+    }
+}
+
+async fn tokens_are_renewed_by_the_same_certificate(cluster: &TestCluster, root: &Vault, ours: &Authority) {
+    let own = Setec::new(cluster, Some(&issue(cluster, "web-1", ours, |_| {})));
+    let namesake = Setec::new(cluster, Some(&issue(cluster, "web-1", ours, |_| {})));
+    let answer = log_in(&own, Some("web")).await.expect(200).json();
+    let token = answer["auth"]["client_token"]
+        .as_str()
+        .expect("a token")
+        .to_owned();
+    let renewed = async |http: &Setec| {
+        let request = http.bare(Method::POST, "/v1/auth/token/renew-self");
+        send(request.header("X-Vault-Token", &token)).await.status
+    };
+    let nobody = Setec::new(cluster, None);
+    assert_eq!(renewed(&own).await, 200);
+    assert_eq!((renewed(&namesake).await, renewed(&nobody).await), (400, 400));
+    let binding = async |disabled: bool| {
+        let config = json!({ "disable_binding": disabled });
+        root.post("auth/cert/config", config).await.expect(204);
+    };
+    binding(true).await;
+    assert_eq!(renewed(&nobody).await, 200);
+    binding(false).await;
+
+    // Nobody keeps by renewing what an administrator took away.
+    role(root, "web", json!({"token_policies": "default"})).await;
+    assert_eq!(renewed(&own).await, 400);
+    role(root, "web", json!({})).await;
+    assert_eq!(renewed(&own).await, 200);
+    role(root, "web", json!({"allowed_common_names": "db*"})).await;
+    assert_eq!(renewed(&own).await, 400);
+    role(root, "web", json!({"allowed_common_names": "web*"})).await;
+}
+
+async fn revoked_ones_do_not_log_in(cluster: &TestCluster, root: &Vault, ours: &Authority) {
+    let numbered = |number: u64| {
+        issue(cluster, "web", ours, |params| {
+            params.serial_number = Some(SerialNumber::from(number));
+        })
+    };
+    let (listed, other, stolen) = (numbered(7), numbered(8), numbered(9));
+    let [by_listed, by_other, by_stolen] =
+        [&listed, &other, &stolen].map(|identity| Setec::new(cluster, Some(identity)));
+    for http in [&by_listed, &by_other, &by_stolen] {
+        for node in 0..3 {
+            log_in(&http.at(node), None).await.expect(200);
+        }
+    }
+    let crl = json!({"crl": revocation_list(ours, 7)});
+    root.at(0).post("auth/cert/crls/Ours", crl).await.expect(204);
+    let names = root.get("auth/cert/crls?list=true").await.expect(200).json();
+    assert_eq!(names["data"]["keys"], json!(["ours"]));
+    let shown = root.get("auth/cert/crls/ours").await.expect(200).json();
+    assert_eq!(shown["data"], json!({"serials": {"7": {}}}));
+    log_in(&by_listed.at(1), None).await.expect(400);
+    log_in(&by_other.at(1), None).await.expect(200);
+    root.at(1).delete("auth/cert/crls/ours").await.expect(204);
+    log_in(&by_listed.at(2), None).await.expect(200);
+    let url = json!({"url": "https://ca.example/list"});
+    let refused = root.post("auth/cert/crls/ours", url).await.expect(400);
+    assert!(refused.text().contains("nodes fetch no lists"));
+
+    // What the cluster revoked is refused wherever it is shown.
+    let file = stolen.certificate.to_str().expect("a path in UTF-8");
+    cluster.succeed(&["pki", "revoke", file]);
+    for node in 0..3 {
+        eventually("it is refused on an open connection", PATIENCE, async || {
+            let login = by_stolen.at(node).bare(Method::POST, "/v1/auth/cert/login");
+            match login.send().await.map(|answer| answer.status().as_u16()) {
+                Ok(200) => Err("it still logs in".to_owned()),
+                _ => Ok(()),
+            }
+        })
+        .await;
+    }
+    assert!(cannot_connect(cluster, &stolen).await);
+}
+
+/// Its authority's list comes while somebody logs in again and again: from then on no token is made.
+async fn no_login_outruns_a_revocation(cluster: &TestCluster, root: &Vault, ours: &Authority) {
+    let racer = issue(cluster, "racer", ours, |params| {
+        params.serial_number = Some(SerialNumber::from(77_u64));
+    });
+    let racer = Setec::new(cluster, Some(&racer));
+    let named = json!({"certificate": ours.pem(), "allowed_common_names": "racer"});
+    role(root, "racing", named).await;
+    // On a busy machine the revocation can win every race below.
+    log_in(&racer, Some("racing")).await.expect(200);
+    for _ in 0..5 {
+        let logins = (0..12).map(|number| {
+            let http = racer.at(number % 3);
+            async move { while log_in(&http, Some("racing")).await.status != 400 {} }
+        });
+        let revoke = async {
+            let list = json!({"crl": revocation_list(ours, 77)});
+            root.post("auth/cert/crls/racing", list).await.expect(204);
+        };
+        tokio::join!(join_all(logins), revoke);
+        root.delete("auth/cert/crls/racing").await.expect(204);
+    }
+    let records = cluster.succeed(&["--json", "audit", "list", "--limit", "0"]);
+    let records = records
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"));
+    let mut records: Vec<Value> = records.collect();
+    records.sort_by_key(|record| {
+        let id = record["id"].as_str().expect("an id").split('-');
+        id.map(|part| part.parse::<u64>().expect("a number"))
+            .collect::<Vec<_>>()
+    });
+    let (mut is_revoked, mut logins, mut lists) = (false, 0, 0);
+    for record in records.iter().filter(|record| record["outcome"] == "done") {
+        let said = |field: &str| record[field].as_str().unwrap_or_default();
+        if said("detail").starts_with("cert revocation lists ") && said("action") != "info" {
+            is_revoked = said("action") == "put";
+            lists += u32::from(is_revoked);
+        }
+        if said("action") == "login" && said("principal").starts_with("token:cert-racing") {
+            assert!(!is_revoked, "{record}");
+            logins += 1;
+        }
+    }
+    assert!(logins > 0 && lists > 5, "{logins} logins, {lists} lists");
+}
+
+/// It cannot read whom roles speak for, and refuses nobody for that.
+async fn a_sealed_node_says_so(cluster: &mut TestCluster, web: &Identity) {
+    cluster.stop(2).await;
+    replace(cluster, 2, "key_file", "");
+    cluster.spawn(2);
+    let login = Setec::new(cluster, Some(web)).at(2);
+    eventually("the node is up, and sealed", PATIENCE, async || {
+        let request = login.bare(Method::POST, "/v1/auth/cert/login").send().await;
+        let answer = request.map_err(|error| error.to_string())?;
+        let (status, said) = (answer.status().as_u16(), answer.text().await.unwrap_or_default());
+        if status == 503 && said.contains("Vault is sealed") {
+            Ok(())
+        } else {
+            Err(format!("{status}: {said}"))
+        }
+    })
+    .await;
+    log_in(&Setec::new(cluster, Some(web)).at(0), None)
+        .await
+        .expect(200);
+}
+
+/// Where no CA vouches for clients all certificates are let through: a login needs one that a role speaks for.
+#[tokio::test]
+async fn roles_decide_where_no_ca_vouches_for_clients() {
+    let mut cluster = TestCluster::builder().nodes(1).start_only(&[]).launch();
+    let any = "api_asks_for_any_certificate = true";
+    replace(&cluster, 0, "client_authority", any);
+    cluster.restart(0).await;
+    let root = Vault::root(&cluster);
+    let enabled = json!({"type": "cert"});
+    root.post("sys/auth/cert", enabled).await.expect(204);
+    let (ours, others) = (authority("ours"), authority("others"));
+    let known = chooses_by_authority(&cluster, &[&issue(&cluster, "known", &ours, |_| {})]);
+    let stranger = Setec::new(&cluster, Some(&issue(&cluster, "stranger", &others, |_| {})));
+    let expired = issue(&cluster, "expired", &ours, |params| {
+        params.not_after = date_time_ymd(2020, 1, 1);
+    });
+    let expired = Setec::new(&cluster, Some(&expired));
+    log_in(&known, None).await.expect(400);
+    role(&root, "ours", json!({"certificate": ours.pem()})).await;
+    log_in(&known, None).await.expect(200);
+    for http in [&stranger, &expired] {
+        log_in(http, Some("ours")).await.expect(400);
+    }
+}
+
+/// Writes a role, which gives the policy `app` unless told otherwise.
+async fn role(root: &Vault, name: &str, said: Value) {
+    // As hvac does, it repeats the name, and hears nothing of it.
+    let mut role = json!({"name": name, "token_policies": "app"});
+    let said = said.as_object().expect("an object").clone();
+    role.as_object_mut().expect("an object").extend(said);
+    let path = format!("auth/cert/certs/{name}");
+    root.post(&path, role).await.expect(204);
+}
+
+async fn log_in(http: &Setec, name: Option<&str>) -> Answer {
+    let body = name.map_or(json!({}), |name| json!({ "name": name }));
+    let login = http.bare(Method::POST, "/v1/auth/cert/login");
+    send(login.body(body.to_string())).await
+}
+
+/// Whether the handshake fails at every node.
+async fn cannot_connect(cluster: &TestCluster, identity: &Identity) -> bool {
+    for node in 0..cluster.len() {
+        let http = Setec::new(cluster, Some(identity)).at(node);
+        if http.bare(Method::GET, "/v1/sys/health").send().await.is_ok() {
+            return false;
+        }
+    }
+    true
+}
+
+fn authority(name: &str) -> Authority {
+    authority_of(name, |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    })
+}
+
+fn authority_of(name: &str, change: impl FnOnce(&mut CertificateParams)) -> Authority {
+    let key = KeyPair::generate().expect("a key");
+    CertifiedIssuer::self_signed(params(name, change), key).expect("a certificate")
+}
+
+fn params(name: &str, change: impl FnOnce(&mut CertificateParams)) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    change(&mut params);
+    params
+}
+
+/// A client's certificate of this common name, with its key.
+fn issue(
+    cluster: &TestCluster,
+    name: &str,
+    by: &Authority,
+    change: impl FnOnce(&mut CertificateParams),
+) -> Identity {
+    let mut params = params(name, change);
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    let key = KeyPair::generate().expect("a key");
+    let certificate = params.signed_by(&key, by).expect("a certificate");
+    identity(cluster, name, &certificate.pem(), &key)
+}
+
+fn identity(cluster: &TestCluster, name: &str, certificate: &str, key: &KeyPair) -> Identity {
+    let folder = tempfile::Builder::new().prefix(name).tempdir_in(cluster.path());
+    let folder = folder.expect("a folder").keep();
+    let identity = Identity {
+        certificate: folder.join("certificate.pem"),
+        key: folder.join("key.pem"),
+    };
+    fs::write(&identity.certificate, certificate).expect("a file");
+    fs::write(&identity.key, key.serialize_pem()).expect("a file");
+    identity
+}
+
+fn revocation_list(of: &Authority, revoked: u64) -> String {
+    let params = CertificateRevocationListParams {
+        this_update: date_time_ymd(2020, 1, 1),
+        next_update: date_time_ymd(2200, 1, 1),
+        crl_number: SerialNumber::from(1),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: SerialNumber::from(revoked),
+            revocation_time: date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    let list = params.signed_by(of).expect("a list");
+    list.pem().expect("by PEM")
+}
+
+/// Puts another line in the place of one of a node's configuration.
+fn replace(cluster: &TestCluster, node: usize, key: &str, other: &str) {
+    let path = &cluster.node(node).config;
+    let config = fs::read_to_string(path).expect("a configuration");
+    let lines = config.lines().map(|line| match line.starts_with(key) {
+        true => other,
+        false => line,
+    });
+    let changed: String = lines.flat_map(|line| [line, "\n"]).collect();
+    assert_ne!(changed, config, "{key} is not there");
+    fs::write(path, changed).expect("a configuration");
+}
+
+/// A client that shows the first of its certificates whose authority is asked for, or its first one where none is named: as
+/// those in Java and Go do.
+#[derive(Debug)]
+struct Choosy(Vec<(Vec<u8>, SingleCertAndKey)>);
+
+fn chooses_by_authority(cluster: &TestCluster, identities: &[&Identity]) -> Setec {
+    let provider = rustls::crypto::ring::default_provider();
+    let own = identities.iter().map(|identity| {
+        let certificate = CertificateDer::from_pem_file(&identity.certificate).expect("a certificate");
+        let key = PrivateKeyDer::from_pem_file(&identity.key).expect("a key");
+        let (_, parsed) = X509Certificate::from_der(&certificate).expect("a certificate");
+        let issuer = parsed.issuer().as_raw().to_vec();
+        let own = CertifiedKey::from_der(vec![certificate], key, &provider).expect("a pair");
+        (issuer, own.into())
+    });
+    let mut tls = cluster
+        .settings(None)
+        .tls()
+        .expect("the client's files are there");
+    tls.client_auth_cert_resolver = Arc::new(Choosy(own.collect()));
+    let http = reqwest::Client::builder()
+        .tls_backend_preconfigured(tls)
+        .no_proxy()
+        .timeout(Duration::from_secs(30))
+        .build();
+    Setec::with(http.expect("an HTTP client"), cluster)
+}
+
+impl ResolvesClientCert for Choosy {
+    fn resolve(&self, authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let is_asked_for = |issuer: &[u8]| authorities.is_empty() || authorities.contains(&issuer);
+        let (_, chosen) = self.0.iter().find(|(issuer, _)| is_asked_for(issuer))?;
+        ResolvesClientCert::resolve(chosen, authorities, schemes)
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}

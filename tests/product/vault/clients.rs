@@ -1,0 +1,180 @@
+//! Vault's own clients, unmodified, at every node, and on without the one that led.
+
+use conclave_testkit::{
+    TestCluster,
+    go::GoModule,
+    programs::{interop, run, succeeded},
+    skip,
+};
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+#[tokio::test]
+async fn unmodified_clients_work_at_every_node() {
+    let clients = tokio::task::spawn_blocking(Client::all_here)
+        .await
+        .expect("the task ends");
+    let mut cluster = TestCluster::builder().nodes(3).start().await;
+    for client in &clients {
+        for node in 0..cluster.len() {
+            client.check(&cluster, node, "all", None).await;
+        }
+    }
+
+    cluster.client().put("kept", b"kept").await.expect("a put");
+    let leader = cluster.leader().await;
+    cluster.kill(leader).await;
+    let others = (0..cluster.len()).filter(|node| *node != leader);
+    for is_patient in [true, false] {
+        if !is_patient {
+            cluster.wait_until_another_leads(leader).await;
+        }
+        for client in clients.iter().filter(|client| client.is_patient == is_patient) {
+            for node in others.clone() {
+                client.check(&cluster, node, "on", Some("kept")).await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn hvac_passes_its_own_tests() {
+    let installed = Command::new(conclave_testkit::repository().join("scripts/install-hvac-tests")).output();
+    let installed = match installed {
+        Ok(output) if output.status.success() => String::from_utf8(output.stdout).expect("a path"),
+        _ => return skip("hvac's own tests: they could not be installed (scripts/install-hvac-tests)"),
+    };
+    let folder = Path::new(installed.trim_end());
+    let cluster = TestCluster::builder().nodes(3).sealed_by_shares().launch();
+    let shares = cluster.open_with_shares().await;
+    let mut tests = Command::new(folder.join("bin/python"));
+    tests
+        .arg(interop("vault-hvac/own_tests.py"))
+        .env("CONCLAVE_UNSEAL_KEYS", serde_json::json!(shares).to_string())
+        .env("PYTHONPATH", folder);
+    run_at("hvac's own tests", &cluster, 0, tests).await;
+}
+
+/// The official command, from a cluster's first moment on: first as operators use it, then as everybody does.
+#[tokio::test]
+async fn the_command_vault_works() {
+    let installed =
+        Command::new(conclave_testkit::repository().join("scripts/install-vault-server")).output();
+    let program = match installed {
+        Ok(output) if output.status.success() => String::from_utf8(output.stdout).expect("a path"),
+        _ => return skip("the command vault: it could not be installed (scripts/install-vault-server)"),
+    };
+    let cluster = TestCluster::builder().nodes(3).sealed_by_shares().launch();
+    for script in ["try_operator.py", "try_vault.py"] {
+        let mut command = Command::new("python3");
+        command
+            .arg(interop("vault-command").join(script))
+            .arg(program.trim_end())
+            .args((0..cluster.len()).map(|node| cluster.api(node)));
+        run_at(script, &cluster, 0, command).await;
+    }
+}
+
+/// Programs that others made of these clients: Terraform and External Secrets.
+#[tokio::test]
+#[ignore = "it builds large programs: make clients"]
+async fn programs_that_use_vault_work() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    for (node, module) in [(1, "external-secrets"), (2, "terraform")] {
+        let mut tests = Command::new("go");
+        // Terraform's own tests want to be seen.
+        tests
+            .args(["test", "-v", "-count=1", "."])
+            .current_dir(interop(module));
+        run_at(module, &cluster, node, tests).await;
+    }
+}
+
+/// A program in `tests/interop` that tries all that a client can.
+struct Client {
+    name: &'static str,
+    program: PathBuf,
+    arguments: Vec<PathBuf>,
+    /// It tries again by itself until another node leads.
+    is_patient: bool,
+}
+
+impl Client {
+    /// Those that this machine can run. The others are skipped.
+    fn all_here() -> Vec<Self> {
+        let mut clients = Vec::new();
+        if let Some(module) = GoModule::find("vault-go", "OpenBao's and HashiCorp's clients for Go") {
+            for (name, arguments) in [
+                ("openbao-go", [].as_slice()),
+                ("hashicorp-go", &["-modfile=hashicorp.mod", "-tags=hashicorp"]),
+            ] {
+                clients.push(Self {
+                    is_patient: true,
+                    ..Self::new(name, module.compile_tests(name, arguments), None)
+                });
+            }
+        }
+        match Command::new("python3").args(["-c", "import hvac"]).output() {
+            Ok(output) if output.status.success() => {
+                clients.push(Self::new("hvac", "python3".into(), Some("vault-hvac/check.py")));
+            }
+            _ => skip("Vault's client for Python: it needs python3 and hvac (pip install hvac)"),
+        }
+        if interop("vault-node/node_modules/node-vault").exists() {
+            clients.push(Self::new(
+                "node-vault",
+                "node".into(),
+                Some("vault-node/check.mjs"),
+            ));
+        } else {
+            skip("Vault's client for Node.js: it needs node, and `npm ci` in tests/interop/vault-node");
+        }
+        clients.push(Self::new("vaultrs", compile_vault_rust(), None));
+        clients
+    }
+
+    fn new(name: &'static str, program: PathBuf, script: Option<&str>) -> Self {
+        Self {
+            name,
+            program,
+            arguments: script.map(interop).into_iter().collect(),
+            is_patient: false,
+        }
+    }
+
+    /// Runs it at a node, with names of its own for each run. `kept`: a secret from before a node was killed.
+    async fn check(&self, cluster: &TestCluster, node: usize, run: &str, kept: Option<&str>) {
+        let mut command = Command::new(&self.program);
+        command
+            .args(&self.arguments)
+            .env("CONCLAVE_INTEROP_PREFIX", format!("{run}-{}-{node}/", self.name))
+            .env("CONCLAVE_INTEROP_KEPT", kept.unwrap_or_default());
+        run_at(self.name, cluster, node, command).await;
+    }
+}
+
+/// Runs a program with the variables that Vault's clients read.
+async fn run_at(name: &str, cluster: &TestCluster, node: usize, mut program: Command) {
+    let token = cluster.layout().root_token().expect("a root token");
+    program
+        .env("VAULT_ADDR", cluster.api(node))
+        .env("VAULT_CACERT", cluster.layout().authority())
+        .env("VAULT_TOKEN", token.as_str());
+    run(&format!("{name} at node {node}"), program).await;
+}
+
+/// vaultrs has a workspace of its own: the product depends on nothing of it.
+fn compile_vault_rust() -> PathBuf {
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("vault-rust");
+    let built = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+        .args(["build", "--quiet", "--locked", "--manifest-path"])
+        .arg(interop("vault-rust/Cargo.toml"))
+        .arg("--target-dir")
+        .arg(&target)
+        .output();
+    succeeded("building vaultrs", &built.expect("cargo runs"));
+    target.join("debug/vault-rust")
+}

@@ -1,0 +1,112 @@
+//! What each `vault kv` command sends, field by field. The command itself is not on every machine.
+
+use conclave_testkit::{TestCluster, setec::Answer, vault::Vault};
+use reqwest::header::CONTENT_TYPE;
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn every_command_of_vault_kv_finds_what_it_needs() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let vault = Vault::root(&cluster);
+    let data = "secret/data/app/api";
+
+    // put, put -cas=1
+    let fields = json!({"user": "a", "password": "b"});
+    written(
+        &asked(&vault, "PUT", data, json!({"data": fields, "options": {}})).await,
+        1,
+    );
+    let cas = json!({"data": fields, "options": {"cas": 1}});
+    written(&asked(&vault, "PUT", data, cas).await, 2);
+
+    // patch, patch -remove-data=password
+    let patch = json!({"data": {"more": "c", "password": null}, "options": {}});
+    written(&asked(&vault, "PATCH", data, patch).await, 3);
+    assert_eq!(
+        vault.fields("app/api").await,
+        (json!({"more": "c", "user": "a"}), 3)
+    );
+
+    // delete, undelete -versions=3, delete -versions=1,2, destroy -versions=1
+    vault.delete(data).await.expect(204);
+    for (route, versions) in [
+        ("undelete", json!(["3"])),
+        ("delete", json!(["1", "2"])),
+        ("undelete", json!(["2"])),
+        ("destroy", json!(["1"])),
+    ] {
+        let path = format!("secret/{route}/app/api");
+        asked(&vault, "PUT", &path, json!({ "versions": versions }))
+            .await
+            .expect(204);
+    }
+
+    // rollback -version=2: both versions are read, and the old one is written on the condition of the present one.
+    let old = vault.get(&format!("{data}?version=2")).await.expect(200).json();
+    assert_eq!(old["data"]["metadata"]["deletion_time"], "");
+    let back = json!({"data": old["data"]["data"], "options": {"cas": 3}});
+    written(&asked(&vault, "PUT", data, back).await, 4);
+
+    metadata(&vault).await;
+}
+
+async fn metadata(vault: &Vault) {
+    let path = "secret/metadata/app/api";
+    let said = async || vault.get(path).await.expect(200).json()["data"].clone();
+    // metadata put -max-versions=9 -delete-version-after=1h -custom-metadata=a=1 -custom-metadata=b=2
+    let put =
+        json!({"max_versions": 9, "delete_version_after": "1h0m0s", "custom_metadata": {"a": "1", "b": "2"}});
+    asked(vault, "PUT", path, put).await.expect(204);
+
+    // metadata patch -max-versions=5 sends empty pairs too.
+    let patch = json!({"max_versions": 5, "custom_metadata": {}});
+    asked(vault, "PATCH", path, patch).await.expect(204);
+    let after = said().await;
+    assert_eq!(after["custom_metadata"], json!({"a": "1", "b": "2"}));
+    assert_eq!(
+        (&after["max_versions"], &after["delete_version_after"]),
+        (&json!(5), &json!("1h0m0s"))
+    );
+    // metadata patch -remove-custom-metadata=a
+    let patch = json!({"custom_metadata": {"a": null}});
+    asked(vault, "PATCH", path, patch).await.expect(204);
+    assert_eq!(said().await["custom_metadata"], json!({"b": "2"}));
+    // hvac sends what it was not told as null.
+    let nothing = json!({"delete_version_after": null, "max_versions": 6});
+    asked(vault, "POST", path, nothing).await.expect(204);
+    assert_eq!(said().await["delete_version_after"], "1h0m0s");
+
+    // metadata put -cas-required, after which neither put nor patch may do without.
+    asked(vault, "PUT", path, json!({"cas_required": true}))
+        .await
+        .expect(204);
+    for method in ["PUT", "PATCH"] {
+        let blind = json!({"data": {"x": "y"}, "options": {}});
+        let refused = asked(vault, method, "secret/data/app/api", blind)
+            .await
+            .expect(400);
+        assert!(
+            refused.text().contains("check-and-set parameter required"),
+            "{method}"
+        );
+    }
+
+    // metadata delete
+    vault.delete(path).await.expect(204);
+    vault.get(path).await.expect(404);
+}
+
+async fn asked(vault: &Vault, method: &str, path: &str, body: Value) -> Answer {
+    let request = vault.request(method, path).body(body.to_string());
+    let content_type = match method {
+        "PATCH" => "application/merge-patch+json",
+        _ => "application/json",
+    };
+    conclave_testkit::setec::send(request.header(CONTENT_TYPE, content_type)).await
+}
+
+#[track_caller]
+fn written(answer: &Answer, version: u64) {
+    assert_eq!(answer.status, 200, "{}", answer.text());
+    assert_eq!(answer.json()["data"]["version"], version);
+}

@@ -1,0 +1,489 @@
+//! Who holds a token: one person however they log in and at whichever node, with what that and their groups allow.
+
+use conclave_testkit::{TestCluster, setec::send, signer::Signer, vault::Vault};
+use futures::{StreamExt, future::join_all, stream};
+use serde_json::{Value, json};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+const BY_NAME: &str = r#"
+    path "secret/data/{{identity.entity.name}}/*" { capabilities = ["read"] }
+    path "secret/data/{{identity.groups.names.devs.metadata.folder}}" { capabilities = ["read"] }
+"#;
+
+/// Makes people who log in by password, and answers the accessor of that way.
+async fn people(root: &Vault, names: &[&str]) -> String {
+    root.post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    for name in names {
+        let user = json!({"password": "correct horse", "token_policies": ["own"]});
+        root.post(&format!("auth/userpass/users/{name}"), user)
+            .await
+            .expect(204);
+    }
+    let mounts = root.get("sys/auth").await.expect(200).json();
+    text(&mounts["data"]["userpass/"]["accessor"])
+}
+
+async fn log_in(vault: &Vault, name: &str) -> (Vault, String) {
+    let request = vault.without_token("POST", &format!("auth/userpass/login/{name}"));
+    let answer = send(request.body(json!({"password": "correct horse"}).to_string())).await;
+    let auth = answer.expect(200).json()["auth"].clone();
+    (vault.with(&text(&auth["client_token"])), text(&auth["entity_id"]))
+}
+
+fn text(value: &Value) -> String {
+    value
+        .as_str()
+        .unwrap_or_else(|| panic!("{value} is no text"))
+        .to_owned()
+}
+
+async fn data(vault: &Vault, path: &str) -> Value {
+    vault.get(path).await.expect(200).json()["data"].clone()
+}
+
+#[tokio::test]
+async fn who_logs_in_is_one_person_with_all_that_this_allows() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let accessor = people(&root, &["ada", "eve"]).await;
+    root.policy("own", BY_NAME).await;
+    for secret in ["ada/db", "eve/db", "shared", "team"] {
+        root.put(secret, json!({"a": "b"})).await;
+    }
+
+    // At all nodes at the same moment, for the first time.
+    let logins = (0..12).map(|number| {
+        let vault = root.at(number % cluster.len());
+        async move { log_in(&vault, "ada").await }
+    });
+    let logins = join_all(logins).await;
+    let (ada, id) = (root.with(logins[0].0.token()), logins[0].1.clone());
+    assert!(logins.iter().all(|(_, other)| *other == id));
+    let shown = data(&root, &format!("identity/entity/id/{id}")).await;
+    let alias = &shown["aliases"][0];
+    assert_eq!(shown["aliases"].as_array().map(Vec::len), Some(1));
+    assert_eq!(
+        (text(&alias["name"]), text(&alias["mount_accessor"])),
+        ("ada".into(), accessor.clone())
+    );
+    assert_eq!(
+        (text(&alias["mount_type"]), text(&alias["mount_path"])),
+        ("userpass".into(), "auth/userpass/".into())
+    );
+    assert_eq!(data(&ada, "auth/token/lookup-self").await["entity_id"], json!(id));
+
+    // What is filled into a policy's paths follows at once, at every node.
+    ada.get("secret/data/ada/db").await.expect(403);
+    root.post(&format!("identity/entity/id/{id}"), json!({"name": "ada"}))
+        .await
+        .expect(204);
+    for node in 0..cluster.len() {
+        ada.at(node).get("secret/data/ada/db").await.expect(200);
+        ada.at(node).get("secret/data/eve/db").await.expect(403);
+    }
+
+    // So do the policies of an entity, and of groups, also through others.
+    root.policy(
+        "shared",
+        r#"path "secret/data/shared" { capabilities = ["read"] }"#,
+    )
+    .await;
+    let inner = json!({"name": "devs", "member_entity_ids": [id], "metadata": {"folder": "team"}});
+    let inner = root.post("identity/group", inner).await.expect(200).json();
+    let inner = text(&inner["data"]["id"]);
+    ada.at(1).get("secret/data/team").await.expect(200);
+    ada.at(1).get("secret/data/shared").await.expect(403);
+    let outer = json!({"name": "all", "member_group_ids": [inner], "policies": ["shared"]});
+    root.at(2).post("identity/group", outer).await.expect(200);
+    for node in 0..cluster.len() {
+        ada.at(node).get("secret/data/shared").await.expect(200);
+    }
+    let own = data(&ada, "auth/token/lookup-self").await;
+    assert_eq!(own["identity_policies"], json!(["shared"]));
+    let can = json!({"paths": ["secret/data/shared", "secret/data/eve/db"]});
+    let can = ada.post("sys/capabilities-self", can).await.expect(200).json();
+    assert_eq!(can["data"]["secret/data/shared"], json!(["read"]));
+    assert_eq!(can["data"]["secret/data/eve/db"], json!(["deny"]));
+    let shown = data(&root, &format!("identity/entity/id/{id}")).await;
+    assert_eq!(shown["direct_group_ids"], json!([inner]));
+    assert_eq!(shown["inherited_group_ids"].as_array().map(Vec::len), Some(1));
+    // No group is its own member.
+    let circle = json!({"member_group_ids": shown["inherited_group_ids"]});
+    root.post(&format!("identity/group/id/{inner}"), circle)
+        .await
+        .expect(400);
+    root.delete("identity/group/name/all").await.expect(204);
+    ada.at(0).get("secret/data/shared").await.expect(403);
+
+    // A child is the same person's. Who is disabled may do nothing, until that is undone.
+    root.policy(
+        "making",
+        r#"path "auth/token/create" { capabilities = ["update"] }"#,
+    )
+    .await;
+    let entity = format!("identity/entity/id/{id}");
+    root.post(&entity, json!({"policies": ["making"]}))
+        .await
+        .expect(204);
+    let (child, _) = ada.create(json!({})).await;
+    child.get("secret/data/ada/db").await.expect(200);
+    root.post(&entity, json!({"disabled": true})).await.expect(204);
+    for node in 0..cluster.len() {
+        for holder in [&ada, &child] {
+            holder.at(node).get("secret/data/ada/db").await.expect(403);
+            holder.at(node).get("auth/token/lookup-self").await.expect(403);
+        }
+    }
+    let login = root.without_token("POST", "auth/userpass/login/ada");
+    send(login.body(json!({"password": "correct horse"}).to_string()))
+        .await
+        .expect(403);
+    root.post(&entity, json!({"disabled": false})).await.expect(204);
+    ada.get("secret/data/ada/db").await.expect(200);
+
+    // Two that are one person: tokens of both are that person's.
+    let (eve, other) = log_in(&root, "eve").await;
+    let merge = json!({"from_entity_ids": [other], "to_entity_id": id});
+    let refused = root
+        .post("identity/entity/merge", merge.clone())
+        .await
+        .expect(400);
+    assert!(
+        refused.text().contains("conflicting_alias_ids_to_keep"),
+        "{}",
+        refused.text()
+    );
+    let aliases = data(&root, &entity).await["aliases"].clone();
+    let mut merge = merge;
+    merge["conflicting_alias_ids_to_keep"] = json!([aliases[0]["id"]]);
+    root.post("identity/entity/merge", merge).await.expect(204);
+    eve.get("secret/data/ada/db").await.expect(200);
+    root.get(&format!("identity/entity/id/{other}")).await.expect(404);
+
+    // Who is gone leaves tokens that do nothing.
+    root.delete(&entity).await.expect(204);
+    for holder in [&ada, &eve, &child] {
+        holder.at(1).get("secret/data/ada/db").await.expect(403);
+    }
+    let group = data(&root, &format!("identity/group/id/{inner}")).await;
+    assert_eq!(group["member_entity_ids"], json!(null));
+
+    logins_say_who_is_in_a_group(&root, cluster.len()).await;
+}
+
+/// Who says in which groups people are.
+struct Issuer {
+    signer: Signer,
+    accessor: Value,
+}
+
+impl Issuer {
+    async fn known_to(root: &Vault) -> Self {
+        root.post("sys/auth/jwt", json!({"type": "jwt"}))
+            .await
+            .expect(204);
+        let accessor = data(root, "sys/auth").await["jwt/"]["accessor"].clone();
+        let signer = Signer::rsa("one");
+        let config = json!({"jwt_validation_pubkeys": [signer.pem()]});
+        root.post("auth/jwt/config", config).await.expect(204);
+        let role = json!({
+            "role_type": "jwt", "user_claim": "sub", "bound_audiences": "conclave", "groups_claim": "groups",
+        });
+        root.post("auth/jwt/role/any", role).await.expect(204);
+        Self { signer, accessor }
+    }
+
+    async fn log_in(&self, vault: &Vault, who: &str, groups: Value) -> (Vault, String) {
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .expect("a time after 1970");
+        let (iat, exp) = (now.as_secs(), now.as_secs() + 300);
+        let claims = json!({"sub": who, "aud": "conclave", "iat": iat, "exp": exp, "groups": groups});
+        let body = json!({"role": "any", "jwt": self.signer.sign(&claims)});
+        let request = vault.without_token("POST", "auth/jwt/login");
+        let auth = send(request.body(body.to_string())).await.expect(200).json()["auth"].clone();
+        (vault.with(&text(&auth["client_token"])), text(&auth["entity_id"]))
+    }
+}
+
+/// Makes an external group with the policy `shared`, and answers its id.
+async fn devs(root: &Vault, issuer: &Issuer) -> String {
+    let group = json!({"name": "external", "type": "external", "policies": ["shared"]});
+    let group = root.post("identity/group", group).await.expect(200).json();
+    let group = text(&group["data"]["id"]);
+    let alias = json!({"name": "devs", "mount_accessor": issuer.accessor, "canonical_id": group});
+    root.post("identity/group-alias", alias).await.expect(200);
+    group
+}
+
+/// Members of an external group are those of whom an issuer says so.
+async fn logins_say_who_is_in_a_group(root: &Vault, nodes: usize) {
+    let issuer = Issuer::known_to(root).await;
+    let log_in = async |node: usize, groups: Value| {
+        let (ann, id) = issuer.log_in(&root.at(node), "ann", groups).await;
+        (root.with(ann.token()), id)
+    };
+    let (ann, id) = log_in(0, json!(["Devs", "others"])).await;
+    ann.get("secret/data/shared").await.expect(403);
+
+    // What was said before somebody made the group counts as well.
+    let group = devs(root, &issuer).await;
+    for node in 0..nodes {
+        ann.at(node).get("secret/data/shared").await.expect(200);
+    }
+    let shown = data(root, &format!("identity/group/id/{group}")).await;
+    assert_eq!(shown["member_entity_ids"], json!([id]));
+
+    // Who is said to have left it has left it with all tokens.
+    let (again, same) = log_in(1, json!(["others"])).await;
+    assert_eq!(same, id);
+    for holder in [&ann, &again] {
+        holder.at(2).get("secret/data/shared").await.expect(403);
+    }
+}
+
+/// cargo test --release --test product vault::identity::ten_thousand -- --ignored --nocapture
+#[tokio::test]
+#[ignore = "half a minute: ten thousand people"]
+async fn ten_thousand_others_hold_up_neither_logins_nor_whoever_looks_at_groups() {
+    const AT_ONCE: usize = 96;
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let issuer = Issuer::known_to(&root).await;
+    let group = devs(&root, &issuer).await;
+    let median = |mut took: Vec<Duration>| {
+        took.sort_unstable();
+        took[took.len() / 2]
+    };
+    let measure = async || {
+        let (mut logins, mut looks) = (Vec::new(), Vec::new());
+        for number in 0..21 {
+            let began = Instant::now();
+            issuer.log_in(&root.at(number % 3), "ann", json!(["devs"])).await;
+            logins.push(began.elapsed());
+            let began = Instant::now();
+            let shown = data(&root.at(number % 3), &format!("identity/group/id/{group}")).await;
+            looks.push(began.elapsed());
+            assert_eq!(shown["member_entity_ids"].as_array().map(Vec::len), Some(1));
+        }
+        (median(logins), median(looks))
+    };
+    let before = measure().await;
+    let made = stream::iter(0..10_000).map(|number| {
+        let root = root.at(number % 3);
+        async move {
+            let entity = json!({"name": format!("e{number}"), "metadata": {"team": "a"}});
+            root.post("identity/entity", entity).await.expect(200);
+        }
+    });
+    made.buffer_unordered(AT_ONCE).collect::<()>().await;
+    let after = measure().await;
+    println!("a login, and a look at an external group: {before:?} beside nobody, {after:?} beside 10,000");
+    assert!(after.0 < 3 * before.0 && after.1 < Duration::from_secs(2));
+}
+
+/// What Terraform's provider does with each of them: made, read, changed, listed, taken away.
+#[tokio::test]
+async fn administrators_say_who_is_who() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let accessor = people(&root, &["ada"]).await;
+    let post = async |path: &str, body: Value| root.post(path, body).await;
+    let made = async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
+
+    let body = json!({"name": "Ada", "metadata": {"team": "core"}, "policies": ["B", "a", "b"]});
+    let ada = made("identity/entity", body.clone()).await;
+    post("identity/entity", body).await.expect(204);
+    let shown = data(&root.at(1), "identity/entity/name/ADA").await;
+    assert_eq!(
+        (&shown["id"], &shown["name"], &shown["policies"]),
+        (&json!(ada), &json!("Ada"), &json!(["a", "b"]))
+    );
+    assert_eq!(
+        (&shown["metadata"], &shown["disabled"]),
+        (&json!({"team": "core"}), &json!(false))
+    );
+    // As the command sends pairs.
+    post("identity/entity/name/ada", json!({"metadata": ["x=1", "y=a=b"]}))
+        .await
+        .expect(204);
+    assert_eq!(
+        data(&root, &format!("identity/entity/id/{ada}")).await["metadata"],
+        json!({"x": "1", "y": "a=b"})
+    );
+    for (path, body, said) in [
+        (
+            "identity/entity",
+            json!({"id": "nobody"}),
+            "entity not found from id",
+        ),
+        (
+            "identity/entity",
+            json!({"policies": "root"}),
+            "policies cannot contain root",
+        ),
+        (
+            "identity/entity",
+            json!({"metadata": {"a": "b".repeat(513)}}),
+            "metadata",
+        ),
+        (
+            "identity/entity-alias",
+            json!({"name": "ada"}),
+            "'mount_accessor'",
+        ),
+        (
+            "identity/entity-alias",
+            json!({"name": "ada", "mount_accessor": "x"}),
+            "invalid mount accessor",
+        ),
+        ("identity/group", json!({"type": "other"}), "invalid group type"),
+        (
+            "identity/group",
+            json!({"member_entity_ids": "nobody"}),
+            "invalid entity ID",
+        ),
+        (
+            "identity/group",
+            json!({"member_group_ids": "nobody"}),
+            "invalid member group ID",
+        ),
+        (
+            "identity/group",
+            json!({"type": "external", "member_entity_ids": [ada]}),
+            "external groups",
+        ),
+        (
+            "identity/lookup/entity",
+            json!({}),
+            "query parameter not supplied",
+        ),
+        (
+            "identity/lookup/entity",
+            json!({"id": "a", "name": "b"}),
+            "query parameter conflict",
+        ),
+        (
+            "identity/lookup/group",
+            json!({"alias_name": "a"}),
+            "both 'alias_name'",
+        ),
+    ] {
+        let refused = post(path, body).await.expect(400);
+        assert!(refused.text().contains(said), "{path}: {}", refused.text());
+    }
+
+    // Who logs in by this name is somebody who was known before.
+    let alias = json!({"name": "ada", "mount_accessor": accessor, "canonical_id": ada});
+    let alias = made("identity/entity-alias", alias).await;
+    assert_eq!(log_in(&root.at(2), "ada").await.1, ada);
+    let of_alias = format!("identity/entity-alias/id/{alias}");
+    post(&of_alias, json!({"custom_metadata": {"badge": "7"}}))
+        .await
+        .expect(200);
+    let shown = data(&root, &of_alias).await;
+    assert_eq!(
+        (&shown["canonical_id"], &shown["custom_metadata"]),
+        (&json!(ada), &json!({"badge": "7"}))
+    );
+    for known in [
+        json!({"id": ada}),
+        json!({"name": "ada"}),
+        json!({"alias_id": alias}),
+        json!({"alias_name": "ada", "alias_mount_accessor": accessor}),
+    ] {
+        let found = post("identity/lookup/entity", known).await.expect(200).json();
+        assert_eq!(found["data"]["id"], json!(ada));
+    }
+    post("identity/lookup/entity", json!({"name": "nobody"}))
+        .await
+        .expect(204);
+
+    // A group whose members are said by logins.
+    let group = made("identity/group", json!({"name": "ops", "type": "external"})).await;
+    let named = json!({"name": "ops", "mount_accessor": accessor, "canonical_id": group});
+    let of_group = made("identity/group-alias", named.clone()).await;
+    let mut again = named;
+    again["canonical_id"] = Value::Null;
+    let refused = post("identity/group-alias", again).await.expect(400);
+    assert!(refused.text().contains("already in use"), "{}", refused.text());
+    let shown = data(&root, &format!("identity/group/id/{group}")).await;
+    assert_eq!(
+        (&shown["type"], &shown["alias"]["id"]),
+        (&json!("external"), &json!(of_group))
+    );
+
+    for (path, keys) in [
+        ("identity/entity/id", json!([ada])),
+        // That was written by this name.
+        ("identity/entity/name", json!(["ada"])),
+        ("identity/entity-alias/id", json!([alias])),
+        ("identity/group/id", json!([group])),
+        ("identity/group/name", json!(["ops"])),
+        ("identity/group-alias/id", json!([of_group])),
+    ] {
+        let listed = send(root.request("LIST", path)).await.expect(200).json();
+        assert_eq!(listed["data"]["keys"], keys, "{path}");
+        assert!(
+            listed["data"]["key_info"]
+                .as_object()
+                .is_some_and(|info| info.len() == 1),
+            "{path}"
+        );
+    }
+    for path in [
+        format!("identity/group-alias/id/{of_group}"),
+        format!("identity/group/id/{group}"),
+        of_alias,
+        format!("identity/entity/id/{ada}"),
+    ] {
+        root.delete(&path).await.expect(204);
+        root.get(&path).await.expect(404);
+        // There need not be one.
+        root.delete(&path).await.expect(204);
+    }
+    send(root.request("LIST", "identity/entity/id")).await.expect(404);
+
+    // Many, in pages, and taken away together.
+    let many = (0..100).map(|number| made("identity/entity", json!({"name": format!("e{number:03}")})));
+    let many = join_all(many).await;
+    let (mut seen, mut after) = (Vec::new(), String::new());
+    loop {
+        let path = format!("identity/entity/name?limit=40&after={after}");
+        let page = send(root.request("LIST", &path)).await;
+        if page.status == 404 {
+            break;
+        }
+        let keys = page.expect(200).json()["data"]["keys"]
+            .as_array()
+            .expect("keys")
+            .clone();
+        after = text(&keys[keys.len() - 1]);
+        seen.extend(keys.iter().map(text));
+    }
+    seen.sort_unstable();
+    assert_eq!(
+        seen,
+        (0..100).map(|number| format!("e{number:03}")).collect::<Vec<_>>()
+    );
+    post("identity/entity/batch-delete", json!({ "entity_ids": many }))
+        .await
+        .expect(204);
+    send(root.request("LIST", "identity/entity/id")).await.expect(404);
+}
+
+#[tokio::test]
+async fn a_write_by_name_cannot_reach_another_entity() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let created = root.post("identity/entity", json!({"name": "admin"})).await;
+    let body = json!({"id": created.expect(200).json()["data"]["id"], "disabled": true});
+
+    root.post("identity/entity/name/app", body.clone())
+        .await
+        .expect(400);
+    assert_eq!(data(&root, "identity/entity/name/admin").await["disabled"], false);
+    root.post("identity/entity/name/admin", body).await.expect(204);
+}

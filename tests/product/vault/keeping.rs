@@ -1,0 +1,86 @@
+//! How many versions are kept, and for how long.
+
+use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::Setec, vault::Vault};
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn versions_are_kept_as_their_users_want() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let vault = Vault::root(&cluster);
+    let kept = async |name: &str| {
+        let answer = vault
+            .get(&format!("secret/metadata/{name}"))
+            .await
+            .expect(200)
+            .json();
+        let versions = answer["data"]["versions"].as_object().expect("an object").len();
+        (versions, answer["data"]["oldest_version"].clone())
+    };
+    for number in 1..=12 {
+        vault.put("ten", json!({ "number": number })).await;
+    }
+    assert_eq!(kept("ten").await, (10, json!(3)));
+    assert_eq!(
+        vault.get("secret/data/ten?version=2").await.expect(404).text(),
+        r#"{"errors":[]}"#
+    );
+
+    // Of the rules of a secret and of the store, the greater number counts.
+    vault
+        .post("secret/metadata/ten", json!({"max_versions": 2}))
+        .await
+        .expect(204);
+    vault.put("ten", json!({})).await;
+    assert_eq!(kept("ten").await.0, 2);
+    vault
+        .post("secret/config", json!({"max_versions": 4}))
+        .await
+        .expect(200);
+    for _ in 0..4 {
+        vault.put("ten", json!({})).await;
+    }
+    assert_eq!(kept("ten").await.0, 4);
+    vault
+        .post("secret/config", json!({"max_versions": 0}))
+        .await
+        .expect(204);
+
+    // What setec's users stored is not destroyed by a write through this API.
+    let setec = Setec::administrator(&cluster);
+    for number in 0..12 {
+        setec.put("all", format!("{number}").as_bytes()).await;
+    }
+    vault.put("all", json!({})).await;
+    assert_eq!(kept("all").await, (13, json!(0)));
+}
+
+#[tokio::test]
+async fn a_lifetime_hides_a_version_until_it_is_undeleted() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let vault = Vault::root(&cluster);
+    vault
+        .post("secret/metadata/brief", json!({"delete_version_after": "1s"}))
+        .await
+        .expect(204);
+    vault.put("brief", json!({"a": "b"})).await;
+    let gone: Value = eventually("the version's time is over", PATIENCE, async || {
+        let answer = vault.get("secret/data/brief").await;
+        if answer.status == 404 {
+            Ok(answer.json())
+        } else {
+            Err(answer.text())
+        }
+    })
+    .await;
+    assert_eq!(gone["data"]["data"], Value::Null);
+    assert_ne!(gone["data"]["metadata"]["deletion_time"], "");
+    vault
+        .post("secret/metadata/brief", json!({"delete_version_after": "0s"}))
+        .await
+        .expect(204);
+    vault
+        .post("secret/undelete/brief", json!({"versions": [1]}))
+        .await
+        .expect(204);
+    assert_eq!(vault.fields("brief").await, (json!({"a": "b"}), 1));
+}

@@ -1,0 +1,281 @@
+//! Stores beside setec's: of version 1, and of version 2 once they are turned into it.
+
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, Setec, send},
+    vault::Vault,
+};
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn a_store_without_versions_gets_them() {
+    let mut cluster = TestCluster::builder().nodes(3).start().await;
+    let vault = Vault::root(&cluster);
+    let mount = json!({"type": "kv", "options": {"version": "1"}});
+    vault.post("sys/mounts/team/kv", mount).await.expect(204);
+
+    documented(&vault).await;
+    objects(&vault).await;
+    wrong_requests(&vault).await;
+    lists(&vault, "team/kv").await;
+    rights(&vault).await;
+
+    // It is a store of its own, of which nobody else hears.
+    vault.put("app/db", json!({"in": "setec's store"})).await;
+    let setec = Setec::administrator(&cluster);
+    setec.json("get", json!({"Name": "app/api"})).await.expect(404);
+    let log = cluster.succeed(&["--json", "audit", "list"]);
+    let mut records = log
+        .lines()
+        .map(|record| serde_json::from_str::<Value>(record).expect("JSON"));
+    let record = records.find(|record| record["secret"] == "app/api" && record["store"].is_string());
+    let record = record.expect("a record that names its store");
+    let store = record["store"].as_str().expect("a text");
+    let found = |arguments: &[&str]| {
+        let list = ["--json", "audit", "list", "--secret", "app/api"];
+        cluster.succeed(&[&list[..], arguments].concat()).lines().count()
+    };
+    assert!(found(&["--store", store]) > 0 && found(&[]) < found(&["--store", store]));
+
+    versioned(&vault).await;
+    lists(&vault, "team/kv/metadata").await;
+    details(&vault).await;
+
+    // New keys seal it anew, and another leader has it too.
+    cluster.succeed(&["seal", "rotate", "--after-leak", "--wait"]);
+    let leader = cluster.leader().await;
+    cluster.kill(leader).await;
+    cluster.wait_until_another_leads(leader).await;
+    let others = vault.at((leader + 1) % 3);
+    let api = data(others.get("team/kv/data/app/api").await);
+    assert_eq!(api["data"], json!({"n": 2}));
+    let page = data(send(others.request("SCAN", "team/kv/metadata?limit=1")).await);
+    assert_eq!(page["keys"], json!(["app/api"]));
+}
+
+/// What the document shows.
+async fn documented(vault: &Vault) {
+    vault
+        .post("team/kv/foo", json!({"value": "bar"}))
+        .await
+        .expect(204);
+    let read = vault.at(1).get("team/kv/foo").await.expect(200).json();
+    assert_eq!(read["data"], json!({"value": "bar"}));
+    assert_eq!(
+        (&read["lease_duration"], &read["renewable"], &read["lease_id"]),
+        (&json!(2_764_800), &json!(false), &json!(""))
+    );
+    for (method, path) in [
+        ("LIST", "team/kv/"),
+        ("GET", "team/kv/?list=true"),
+        ("LIST", "team/kv"),
+    ] {
+        let listed = data(send(vault.request(method, path)).await);
+        assert_eq!(listed, json!({"keys": ["foo"]}));
+    }
+    vault.delete("team/kv/foo").await.expect(204);
+    vault.delete("team/kv/foo").await.expect(204);
+    assert_eq!(
+        vault.get("team/kv/foo").await.expect(404).text(),
+        r#"{"errors":[]}"#
+    );
+
+    // `secret/` has versions, and says so.
+    for (method, path) in [
+        ("GET", "secret/foo"),
+        ("POST", "secret/foo"),
+        ("PUT", "secret/foo/bar"),
+        ("DELETE", "secret/foo"),
+        ("LIST", "secret/foo"),
+        ("LIST", "secret/foo/"),
+    ] {
+        let request = vault.request(method, path).body(r#"{"a":"b"}"#);
+        let astray = send(request).await.expect(404).json();
+        let hint = astray["warnings"][0].as_str().expect("a hint");
+        assert!(
+            hint.starts_with("Invalid path for a versioned K/V secrets engine.")
+                && hint.contains("secret/data/"),
+            "{method} {path}"
+        );
+    }
+}
+
+async fn objects(vault: &Vault) {
+    for (object, seconds) in [
+        (json!({"ttl": "1h", "a": [1, {"b": null}]}), 3_600),
+        (json!({"lease": 90}), 90),
+        (json!({"ttl": "soon"}), 2_764_800),
+    ] {
+        vault.post("team/kv/object", object.clone()).await.expect(204);
+        let read = vault.get("team/kv/object").await.expect(200).json();
+        assert_eq!(
+            (&read["data"], &read["lease_duration"]),
+            (&object, &json!(seconds))
+        );
+    }
+    // Names that would be something else with versions.
+    for name in ["data/a", "config", "metadata"] {
+        let path = format!("team/kv/{name}");
+        vault.post(&path, json!({"at": name})).await.expect(204);
+        assert_eq!(data(vault.get(&path).await), json!({"at": name}));
+        vault.delete(&path).await.expect(204);
+    }
+    vault.delete("team/kv/object").await.expect(204);
+}
+
+async fn wrong_requests(vault: &Vault) {
+    vault.post("team/kv/there", json!({"a": "b"})).await.expect(204);
+    for (body, status, said) in [
+        ("", 400, "missing data fields"),
+        ("{}", 400, "missing data fields"),
+        ("[1]", 400, "not an object"),
+        (r#"{"a":"hidden","a":1}"#, 400, "same key twice"),
+    ] {
+        let answer = send(vault.request("POST", "team/kv/there").body(body)).await;
+        let answer = answer.expect(status);
+        assert!(answer.text().contains(said), "{}", answer.text());
+    }
+    let folder = vault.post("team/kv/there/", json!({"a": "b"})).await;
+    assert!(
+        folder
+            .expect(400)
+            .text()
+            .contains("cannot write to a path ending in '/'")
+    );
+    vault.patch("team/kv/there", json!({"a": "c"})).await.expect(405);
+    assert_eq!(data(vault.get("team/kv/there").await), json!({"a": "b"}));
+    vault.delete("team/kv/there").await.expect(204);
+}
+
+/// Lists, scans and pages, below a path at which they are had. Leaves three secrets.
+async fn lists(vault: &Vault, path: &str) {
+    if path == "team/kv" {
+        for name in ["app/api", "app/db/one", "zone"] {
+            vault
+                .post(&format!("team/kv/{name}"), json!({"n": 1}))
+                .await
+                .expect(204);
+        }
+    }
+    for (method, below, keys) in [
+        ("LIST", "", json!(["app/", "zone"])),
+        ("LIST", "/app", json!(["api", "db/"])),
+        ("LIST", "?limit=1", json!(["app/"])),
+        ("LIST", "?after=app/&limit=5", json!(["zone"])),
+        ("SCAN", "", json!(["app/api", "app/db/one", "zone"])),
+        ("SCAN", "/app/", json!(["api", "db/one"])),
+        ("GET", "?scan=true&limit=2", json!(["app/api", "app/db/one"])),
+        ("SCAN", "?after=app/api", json!(["app/db/one", "zone"])),
+    ] {
+        let listed = data(send(vault.request(method, &format!("{path}{below}"))).await);
+        assert_eq!(listed, json!({ "keys": keys }), "{method} {path}{below}");
+    }
+    send(vault.request("LIST", &format!("{path}/none")))
+        .await
+        .expect(404);
+    assert_eq!(
+        data(send(vault.request("SCAN", &format!("{path}/none"))).await),
+        json!({})
+    );
+    vault
+        .get(&format!("{path}?scan=true&list=true"))
+        .await
+        .expect(400);
+}
+
+/// Making a secret is not changing one, and listing a folder is not scanning it.
+async fn rights(vault: &Vault) {
+    let text = r#"
+        path "team/kv/new/*" { capabilities = ["create", "list"] }
+        path "team/kv/app/*" { capabilities = ["update", "scan"] }
+    "#;
+    vault.policy("some", text).await;
+    let (some, _) = vault.create(json!({"policies": ["some"]})).await;
+    let one = || json!({"n": 1});
+    some.post("team/kv/new/a", one()).await.expect(204);
+    some.post("team/kv/new/a", one()).await.expect(403);
+    some.post("team/kv/app/new", one()).await.expect(403);
+    some.post("team/kv/app/api", one()).await.expect(204);
+    some.get("team/kv/app/api").await.expect(403);
+    send(some.request("LIST", "team/kv/new")).await.expect(200);
+    send(some.request("SCAN", "team/kv/new")).await.expect(403);
+    send(some.request("SCAN", "team/kv/app")).await.expect(200);
+    send(some.request("LIST", "team/kv/app")).await.expect(403);
+    vault.delete("team/kv/new/a").await.expect(204);
+}
+
+/// What was written before is a version, and what that replaced is gone.
+async fn versioned(vault: &Vault) {
+    vault.post("team/kv/app/api", json!({"n": 0})).await.expect(204);
+    vault.post("team/kv/app/api", json!({"n": 1})).await.expect(204);
+    let options = |version: &str| json!({"options": {"version": version}});
+    let answer = vault.post("sys/mounts/team/kv/tune", options("2")).await;
+    assert!(matches!(answer.status, 200 | 204), "{}", answer.text());
+    vault.at(1).get("team/kv/app/api").await.expect(404);
+
+    let api = data(vault.at(2).get("team/kv/data/app/api").await);
+    assert_eq!(api["data"], json!({"n": 1}));
+    let version = api["metadata"]["version"].as_u64().expect("a version");
+    let former = format!("team/kv/data/app/api?version={}", version - 1);
+    vault.get(&former).await.expect(404);
+
+    // From now on former versions stay.
+    let next = json!({"data": {"n": 2}, "options": {"cas": version}});
+    vault.post("team/kv/data/app/api", next.clone()).await.expect(200);
+    vault.post("team/kv/data/app/api", next).await.expect(400);
+    let former = format!("team/kv/data/app/api?version={version}");
+    assert_eq!(data(vault.get(&former).await)["data"], json!({"n": 1}));
+    vault
+        .post("team/kv/config", json!({"max_versions": 5}))
+        .await
+        .expect(204);
+    assert_eq!(data(vault.get("team/kv/config").await)["max_versions"], 5);
+    assert_eq!(data(vault.get("secret/config").await)["max_versions"], 0);
+    vault
+        .post("sys/mounts/team/kv/tune", options("1"))
+        .await
+        .expect(400);
+}
+
+/// Metadata with its own check-and-set, and lists with all of it.
+async fn details(vault: &Vault) {
+    let path = "team/kv/metadata/zone";
+    let said = |cas: i64| json!({"metadata_cas": cas, "custom_metadata": {"owner": "a"}});
+    vault.post(path, said(1)).await.expect(400);
+    vault.post(path, said(0)).await.expect(204);
+    vault.post(path, said(0)).await.expect(400);
+    let required = json!({"metadata_cas": 1, "metadata_cas_required": true});
+    vault.post(path, required).await.expect(204);
+    let without = vault.post(path, json!({"max_versions": 3})).await;
+    assert!(
+        without
+            .expect(400)
+            .text()
+            .contains("metadata check-and-set parameter required")
+    );
+    vault
+        .patch(path, json!({"metadata_cas": 2, "max_versions": 3}))
+        .await
+        .expect(204);
+
+    let listed = data(send(vault.request("LIST", "team/kv/detailed-metadata")).await);
+    assert_eq!(listed["keys"], json!(["app/", "zone"]));
+    let (folder, zone) = (&listed["key_info"]["app/"], &listed["key_info"]["zone"]);
+    assert_eq!(folder, &json!({}));
+    assert_eq!(zone, &data(vault.get(path).await));
+    assert_eq!(
+        (
+            &zone["current_metadata_version"],
+            &zone["custom_metadata"],
+            &zone["max_versions"]
+        ),
+        (&json!(3), &json!({"owner": "a"}), &json!(3))
+    );
+    let scanned = data(send(vault.request("SCAN", "team/kv/detailed-metadata/app")).await);
+    assert_eq!(scanned["keys"], json!(["api", "db/one"]));
+    assert_eq!(scanned["key_info"]["db/one"]["current_version"], 1);
+}
+
+fn data(answer: Answer) -> Value {
+    answer.expect(200).json()["data"].clone()
+}

@@ -1,0 +1,183 @@
+//! `sys/leases/`: what was lent, by ids that say how it was asked for.
+
+use conclave_testkit::{TestCluster, setec::send, vault::Vault};
+use serde_json::{Value, json};
+
+async fn keys(vault: &Vault, path: &str) -> Value {
+    let listed = send(vault.request("LIST", path)).await.expect(200).json();
+    listed["data"]["keys"].clone()
+}
+
+#[tokio::test]
+async fn leases_are_listed_shown_and_revoked_at_every_node() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    root.post("sys/auth/people", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    let chief = r#"
+        path "auth/token/create" { capabilities = ["update"] }
+        path "sys/leases/revoke-prefix/*" { capabilities = ["update", "sudo"] }"#;
+    root.policy("chief", chief).await;
+    let ada = json!({"password": "right", "token_policies": "chief"});
+    root.post("auth/people/users/ada", ada).await.expect(204);
+    let log_in = async |node: usize| {
+        let (at_node, password) = (root.at(node), json!({"password": "right"}));
+        let answer = at_node.post("auth/people/login/ada", password).await;
+        let auth = answer.expect(200).json()["auth"].clone();
+        root.with(auth["client_token"].as_str().expect("a token"))
+    };
+    let (first, second) = (log_in(0).await, log_in(1).await);
+    let (made, _) = root.create(json!({"ttl": "1h", "policies": ["default"]})).await;
+    let (below, _) = root.create(json!({"ttl": "1h"})).await;
+
+    assert_eq!(keys(&root, "sys/leases/lookup").await, json!(["auth/"]));
+    assert_eq!(
+        keys(&root, "sys/leases/lookup/auth").await,
+        json!(["people/", "token/"])
+    );
+    assert_eq!(
+        keys(&root.at(2), "sys/leases/lookup/auth/people/").await,
+        json!(["login/"])
+    );
+    let of_ada = keys(&root.at(2), "sys/leases/lookup/auth/people/login/ada").await;
+    let of_ada = of_ada.as_array().expect("a list").iter();
+    let names: Vec<&str> = of_ada.filter_map(Value::as_str).collect();
+    assert!(
+        names.len() == 2 && names.iter().all(|name| name.starts_with('h')),
+        "{names:?}"
+    );
+    send(root.request("LIST", "sys/leases/lookup/auth/peop"))
+        .await
+        .expect(404);
+
+    // The policy `default` lets everybody look at leases whose id they know, and at no list of them.
+    let ids: Vec<String> = names
+        .iter()
+        .map(|name| format!("auth/people/login/ada/{name}"))
+        .collect();
+    for node in 0..cluster.len() {
+        let shown = made
+            .at(node)
+            .post("sys/leases/lookup", json!({"lease_id": ids[0]}))
+            .await;
+        let shown = shown.expect(200).json()["data"].clone();
+        assert_eq!(
+            (&shown["id"], &shown["path"]),
+            (&json!(ids[0]), &json!("auth/people/login/ada"))
+        );
+        assert!(shown["ttl"].as_u64().is_some_and(|ttl| ttl > 0), "{shown}");
+        assert!(
+            shown["issue_time"].is_string() && shown["expire_time"].is_string(),
+            "{shown}"
+        );
+        assert_eq!(
+            (&shown["renewable"], &shown["last_renewal"]),
+            (&json!(true), &Value::Null)
+        );
+    }
+    send(made.request("LIST", "sys/leases/lookup/auth"))
+        .await
+        .expect(403);
+    made.post("sys/leases/revoke", json!({"lease_id": ids[0]}))
+        .await
+        .expect(403);
+
+    let unknown = format!("auth/people/login/ada/h{}", "0".repeat(32));
+    for (path, body, status, said) in [
+        ("leases/lookup", json!({}), 400, "lease_id must be specified"),
+        (
+            "leases/lookup",
+            json!({"lease_id": unknown}),
+            400,
+            "invalid lease",
+        ),
+        ("leases/lookup", json!({"lease_id": "x"}), 400, "invalid lease"),
+        (
+            "leases/lookup",
+            json!({"lease_id": ids[0].replace("people", "other")}),
+            400,
+            "invalid lease",
+        ),
+        (
+            "leases/renew",
+            json!({"lease_id": unknown}),
+            400,
+            "lease not found",
+        ),
+        (
+            "leases/renew",
+            json!({"lease_id": ids[0], "increment": 60}),
+            400,
+            "tokens cannot be renewed",
+        ),
+        (
+            "renew",
+            json!({"lease_id": ids[0]}),
+            400,
+            "tokens cannot be renewed",
+        ),
+        ("leases/renew", json!({}), 400, "lease_id must be specified"),
+        ("leases/revoke", json!({}), 400, "lease_id must be specified"),
+        ("leases/revoke", json!({"lease_id": unknown}), 204, ""),
+        (
+            "leases/revoke",
+            json!({"lease_id": unknown, "sync": false}),
+            202,
+            "",
+        ),
+        ("leases/revoke-prefix/auth/nobody", json!({}), 204, ""),
+        ("leases/tidy", json!({}), 202, "tidy"),
+    ] {
+        let answer = root.post(&format!("sys/{path}"), body.clone()).await;
+        let text = answer.text();
+        assert!(
+            answer.status == status && text.contains(said),
+            "{path} {body}: {text}"
+        );
+    }
+
+    for path in ["sys/leases", "sys/leases/count"] {
+        root.get(path).await.expect(400);
+        let stuck = root.get(&format!("{path}?type=irrevocable")).await.expect(200);
+        assert_eq!(stuck.json()["data"]["lease_count"], 0);
+    }
+
+    // By the id in the path, as old clients do it; then all that begin so.
+    root.post(&format!("sys/leases/revoke/{}", ids[0]), json!({}))
+        .await
+        .expect(204);
+    let lives =
+        async |holder: &Vault, node: usize| holder.at(node).get("auth/token/lookup-self").await.status == 200;
+    for node in 0..cluster.len() {
+        assert!(lives(&first, node).await != lives(&second, node).await);
+    }
+    let third = log_in(2).await;
+    let (below_third, _) = third.create(json!({"ttl": "1h"})).await;
+    root.post("sys/leases/revoke-prefix/auth/people", json!({}))
+        .await
+        .expect(204);
+    assert!(!lives(&below_third, 1).await);
+    // Who comes again is let in, and may log out all of them too.
+    let (again, another) = (log_in(1).await, log_in(2).await);
+    again
+        .post("sys/leases/revoke-prefix/auth/people/login", json!({}))
+        .await
+        .expect(204);
+    assert!(!lives(&again, 0).await && !lives(&another, 0).await);
+    for node in 0..cluster.len() {
+        for (holder, is_living) in [(&first, false), (&second, false), (&third, false), (&made, true)] {
+            assert_eq!(lives(holder, node).await, is_living);
+        }
+    }
+    // Whoever is among them ends last.
+    let (child, _) = below.create(json!({"ttl": "1h"})).await;
+    child
+        .post("sys/revoke-force/auth/token", json!({}))
+        .await
+        .expect(204);
+    for holder in [&made, &below, &child] {
+        assert!(!lives(holder, 0).await);
+    }
+    root.get("auth/token/lookup-self").await.expect(200);
+}

@@ -1,0 +1,26 @@
+//! Vault's API against real nodes: by its own clients, beside other APIs, and with requests that are wrong.
+
+mod approle;
+mod beside_others;
+mod certificates;
+mod clients;
+mod command;
+mod identity;
+mod jwt;
+mod keeping;
+mod kubernetes;
+mod kv;
+mod leases;
+mod mounts;
+mod namespaces;
+mod operating;
+mod pgp_holder;
+mod policies;
+mod requests;
+mod seal;
+mod token_roles;
+mod tokens;
+mod tools;
+mod userpass;
+mod wrapping;
+mod wrong_types;

@@ -1,0 +1,299 @@
+//! Mounts and namespaces, made at one node and there at the next.
+
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, send},
+    vault::Vault,
+};
+use serde_json::{Value, json};
+
+/// What an answer complains about.
+fn errors(answer: &Answer) -> String {
+    answer.json()["errors"].to_string()
+}
+
+async fn within(vault: &Vault, namespace: &str, method: &str, path: &str, body: Value) -> Answer {
+    let request = vault.request(method, path).header("X-Vault-Namespace", namespace);
+    send(request.body(body.to_string())).await
+}
+
+#[tokio::test]
+async fn what_is_mounted_at_one_node_is_there_at_the_next() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let (one, two, three) = (root.at(0), root.at(1), root.at(2));
+
+    // From the start there is what OpenBao has, and setec's store.
+    let all = one.get("sys/mounts").await.expect(200).json();
+    for path in ["secret/", "cubbyhole/", "identity/", "sys/"] {
+        assert_eq!(all["data"][path], all[path], "{path}");
+        assert!(all["data"][path]["accessor"].is_string(), "{path}");
+    }
+    assert_eq!(all["data"]["secret/"]["options"]["version"], "2");
+    let logins = one.get("sys/auth").await.expect(200).json();
+    assert_eq!(logins["data"]["token/"]["type"], "token");
+
+    let wanted = json!({"type": "kv-v2", "description": "ours", "config": {"max_lease_ttl": "3h"}});
+    one.post("sys/mounts/apps/web", wanted).await.expect(204);
+    let shown = two.get("sys/mounts/apps/web").await.expect(200).json();
+    assert_eq!(shown["data"]["description"], "ours");
+    assert_eq!(shown["data"]["config"]["max_lease_ttl"], 10_800);
+    two.post("apps/web/data/db", json!({"data": {"a": "b"}}))
+        .await
+        .expect(200);
+    let read = three.get("apps/web/data/db").await.expect(200).json();
+    assert_eq!(read["data"]["data"]["a"], "b");
+    // It is a store of its own.
+    three.get("secret/data/db").await.expect(404);
+
+    // Nothing lies under another.
+    for (path, said) in [
+        ("apps/web", "path is already in use at apps/web/"),
+        ("apps", "path is already in use at apps/web/"),
+        ("apps/web/below", "path is already in use at apps/web/"),
+        ("secret/below", "path is already in use at secret/"),
+        ("sys/x", "cannot mount"),
+        ("auth/x", "cannot mount"),
+    ] {
+        let refused = three
+            .post(&format!("sys/mounts/{path}"), json!({"type": "kv"}))
+            .await
+            .expect(400);
+        assert!(errors(&refused).contains(said), "{path}: {}", refused.text());
+    }
+    for kind in ["transit", "database", "pki"] {
+        let refused = one
+            .post("sys/mounts/x", json!({ "type": kind }))
+            .await
+            .expect(400);
+        let said = format!("plugin not found in the catalog: {kind}");
+        assert!(errors(&refused).contains(&said), "{}", refused.text());
+    }
+
+    // Tuned, moved, and asked how that went.
+    two.post(
+        "sys/mounts/apps/web/tune",
+        json!({"description": "theirs", "default_lease_ttl": "1h"}),
+    )
+    .await
+    .expect(204);
+    let tuned = three.get("sys/mounts/apps/web/tune").await.expect(200).json();
+    assert_eq!(tuned["data"]["description"], "theirs");
+    assert_eq!(tuned["data"]["default_lease_ttl"], 3_600);
+    let moved = three
+        .post("sys/remount", json!({"from": "apps/web", "to": "shop"}))
+        .await
+        .expect(200)
+        .json();
+    let id = moved["data"]["migration_id"].as_str().expect("an id");
+    let status = one
+        .get(&format!("sys/remount/status/{id}"))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(
+        status["data"]["migration_info"],
+        json!({"source_mount": "apps/web/", "target_mount": "shop/", "status": "success"})
+    );
+    assert_eq!(
+        one.get("shop/data/db").await.expect(200).json()["data"]["data"]["a"],
+        "b"
+    );
+    one.get("apps/web/data/db").await.expect(404);
+
+    // Disabled, it is gone for all, and comes back with all that it had.
+    one.delete("sys/mounts/shop").await.expect(204);
+    two.get("shop/data/db").await.expect(404);
+    two.delete("sys/mounts/shop").await.expect(204);
+    three
+        .post("sys/mounts/shop", json!({"type": "kv"}))
+        .await
+        .expect(204);
+    three.get("shop/db").await.expect(404);
+    let removed: Value =
+        serde_json::from_str(&cluster.succeed(&["--json", "mount", "removed"])).expect("JSON");
+    assert_eq!(removed["mounts"][0]["path"], "shop/");
+    let accessor = removed["mounts"][0]["accessor"].as_str().expect("an accessor");
+    // Not while something else lies there.
+    let refused = cluster.run(&["mount", "restore", accessor]);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        !refused.status.success() && said.contains("already in use"),
+        "{said}"
+    );
+    two.delete("sys/mounts/shop").await.expect(204);
+    cluster.succeed(&["mount", "restore", accessor]);
+    assert_eq!(
+        three.get("shop/data/db").await.expect(200).json()["data"]["data"]["a"],
+        "b"
+    );
+
+    // By the path where several lay the latest comes back.
+    one.delete("sys/mounts/shop").await.expect(204);
+    cluster.succeed(&["mount", "restore", "shop"]);
+    two.get("shop/data/db").await.expect(200);
+    let refused = cluster.run(&["mount", "restore", "nowhere"]);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(said.contains("no such mount can be restored"), "{said}");
+
+    // Disabling the store that is setec's too only ends the sharing.
+    root.put("shared", json!({"a": "b"})).await;
+    one.delete("sys/mounts/secret").await.expect(204);
+    two.get("secret/data/shared").await.expect(404);
+    assert!(cluster.succeed(&["list"]).contains("shared"));
+    two.post("sys/mounts/secret", json!({"type": "kv-v2"}))
+        .await
+        .expect(204);
+    three.get("secret/data/shared").await.expect(404);
+    three.delete("sys/mounts/secret").await.expect(204);
+    cluster.succeed(&["mount", "restore", "kv_secret"]);
+    assert_eq!(root.fields("shared").await.0, json!({"a": "b"}));
+}
+
+#[tokio::test]
+async fn a_namespace_has_mounts_and_secrets_of_its_own() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let (one, two, three) = (root.at(0), root.at(1), root.at(2));
+    let nothing = || json!({});
+
+    one.get("sys/namespaces?list=true").await.expect(404);
+    let team = one
+        .post(
+            "sys/namespaces/team",
+            json!({"custom_metadata": {"a": "b", "c": "d"}}),
+        )
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(team["data"]["path"], "team/");
+    within(&two, "team", "POST", "sys/namespaces/app", nothing())
+        .await
+        .expect(200);
+    let below = three.get("team/sys/namespaces/app").await.expect(200).json();
+    assert_eq!(below["data"]["path"], "team/app/");
+    let patched = two
+        .patch(
+            "sys/namespaces/team",
+            json!({"custom_metadata": {"a": null, "e": "f"}}),
+        )
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(patched["data"]["custom_metadata"], json!({"c": "d", "e": "f"}));
+    assert_eq!(patched["data"]["uuid"], team["data"]["uuid"]);
+    let listed = two.get("sys/namespaces?list=true").await.expect(200).json();
+    assert_eq!(listed["data"]["keys"], json!(["team/"]));
+    let scanned = two.get("sys/namespaces?scan=true").await.expect(200).json();
+    assert_eq!(scanned["data"]["keys"], json!(["team/", "team/app/"]));
+
+    // In the header, in the path, and both mixed: all are the same place.
+    let wanted = json!({"type": "kv-v2"});
+    within(&one, "team/app", "POST", "sys/mounts/kv", wanted)
+        .await
+        .expect(204);
+    let fields = json!({"data": {"a": "b"}});
+    within(&two, "/team/app/", "POST", "kv/data/db", fields)
+        .await
+        .expect(200);
+    for node in [&one, &two, &three] {
+        let read = node.get("team/app/kv/data/db").await.expect(200).json();
+        assert_eq!(read["data"]["data"]["a"], "b");
+        within(node, "team", "GET", "app/kv/data/db", nothing())
+            .await
+            .expect(200);
+        within(node, "team/app", "GET", "kv/data/db", nothing())
+            .await
+            .expect(200);
+        // One that is wrong, or named twice.
+        for wrong in ["nowhere", "team/nowhere", "app"] {
+            let refused = within(node, wrong, "GET", "kv/data/db", nothing())
+                .await
+                .expect(404);
+            assert!(
+                errors(&refused).contains("namespace not found"),
+                "{}",
+                refused.text()
+            );
+        }
+        within(node, "team", "GET", "team/app/kv/data/db", nothing())
+            .await
+            .expect(404);
+        node.get("kv/data/db").await.expect(404);
+        // `secret/` is the root's alone.
+        within(node, "team", "GET", "secret/data/db", nothing())
+            .await
+            .expect(404);
+    }
+
+    for (name, said) in [
+        ("a/b", "cannot contain /"),
+        ("sys", "reserved"),
+        ("a b", "space"),
+        ("secret", "conflicts with existing mount"),
+    ] {
+        let refused = one
+            .post(&format!("sys/namespaces/{name}"), nothing())
+            .await
+            .expect(400);
+        assert!(errors(&refused).contains(said), "{name}: {}", refused.text());
+    }
+    let refused = one
+        .post("sys/mounts/team", json!({"type": "kv"}))
+        .await
+        .expect(400);
+    assert!(errors(&refused).contains("existing mount at team/"));
+
+    // Deleted and made anew it has nothing of the former.
+    let refused = one.delete("sys/namespaces/team").await.expect(400);
+    assert!(errors(&refused).contains("child namespaces"));
+    two.delete("team/sys/namespaces/app").await.expect(200);
+    three.get("team/app/kv/data/db").await.expect(404);
+    let gone = two.delete("team/sys/namespaces/app").await.expect(200).json();
+    assert_eq!(gone["warnings"], json!(["requested namespace does not exist"]));
+    three.post("team/sys/namespaces/app", nothing()).await.expect(200);
+    one.get("team/app/kv/data/db").await.expect(404);
+    one.post("team/app/sys/mounts/kv", json!({"type": "kv-v2"}))
+        .await
+        .expect(204);
+    two.get("team/app/kv/data/db").await.expect(404);
+}
+
+#[tokio::test]
+async fn whoever_logged_in_where_nothing_is_any_more_is_logged_out() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let (one, two, three) = (root.at(0), root.at(1), root.at(2));
+    one.post("sys/namespaces/team", json!({})).await.expect(200);
+    let log_in = async |namespace: &str| {
+        let at = |path: &str| format!("{namespace}auth/people/{path}");
+        let password = json!({"password": "correct horse"});
+        one.post(&at("users/ada"), password.clone()).await.expect(204);
+        let answer = two.post(&at("login/ada"), password).await.expect(200).json();
+        three.with(answer["auth"]["client_token"].as_str().expect("a token"))
+    };
+    let wanted = json!({"type": "userpass"});
+    for namespace in ["", "team/"] {
+        let path = format!("{namespace}sys/auth/people");
+        one.post(&path, wanted.clone()).await.expect(204);
+    }
+    let own = "auth/token/lookup-self";
+    let (here, there) = (log_in("").await, log_in("team/").await);
+    here.get(own).await.expect(200);
+    there.get(&format!("team/{own}")).await.expect(200);
+
+    // Not by the path of stores, which wants less.
+    two.delete("sys/mounts/auth/people").await.expect(400);
+    two.delete("sys/auth/people").await.expect(204);
+    here.get(own).await.expect(403);
+    there.get(&format!("team/{own}")).await.expect(200);
+    // Users come back, and who had logged in does not.
+    cluster.succeed(&["mount", "restore", "auth/people"]);
+    here.get(own).await.expect(403);
+    let again = two.post("auth/people/login/ada", json!({"password": "correct horse"}));
+    again.await.expect(200);
+
+    one.delete("sys/namespaces/team").await.expect(200);
+    there.get(&format!("team/{own}")).await.expect(403);
+    there.get(own).await.expect(403);
+}

@@ -1,0 +1,127 @@
+//! Tokens and policies of a namespace: they hold there and below, and nowhere else.
+
+use conclave_testkit::{TestCluster, setec::send, vault::Vault};
+use serde_json::json;
+
+#[tokio::test]
+async fn a_token_works_in_its_namespace_and_below_it() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    for namespace in ["team", "other"] {
+        root.post(&format!("sys/namespaces/{namespace}"), json!({}))
+            .await
+            .expect(200);
+    }
+    root.post("team/sys/namespaces/app", json!({})).await.expect(200);
+    for (node, namespace) in ["", "team/", "team/app/", "other/"].into_iter().enumerate() {
+        let at = root.at(node % 3);
+        at.post(&format!("{namespace}sys/mounts/kv"), json!({"type": "kv"}))
+            .await
+            .expect(204);
+        at.post(&format!("{namespace}kv/a"), json!({"in": namespace}))
+            .await
+            .expect(204);
+    }
+    // Paths of a policy begin in its namespace, and those below lie below.
+    let text = r#"path "kv/*" { capabilities = ["read"] } path "app/kv/*" { capabilities = ["read"] }"#;
+    root.post("team/sys/policies/acl/reader", json!({ "policy": text }))
+        .await
+        .expect(204);
+    root.get("sys/policies/acl/reader").await.expect(404);
+
+    let wanted = json!({"policies": ["reader"], "ttl": "1h"});
+    let made = root
+        .at(1)
+        .post("team/auth/token/create", wanted)
+        .await
+        .expect(200)
+        .json();
+    let token = made["auth"]["client_token"].as_str().expect("a token");
+    for node in 0..cluster.len() {
+        let reader = root.with(token).at(node);
+        for (path, status) in [
+            ("team/kv/a", 200),
+            ("team/app/kv/a", 200),
+            ("team/auth/token/lookup-self", 200),
+            ("team/sys/mounts", 403),
+            ("kv/a", 403),
+            ("other/kv/a", 403),
+            // What is about a token is done where it lies.
+            ("auth/token/lookup-self", 200),
+            ("other/auth/token/lookup-self", 200),
+            ("auth/token/accessors", 403),
+            ("nowhere/kv/a", 403),
+        ] {
+            reader.get(path).await.expect(status);
+        }
+        let within = reader
+            .request("GET", "kv/a")
+            .header("X-Vault-Namespace", "team/app");
+        let read = send(within).await.expect(200).json();
+        assert_eq!(read["data"]["in"], "team/app/");
+    }
+    // It says where it lies, as OpenBao's do: programs that know only the token need not say it.
+    let described = root.get("sys/namespaces/team").await.expect(200).json();
+    let id = described["data"]["id"].as_str().expect("an id");
+    assert!(
+        token.starts_with("s.") && token.ends_with(&format!(".{id}")),
+        "{token}"
+    );
+    let reader = root.with(token).at(2);
+    let shown = reader.get("auth/token/lookup-self").await.expect(200).json();
+    assert_eq!(
+        (&shown["data"]["namespace_path"], &shown["data"]["id"]),
+        (&json!("team/"), &json!(token))
+    );
+    let accessor = json!({"accessor": shown["data"]["accessor"]});
+    reader.post("auth/token/renew-self", json!({})).await.expect(200);
+    let named = json!({ "token": token });
+    for path in ["lookup", "renew"] {
+        root.post(&format!("auth/token/{path}"), named.clone())
+            .await
+            .expect(200);
+        reader
+            .post(&format!("auth/token/{path}"), named.clone())
+            .await
+            .expect(403);
+    }
+    reader.post("auth/token/lookup", json!({})).await.expect(403);
+    let made_up = format!("s.{}.{id}", "a".repeat(24));
+    root.with(&made_up)
+        .get("auth/token/lookup-self")
+        .await
+        .expect(403);
+    let listed = send(root.request("LIST", "team/sys/leases/lookup/auth/token/create"))
+        .await
+        .expect(200);
+    let lease = listed.json()["data"]["keys"][0]
+        .as_str()
+        .expect("a lease")
+        .to_owned();
+    let lease = json!({"lease_id": format!("auth/token/create/{lease}")});
+    let shown = root.post("sys/leases/lookup", lease).await.expect(200).json();
+    assert_eq!(shown["data"]["namespace_path"], "team/");
+    let (another, _) = root.create(json!({"ttl": "1h"})).await;
+    let made = root
+        .post("team/auth/token/create", json!({"ttl": "1h"}))
+        .await
+        .expect(200)
+        .json();
+    let short = root.with(made["auth"]["client_token"].as_str().expect("a token"));
+    short.post("auth/token/revoke-self", json!({})).await.expect(204);
+    short.get("team/auth/token/lookup-self").await.expect(403);
+    another.get("auth/token/lookup-self").await.expect(200);
+
+    // Its accessor says nothing elsewhere, and it ends with its namespace.
+    root.post("auth/token/lookup-accessor", accessor.clone())
+        .await
+        .expect(400);
+    root.post("team/auth/token/lookup-accessor", accessor)
+        .await
+        .expect(200);
+    root.delete("team/sys/namespaces/app").await.expect(200);
+    root.delete("sys/namespaces/team").await.expect(200);
+    for node in 0..cluster.len() {
+        root.with(token).at(node).get("team/kv/a").await.expect(403);
+    }
+}

@@ -1,0 +1,184 @@
+//! Policies as administrators and Terraform see them, and what a restore makes of them.
+
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, send},
+    vault::Vault,
+};
+use serde_json::{Value, json};
+use std::fs;
+
+const TEXT: &str = "# Team A\r\npath \"secret/data/app\" {\n  capabilities = [\"read\"]\n}\n\n";
+
+#[tokio::test]
+async fn policies_are_shown_and_changed_as_openbao_does_it() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let data = |answer: Answer| answer.expect(200).json()["data"].clone();
+    let listed = async |path: &str| data(send(root.request("LIST", path)).await)["keys"].clone();
+
+    assert_eq!(listed("sys/policies/acl").await, json!(["default", "root"]));
+    root.get("sys/policies/acl/app").await.expect(404);
+    root.policy("app", TEXT).await;
+    root.at(1).policy("team/b", TEXT).await;
+    let app = data(root.at(2).get("sys/policies/acl/app").await);
+    assert_eq!((&app["name"], &app["version"]), (&json!("app"), &json!(1)));
+    assert_eq!(app["policy"], TEXT, "it reads back byte for byte");
+    assert!(app["modified"].is_string() && app["expiration"].is_null());
+    assert_eq!(
+        listed("sys/policies/acl").await,
+        json!(["app", "default", "team/b", "root"])
+    );
+    assert_eq!(listed("sys/policies/acl/team").await, json!(["team/b"]));
+
+    // What is wrong is named with its place, and changes nothing.
+    let faulty = json!({"policy": "path \"a\" {\n  capabilities = [\"fly\"]\n}"});
+    let refused = root.post("sys/policies/acl/app", faulty).await;
+    says(&refused, "line 2, column ");
+    says(
+        &root.post("sys/policies/acl/app", json!({})).await,
+        "'policy' parameter not supplied or empty",
+    );
+    for name in ["root", "response-wrapping"] {
+        let path = format!("sys/policies/acl/{name}");
+        says(
+            &root.post(&path, json!({ "policy": TEXT })).await,
+            "cannot update",
+        );
+        says(&root.delete(&path).await, "cannot delete");
+    }
+    says(
+        &root.delete("sys/policies/acl/default").await,
+        "cannot delete default policy",
+    );
+    assert_eq!(data(root.get("sys/policies/acl/app").await), app);
+
+    // Check-and-set, and a patch.
+    let strict = json!({"policy": TEXT, "cas": 1, "cas_required": true});
+    root.post("sys/policies/acl/app", strict.clone())
+        .await
+        .expect(204);
+    says(
+        &root.post("sys/policies/acl/app", strict).await,
+        "did not match the current version",
+    );
+    says(
+        &root.post("sys/policies/acl/app", json!({ "policy": TEXT })).await,
+        "check-and-set parameter required",
+    );
+    root.patch("sys/policies/acl/app", json!({"cas_required": false}))
+        .await
+        .expect(204);
+    let app = data(root.get("sys/policies/acl/app").await);
+    assert_eq!((&app["version"], &app["policy"]), (&json!(3), &json!(TEXT)));
+    root.patch("sys/policies/acl/nowhere", json!({}))
+        .await
+        .expect(404);
+
+    // Names have no capitals, and old clients go another way.
+    let warned = root
+        .post("sys/policies/acl/Other", json!({ "policy": TEXT }))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(warned["warnings"], json!(["policy name was converted to other"]));
+    root.post("sys/policy/old", json!({ "rules": TEXT }))
+        .await
+        .expect(200);
+    let old = root.get("sys/policy/old").await.expect(200).json();
+    assert_eq!(
+        (&old["rules"], &old["data"]["rules"]),
+        (&json!(TEXT), &json!(TEXT))
+    );
+    let names = root.get("sys/policy").await.expect(200).json();
+    assert_eq!(names["policies"], names["data"]["keys"]);
+
+    root.delete("sys/policies/acl/app").await.expect(204);
+    root.delete("sys/policies/acl/app").await.expect(204);
+    root.at(1).get("sys/policies/acl/app").await.expect(404);
+
+    // However a name is spelt, the policy that is meant decides.
+    let all_but_one = r#"
+        path "sys/policies/acl/*" { capabilities = ["read", "update", "delete"] }
+        path "sys/policies/acl/team/b" { capabilities = ["deny"] }"#;
+    root.policy("most", all_but_one).await;
+    let (most, _) = root.create(json!({"policies": ["most"]})).await;
+    most.policy("some", TEXT).await;
+    for path in [
+        "sys/policies/acl/team/b",
+        "sys/policies/acl/Team/B",
+        "sys/policies/acl/team/b%20",
+    ] {
+        most.get(path).await.expect(403);
+        most.post(path, json!({ "policy": TEXT })).await.expect(403);
+        most.delete(path).await.expect(403);
+    }
+
+    // Who changed what is recorded, and nothing of it is in clear.
+    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    assert!(log.contains("vault policy team/b"), "{log}");
+}
+
+#[tokio::test]
+async fn capabilities_are_those_of_the_token_that_is_asked_about() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    root.policy("app", TEXT).await;
+    let (app, accessor) = root.create(json!({"policies": ["app"]})).await;
+    let asked = async |vault: &Vault, path: &str, body: Value| {
+        let answer = vault.post(&format!("sys/{path}"), body).await;
+        answer.expect(200).json()["data"].clone()
+    };
+    let path = json!({"path": "secret/data/app"});
+    let reads = json!({"secret/data/app": ["read"], "capabilities": ["read"]});
+    assert_eq!(asked(&app, "capabilities-self", path.clone()).await, reads);
+    let by_token = json!({"token": app.token(), "paths": ["secret/data/app"]});
+    assert_eq!(asked(&root, "capabilities", by_token).await, reads);
+    let by_accessor = json!({"accessor": accessor, "paths": "secret/data/app,sys/mounts"});
+    let both = json!({"secret/data/app": ["read"], "sys/mounts": ["deny"]});
+    assert_eq!(asked(&root, "capabilities-accessor", by_accessor).await, both);
+    assert_eq!(
+        asked(&root, "capabilities-self", path.clone()).await["capabilities"],
+        json!(["root"])
+    );
+
+    says(
+        &app.post("sys/capabilities-self", json!({})).await,
+        "paths must be supplied",
+    );
+    let unknown = json!({"token": "s.unknown", "paths": ["a"]});
+    says(&root.post("sys/capabilities", unknown).await, "invalid token");
+    app.post("sys/capabilities", path).await.expect(403);
+}
+
+#[tokio::test]
+async fn a_restored_cluster_has_its_policies() {
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
+    Vault::root(&cluster).policy("app", TEXT).await;
+    let backup = cluster.path().join("backup");
+    let backup = backup.to_str().expect("a path in UTF-8");
+    cluster.succeed(&["backup", backup]);
+    let keys = cluster.succeed(&["audit", "key"]);
+    let key = keys.lines().next().expect("the log's key");
+    cluster.kill(0).await;
+    fs::remove_dir_all(&cluster.node(0).data_dir).expect("the disk is wiped");
+    let config = cluster
+        .node(0)
+        .config
+        .to_str()
+        .expect("a path in UTF-8")
+        .to_owned();
+    cluster.succeed(&["restore", backup, "--key", key, "--config", &config]);
+    cluster.restart(0).await;
+    let root = Vault::root(&cluster);
+    let app = root.get("sys/policies/acl/app").await.expect(200).json();
+    assert_eq!(app["data"]["policy"], TEXT);
+    // It is sealed for its revision, which goes on.
+    root.policy("app", "path \"a\" {}").await;
+}
+
+#[track_caller]
+fn says(answer: &Answer, words: &str) {
+    assert_eq!(answer.status, 400, "{}", answer.text());
+    assert!(answer.text().contains(words), "{}", answer.text());
+}

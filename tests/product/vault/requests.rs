@@ -1,0 +1,477 @@
+//! Requests that are wrong: the reference's status and shape, a message that names the field, and nothing half-written.
+
+use conclave_testkit::{
+    TestCluster, raw,
+    setec::{Answer, send},
+    vault::Vault,
+};
+use futures::future::join_all;
+use reqwest::{RequestBuilder, header::CONTENT_TYPE};
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn wrong_requests_are_told_what_is_wrong_and_change_nothing() {
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .setting("limits.value_bytes", "65536")
+        .setting("limits.body_bytes", "131072")
+        .start()
+        .await;
+    let vault = Vault::root(&cluster);
+    vault.put("there", json!({"a": "b"})).await;
+
+    bodies(&vault).await;
+    sizes(&vault).await;
+    versions(&vault).await;
+    paths(&vault).await;
+    untidy_paths(&cluster, &vault).await;
+    heads(&vault).await;
+    patches(&vault).await;
+    patches_of_deleted(&vault).await;
+    tokens(&vault).await;
+    headers(&vault).await;
+    help(&vault).await;
+    types_of_answers(&vault).await;
+
+    assert_eq!(vault.fields("there").await, (json!({"a": "b"}), 1));
+    let keys = vault.get("secret/metadata?list=true").await.expect(200).json();
+    assert_eq!(keys["data"]["keys"], json!(["there"]));
+}
+
+#[tokio::test]
+async fn who_cannot_be_served_now_is_told_when_to_come_again() {
+    let mut cluster = TestCluster::builder()
+        .nodes(3)
+        .setting("limits.requests_per_s_per_principal", "20")
+        .setting("limits.request_timeout_ms", "2000")
+        .start()
+        .await;
+    let vault = Vault::root(&cluster).at(0);
+    vault.put("there", json!({"a": "b"})).await;
+    let is_told =
+        |answer: &Answer| answer.header("retry-after") == "1" && answer.json()["errors"][0].is_string();
+
+    let (greedy, _) = vault.create(json!({"ttl": "1h"})).await;
+    let answers = join_all((0..60).map(|_| greedy.get("secret/data/there"))).await;
+    let (served, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|answer| answer.status == 200);
+    assert!(served.len() >= 20 && !refused.is_empty());
+    for answer in refused {
+        assert!(answer.status == 429 && is_told(answer), "{}", answer.text());
+    }
+    // Others are not hurt.
+    vault.fields("there").await;
+
+    for node in [1, 2] {
+        cluster.kill(node).await;
+    }
+    let answer = vault.get("secret/data/there").await.expect(503);
+    assert!(is_told(&answer), "{}", answer.text());
+}
+
+#[tokio::test]
+async fn bodies_may_be_as_large_as_vault_takes_them() {
+    const MOST_BYTES: usize = 32 << 20;
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .setting("limits.body_bytes", &MOST_BYTES.to_string())
+        .start()
+        .await;
+    let vault = Vault::root(&cluster);
+    let mut body = r#"{"data":{"a":"large"}}"#.to_owned();
+    body.extend(std::iter::repeat_n(' ', MOST_BYTES - body.len()));
+    let write = vault.request("POST", "secret/data/large").body(body);
+    send(write).await.expect(200);
+    assert_eq!(vault.fields("large").await, (json!({"a": "large"}), 1));
+    // Whoever asks first need not send it to hear that it is too much.
+    let (token, bytes) = (vault.token(), MOST_BYTES + 1);
+    let request = format!(
+        "POST /v1/secret/data/large HTTP/1.1\r\nHost: localhost\r\nX-Vault-Token: {token}\r\n\
+         Content-Length: {bytes}\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n"
+    );
+    let answer = raw::send(&cluster, 0, &request).await;
+    assert!(
+        answer.starts_with("HTTP/1.1 413 ") && answer.contains("33554432 bytes"),
+        "{answer}"
+    );
+}
+
+async fn bodies(vault: &Vault) {
+    let nested = format!(
+        "{{\"data\":{}{}}}",
+        "{\"a\":".repeat(1_000),
+        "1".to_owned() + &"}".repeat(1_000)
+    );
+    for (body, named) in [
+        ("{", "malformed JSON at byte 1"),
+        ("[1]", "not an object"),
+        (r#"{"data":{"a":"b"}} {}"#, "malformed JSON at byte 19"),
+        (nested.as_str(), "levels deep"),
+        (r#"{"data":{"a":"hidden","a":"c"}}"#, "same key twice"),
+        (r#"{"data":{"a":"hidden}}"#, "malformed JSON"),
+        ("", "no data provided"),
+        ("{}", "no data provided"),
+        (r#"{"data":null}"#, "no data provided"),
+        (r#"{"data":["hidden"]}"#, "data: "),
+        (r#"{"data":"hidden"}"#, "data: "),
+        (r#"{"data":{},"options":[]}"#, "options: "),
+        (
+            r#"{"data":{},"options":{"cas":"one"}}"#,
+            "options.cas: error parsing check-and-set parameter",
+        ),
+        (
+            r#"{"data":{},"options":{"cas":-1}}"#,
+            "check-and-set parameter did not match",
+        ),
+        (
+            r#"{"data":{},"options":{"cas":4294967296}}"#,
+            "check-and-set parameter did not match",
+        ),
+    ] {
+        let answer = send(vault.request("POST", "secret/data/there").body(body.to_owned())).await;
+        assert!(!answer.text().contains("hidden"));
+        says(&answer, 400, named);
+    }
+}
+
+async fn sizes(vault: &Vault) {
+    let of = |bytes: usize| json!({"data": {"a": "x".repeat(bytes)}});
+    says(
+        &vault.post("secret/data/there", of(70_000)).await,
+        413,
+        "data: the value has",
+    );
+    says(
+        &vault.post("secret/data/there", of(200_000)).await,
+        413,
+        "131072 bytes; a secret's value must also fit limits.value_bytes",
+    );
+}
+
+async fn versions(vault: &Vault) {
+    for current in ["0", "-1", ""] {
+        let answer = vault.get(&format!("secret/data/there?version={current}")).await;
+        assert_eq!(answer.expect(200).json()["data"]["metadata"]["version"], 1);
+    }
+    for never in ["2", "4294967296"] {
+        let answer = vault.get(&format!("secret/data/there?version={never}")).await;
+        assert_eq!(answer.expect(404).text(), r#"{"errors":[]}"#);
+    }
+    says(
+        &vault.get("secret/data/there?version=one").await,
+        400,
+        "version: ",
+    );
+    for route in ["delete", "undelete", "destroy"] {
+        let path = format!("secret/{route}/there");
+        says(
+            &vault.post(&path, json!({})).await,
+            400,
+            "No version number provided",
+        );
+        says(
+            &vault.post(&path, json!({"versions": ["one"]})).await,
+            400,
+            "versions: ",
+        );
+        // Nobody has these.
+        let unknown = json!({"versions": [0, -1, 2, 4_294_967_296_u64]});
+        vault.post(&path, unknown).await.expect(204);
+        vault
+            .post(&format!("secret/{route}/nowhere"), json!({"versions": [1]}))
+            .await
+            .expect(204);
+    }
+}
+
+async fn paths(vault: &Vault) {
+    let data = || json!({"data": {"a": "b"}});
+    says(&vault.post("secret/data/a%01b", data()).await, 400, "path: ");
+    says(&vault.post("secret/data/a%ffb", data()).await, 400, "path: ");
+    says(
+        &vault.post("secret/data/folder/", data()).await,
+        400,
+        "cannot write to a path ending in '/'",
+    );
+    says(
+        &vault.post("elsewhere/data/a", data()).await,
+        404,
+        "no handler for route",
+    );
+    // Slashes too many lead to the same secret, and an encoded one is a slash.
+    vault.put("deep/er", json!({"c": "d"})).await;
+    for path in ["deep//er", "deep%2Fer", "/deep%2F/er"] {
+        assert_eq!(vault.fields(path).await.0, json!({"c": "d"}), "{path}");
+    }
+    vault.delete("secret/metadata/deep/er").await.expect(204);
+    says(
+        &vault.get("secret/metadata/a%01b?list=true").await,
+        400,
+        "control character",
+    );
+    // What has forgotten `data/` is told so.
+    let lost = vault.get("secret/there").await.expect(404).json();
+    assert!(
+        lost["warnings"][0]
+            .as_str()
+            .is_some_and(|warning| warning.starts_with("Invalid path for a versioned K/V secrets engine"))
+    );
+    // A leaf has nothing below it, by either way to ask.
+    vault.get("secret/metadata/there?list=true").await.expect(404);
+    let listed = send(vault.request("LIST", "secret/metadata/there")).await;
+    assert_eq!(listed.expect(404).text(), r#"{"errors":[]}"#);
+    says(
+        &send(vault.request("LIST", "secret/data/there")).await,
+        405,
+        "unsupported operation",
+    );
+}
+
+/// HTTP clients tidy them away before they ask.
+async fn untidy_paths(cluster: &TestCluster, vault: &Vault) {
+    for (path, tidy) in [
+        ("secret/data/deep/../there", "secret/data/there"),
+        (
+            "secret/./data/../data/there?version=1",
+            "secret/data/there?version=1",
+        ),
+        // It leads out of no API.
+        ("../api/get", "api/get"),
+    ] {
+        let token = vault.token();
+        let request = format!(
+            "GET /v1/{path} HTTP/1.1\r\nHost: localhost\r\nX-Vault-Token: {token}\r\nConnection: close\r\n\r\n"
+        );
+        let answer = raw::send(cluster, 0, &request).await;
+        let location = format!("location: /v1/{tidy}");
+        assert!(answer.starts_with("HTTP/1.1 307 "), "{path}: {answer}");
+        assert!(answer.lines().any(|line| line == location), "{path}: {answer}");
+    }
+}
+
+/// A value that nobody is sent is not recorded as disclosed.
+async fn heads(vault: &Vault) {
+    for path in ["secret/data/there", "secret/subkeys/there"] {
+        send(vault.request("HEAD", path)).await.expect(405);
+    }
+    send(vault.request("HEAD", "sys/health")).await.expect(200);
+}
+
+async fn patches(vault: &Vault) {
+    let patch = json!({"data": {"a": "c"}});
+    assert_eq!(
+        vault
+            .patch("secret/data/nowhere", patch.clone())
+            .await
+            .expect(404)
+            .text(),
+        r#"{"errors":[]}"#
+    );
+    let with = |content_type: &str| {
+        let request = vault
+            .request("PATCH", "secret/data/there")
+            .body(patch.to_string());
+        send(request.header(CONTENT_TYPE, content_type))
+    };
+    says(
+        &with("application/json").await,
+        415,
+        "application/merge-patch+json",
+    );
+    let untyped = vault
+        .request("PATCH", "secret/data/there")
+        .body(patch.to_string());
+    says(&send(untyped).await, 400, "Content-Type: ");
+    says(
+        &vault
+            .patch("secret/metadata/nowhere", json!({"max_versions": 1}))
+            .await,
+        404,
+        "",
+    );
+}
+
+/// Who is wrong about the current version hears that first.
+async fn patches_of_deleted(vault: &Vault) {
+    vault.put("gone", json!({"a": "b"})).await;
+    vault.delete("secret/data/gone").await.expect(204);
+    let patch = async |options: Value| {
+        let body = json!({"data": {"a": "c"}, "options": options});
+        vault.patch("secret/data/gone", body).await
+    };
+    for wrong in [0, 2] {
+        let answer = patch(json!({"cas": wrong})).await;
+        says(&answer, 400, "check-and-set parameter did not match");
+    }
+    for right in [json!({}), json!({"cas": 1})] {
+        let answer = patch(right).await.expect(404).json();
+        assert_eq!(answer["data"]["version"], 1);
+    }
+    let required = json!({"cas_required": true});
+    vault.post("secret/metadata/gone", required).await.expect(204);
+    says(&patch(json!({})).await, 400, "check-and-set parameter required");
+    vault.delete("secret/metadata/gone").await.expect(204);
+}
+
+async fn tokens(vault: &Vault) {
+    for path in [
+        "secret/data/there",
+        "secret/metadata/there",
+        "auth/token/lookup-self",
+        "secret/config",
+    ] {
+        // Callers without a certificate have all rights in this cluster, but not here.
+        says(
+            &send(vault.without_token("GET", path)).await,
+            403,
+            "permission denied",
+        );
+        for token in ["", "s.wrong"] {
+            let request = vault.without_token("GET", path).header("X-Vault-Token", token);
+            says(&send(request).await, 403, "permission denied");
+        }
+    }
+    let write = vault
+        .without_token("POST", "secret/data/there")
+        .body(r#"{"data":{}}"#);
+    says(&send(write).await, 403, "permission denied");
+    let elsewhere = vault
+        .request("GET", "secret/data/there")
+        .header("X-Vault-Namespace", "team");
+    says(&send(elsewhere).await, 404, "namespace not found");
+    let wrapped = vault
+        .request("GET", "secret/data/there")
+        .header("X-Vault-Wrap-TTL", "soon");
+    says(&send(wrapped).await, 400, "X-Vault-Wrap-TTL");
+    let mounts = |token: &str| {
+        let asked = vault.without_token("GET", "sys/internal/ui/mounts");
+        send(asked.header("X-Vault-Token", token))
+    };
+    let shown = mounts("").await.expect(200).json();
+    assert_eq!(shown["data"], json!({"auth": {}, "secret": {}}));
+    says(&mounts("s.wrong").await, 403, "permission denied");
+    for open in ["sys/health", "sys/seal-status", "sys/leader", "sys/init"] {
+        send(vault.without_token("GET", open)).await.expect(200);
+    }
+}
+
+/// What clients say beside that changes nothing.
+async fn headers(vault: &Vault) {
+    let asked = [
+        ("X-Vault-Request", "true"),
+        ("X-Vault-Index", "djE6a2V5"),
+        ("X-Vault-Inconsistent", "forward-active-node"),
+        ("X-Vault-Forward", "active-node"),
+        ("X-Vault-No-Request-Forwarding", "1"),
+        ("X-Vault-MFA", "method:code"),
+        ("X-Vault-Policy-Override", "true"),
+        ("X-Vault-Wrap-Format", "jwt"),
+        ("X-Vault-Wrap-TTL", "0"),
+        ("X-Vault-Namespace", "root/"),
+        ("X-Vault-Kv-Client", "v2"),
+        ("Content-Type", "text/plain"),
+    ];
+    let with_all = |request| {
+        asked
+            .iter()
+            .fold(request, |request: RequestBuilder, (name, value)| {
+                request.header(*name, *value)
+            })
+    };
+    let read = send(with_all(vault.request("GET", "secret/data/there"))).await;
+    assert_eq!(read.expect(200).json()["data"]["data"], json!({"a": "b"}));
+    let capabilities = vault
+        .request("PUT", "sys/capabilities-self")
+        .body(r#"{"paths":["a"]}"#);
+    let answer = send(with_all(capabilities)).await.expect(200).json();
+    assert_eq!(answer["data"]["a"], json!(["root"]));
+}
+
+/// Whatever is answered is JSON and says so, where there is anything.
+async fn types_of_answers(vault: &Vault) {
+    for (method, path, status) in [
+        ("GET", "secret/data/there", 200),
+        ("GET", "sys/health", 200),
+        ("GET", "sys/internal/specs/openapi", 200),
+        ("GET", "secret/data/there?help=1", 200),
+        ("GET", "secret/data/nowhere", 404),
+        ("GET", "nowhere", 404),
+        ("PUT", "secret/data/there", 400),
+        ("BREW", "secret/data/there", 405),
+    ] {
+        let answer = send(vault.request(method, path)).await.expect(status);
+        assert_eq!(
+            answer.header("content-type"),
+            "application/json",
+            "{method} {path}"
+        );
+        answer.json();
+    }
+    let done = vault.delete("secret/metadata/nowhere").await.expect(204);
+    assert_eq!((done.header("content-type"), done.text().as_str()), ("", ""));
+}
+
+/// Who may do anything at a path is told what it is for.
+async fn help(vault: &Vault) {
+    let said = async |path: &str| {
+        let help = vault.get(path).await.expect(200).json();
+        help["help"].as_str().expect("a text").to_owned()
+    };
+    let data = said("secret/data/there?help=1").await;
+    assert!(
+        data.contains("data/{path}") && data.contains("options (object)"),
+        "{data}"
+    );
+    for mount in ["secret?help=1", "secret/?help=1&list=true"] {
+        let mount = said(mount).await;
+        assert!(
+            mount.contains("data/{path}") && mount.contains("config"),
+            "{mount}"
+        );
+    }
+    send(vault.request("HELP", "auth/token/create")).await.expect(200);
+    assert!(
+        said("sys/health?help=1")
+            .await
+            .contains("Whether the node serves")
+    );
+    says(&vault.get("elsewhere?help=1").await, 404, "no handler for route");
+
+    let (other, _) = vault.create(json!({"policies": ["default"]})).await;
+    other.get("auth/token/lookup-self?help=1").await.expect(200);
+    says(
+        &other.get("secret/data/there?help=1").await,
+        403,
+        "permission denied",
+    );
+    let document = other.get("sys/internal/specs/openapi").await.expect(200).json();
+    let paths = document["paths"].as_object().expect("paths");
+    for (path, is_told) in [
+        ("/auth/token/create", true),
+        ("/sys/health", true),
+        ("/secret/data/{path}", false),
+    ] {
+        assert_eq!(paths.contains_key(path), is_told, "{path}");
+    }
+    let acl = other
+        .get("sys/internal/ui/resultant-acl")
+        .await
+        .expect(200)
+        .json();
+    let own = &acl["data"]["exact_paths"]["auth/token/lookup-self"]["capabilities"];
+    assert_eq!(own, &json!(["read"]));
+}
+
+/// Checks status, shape and words.
+#[track_caller]
+fn says(answer: &Answer, status: u16, words: &str) {
+    assert_eq!(answer.status, status, "{}", answer.text());
+    let errors = answer.json()["errors"]
+        .as_array()
+        .cloned()
+        .expect("a list of errors");
+    let says = |error: &Value| error.as_str().is_some_and(|error| error.contains(words));
+    assert!(
+        words.is_empty() || errors.iter().any(says),
+        "{words:?} is not in {errors:?}"
+    );
+}

@@ -1,0 +1,602 @@
+//! The seal, as Vault's users know it: a cluster's first keys, shares that open a node, another seal key, and a root token for
+//! people who have enough shares. What strangers send gets in nobody's way.
+
+use super::pgp_holder::PgpHolder;
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, STANDARD_NO_PAD},
+};
+use conclave_testkit::{
+    PATIENCE, TestCluster, eventually,
+    setec::{Answer, send},
+    skip,
+    vault::Vault,
+};
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn people_open_nodes_with_shares_and_replace_them() {
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .sealed_by_shares()
+        // Only the node at which shares are guessed: the others get an expired token many times, which counts too.
+        .environment_of(0, "CONCLAVE_LIMITS__UNKNOWN_KEYS_PER_S_PER_SOURCE", "1")
+        .launch();
+    // Nobody has a token yet.
+    let stranger = Vault::holding(&cluster, "");
+    nothing_is_there(&cluster, &stranger).await;
+    let (keys, root) = initialised_once(&cluster, &stranger).await;
+    let root = stranger.with(&root);
+    a_node_opens_with_three_shares(&stranger.at(0), &keys).await;
+    for node in [1, 2] {
+        open(&stranger.at(node), &keys[2..]).await;
+    }
+    cluster.wait_until_serving().await;
+    root.put("app", json!({"a": "b"})).await;
+
+    whoever_guesses_keeps_nobody_out(&root.at(0), &keys).await;
+    closing_wants_sudo_and_concerns_one_node(&cluster, &root, &keys).await;
+    a_root_token_for_enough_shares(&root.at(1), &keys).await;
+    let keys = replaced(&root.at(1), &keys).await;
+    let keys = replaced_once_they_came_back(&root.at(2), &keys).await;
+    data_keys(&root).await;
+
+    // What was begun at one node holds at all.
+    root.at(0).post("sys/seal", json!({})).await.expect(204);
+    open(&stranger.at(0), &keys).await;
+    assert_eq!(root.at(0).fields("app").await.0, json!({"a": "b"}));
+}
+
+/// Each node says so, whoever asks, and refuses what cannot be.
+async fn nothing_is_there(cluster: &TestCluster, stranger: &Vault) {
+    for node in 0..cluster.len() {
+        let node = stranger.at(node);
+        eventually("the node listens", PATIENCE, async || {
+            let asked = node.without_token("GET", "sys/init").send().await;
+            asked.map(drop).map_err(|error| error.to_string())
+        })
+        .await;
+        assert_eq!(read(&node, "sys/init").await, json!({"initialized": false}));
+        send(node.without_token("HEAD", "sys/health")).await.expect(501);
+        let status = read(&node, "sys/seal-status").await;
+        for (field, expected) in [
+            ("type", json!("shamir")),
+            ("initialized", json!(false)),
+            ("sealed", json!(true)),
+            ("recovery_seal", json!(false)),
+        ] {
+            assert_eq!(status[field], expected, "{field}: {status}");
+        }
+    }
+    for (wrong, named) in [
+        (
+            json!({"secret_shares": 3, "secret_threshold": 5}),
+            "secret_threshold",
+        ),
+        (
+            json!({"secret_shares": 300, "secret_threshold": 5}),
+            "secret_shares",
+        ),
+        (
+            json!({"secret_shares": "many", "secret_threshold": 5}),
+            "secret_shares",
+        ),
+        (
+            json!({"secret_shares": 1, "secret_threshold": 1, "pgp_keys": ["a"]}),
+            "pgp_keys",
+        ),
+        (
+            json!({"secret_shares": 3, "secret_threshold": 2, "pgp_keys": ["a", "b"]}),
+            "3 are wanted, and there are 2 keys",
+        ),
+        (
+            json!({"secret_shares": 1, "secret_threshold": 1, "root_token_pgp_key": "bm8ga2V5"}),
+            "root_token_pgp_key: key 1: it is no public key",
+        ),
+        (
+            json!({"secret_shares": 1, "secret_threshold": 1, "recovery_shares": 5}),
+            "recovery_shares not applicable",
+        ),
+    ] {
+        says(&ask(stranger, "sys/init", wrong).await, 400, named);
+    }
+}
+
+/// Two nodes are asked at once: one gives out shares, the other says that it is done. Each share is for one person, who alone
+/// can read it, and so is the root token.
+async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<String>, String) {
+    let mut people = ["ann", "ben", "cem", "dag", "eve"].map(PgpHolder::new);
+    match PgpHolder::with_gpg("ann") {
+        Some(ann) => people[0] = ann,
+        None => skip("what gpg reads: it is not installed"),
+    }
+    let wanted = json!({
+        "secret_shares": 5,
+        "secret_threshold": 3,
+        "pgp_keys": people.each_ref().map(|holder| &holder.exported),
+        "root_token_pgp_key": people[0].exported,
+        "stored_shares": 0,
+    });
+    let nodes = [stranger.at(0), stranger.at(1)];
+    let mut given_out = Vec::new();
+    eventually("both have answered", PATIENCE, async || {
+        let [first, second] = &nodes;
+        let asked = (
+            ask(first, "sys/init", wanted.clone()),
+            ask(second, "sys/init", wanted.clone()),
+        );
+        let answers: [Answer; 2] = futures::future::join(asked.0, asked.1).await.into();
+        let are_refused = answers.iter().filter(|answer| answer.status == 400);
+        for refused in are_refused.clone() {
+            says(refused, 400, "already initialized");
+        }
+        let (refused, said) = (are_refused.count(), answers[0].text());
+        given_out.extend(answers.into_iter().filter(|answer| answer.status == 200));
+        match (given_out.len(), refused) {
+            (1, 1..) => Ok(()),
+            // A cluster that has just formed cannot tell yet.
+            _ => Err(said),
+        }
+    })
+    .await;
+    assert_eq!(given_out.len(), 1);
+    let made = given_out[0].json();
+    let keys = read_by(&people, &made);
+    for node in 0..cluster.len() {
+        let node = stranger.at(node);
+        eventually("every node knows", PATIENCE, async || {
+            let status = read(&node, "sys/seal-status").await;
+            let told = (
+                &status["initialized"],
+                &status["sealed"],
+                &status["t"],
+                &status["n"],
+            );
+            let is_told = told == (&json!(true), &json!(true), &json!(3), &json!(5));
+            is_told.then_some(()).ok_or(status.to_string())
+        })
+        .await;
+        send(node.without_token("GET", "sys/health")).await.expect(503);
+        says(
+            &node.with("s.any").get("secret/data/app").await,
+            503,
+            "Vault is sealed",
+        );
+    }
+    let token = people[0].read(made["root_token"].as_str().expect("a text"));
+    (keys, token)
+}
+
+/// The shares that each of these people reads in an answer.
+fn read_by(people: &[PgpHolder], made: &Value) -> Vec<String> {
+    let (digits, base64) = (texts(&made["keys"]), texts(&made["keys_base64"]));
+    assert_eq!((digits.len(), base64.len()), (people.len(), people.len()));
+    for (digits, base64) in digits.iter().zip(&base64) {
+        assert_eq!(STANDARD.decode(base64).expect("base64"), bytes_of(digits));
+    }
+    let each = people.iter().zip(&base64);
+    each.map(|(holder, encrypted)| holder.read(encrypted)).collect()
+}
+
+async fn a_node_opens_with_three_shares(node: &Vault, keys: &[String]) {
+    let progress = async |body: Value| {
+        let status = ask(node, "sys/unseal", body).await.expect(200).json();
+        let nonce = status["nonce"].as_str().expect("a text").to_owned();
+        assert_eq!(status["sealed"], true);
+        (status["progress"].as_u64().expect("a number"), nonce)
+    };
+    let (first, nonce) = progress(json!({"key": keys[0], "migrate": false})).await;
+    assert!(first == 1 && !nonce.is_empty());
+    for (wrong, reason) in [
+        (json!({"key": keys[0]}), "entered already"),
+        (json!({"key": keys[0][2..]}), "has 33 bytes, this has 32"),
+        // As a share of another cluster looks.
+        (json!({"key": "07".repeat(33)}), "no share of the present"),
+        (
+            json!({"key": "no key"}),
+            "'key' must be a valid hex or base64 string",
+        ),
+        (json!({}), "'key' must be specified"),
+        (json!({"key": keys[1], "migrate": true}), "seal migration"),
+        (json!({"key": keys[1], "reset": "perhaps"}), "reset: "),
+    ] {
+        says(&ask(node, "sys/unseal", wrong).await, 400, reason);
+    }
+    // None of these changed anything.
+    let base64 = STANDARD.encode(bytes_of(&keys[4]));
+    assert_eq!(progress(json!({ "key": base64 })).await, (2, nonce));
+    assert_eq!(progress(json!({"reset": true})).await, (0, String::new()));
+    open(node, keys).await;
+    // Whoever comes late hears how it stands.
+    open(node, &keys[4..]).await;
+    says(
+        &ask(node, "sys/unseal", json!({"reset": true})).await,
+        400,
+        "vault is unsealed",
+    );
+}
+
+/// Wrong shares are slowed down. A right one counts all the same, though it comes from the same address.
+async fn whoever_guesses_keeps_nobody_out(root: &Vault, keys: &[String]) {
+    root.post("sys/seal", json!({})).await.expect(204);
+    let guess = json!({"key": "07".repeat(33)});
+    eventually("the guesser is told to wait", PATIENCE, async || {
+        let answer = ask(root, "sys/unseal", guess.clone()).await;
+        match (answer.status, answer.header("retry-after")) {
+            (429, after) if !after.is_empty() => Ok(()),
+            _ => Err(answer.text()),
+        }
+    })
+    .await;
+    open(root, keys).await;
+}
+
+async fn closing_wants_sudo_and_concerns_one_node(cluster: &TestCluster, root: &Vault, keys: &[String]) {
+    root.policy("closes", r#"path "sys/seal" { capabilities = ["update"] }"#)
+        .await;
+    let (without_sudo, _) = root.create(json!({"policies": ["closes"]})).await;
+    says(
+        &without_sudo.post("sys/seal", json!({})).await,
+        403,
+        "permission denied",
+    );
+    let closed = cluster.leader().await;
+    root.at(closed).post("sys/seal", json!({})).await.expect(204);
+    says(
+        &root.at(closed).get("secret/data/app").await,
+        503,
+        "Vault is sealed",
+    );
+    // It still leads, and the others serve.
+    let other = root.at((closed + 1) % cluster.len());
+    assert_eq!(other.fields("app").await.0, json!({"a": "b"}));
+    open(&root.at(closed), keys).await;
+    assert_eq!(root.at(closed).fields("app").await.0, json!({"a": "b"}));
+}
+
+async fn a_root_token_for_enough_shares(root: &Vault, keys: &[String]) {
+    let status = read(root, "sys/generate-root/attempt").await;
+    assert_eq!(
+        (&status["started"], &status["required"], &status["otp_length"]),
+        (&json!(false), &json!(3), &json!(26))
+    );
+    let path = "sys/generate-root/attempt";
+    // Clients send their token with everything: one that ended, or allows nothing here, keeps nobody's share out.
+    let (clerk, _) = root.create(json!({"policies": ["default"]})).await;
+    let share_holders = [root.with("s.ended"), clerk, root.with("")];
+    for holder in &share_holders {
+        holder.get(path).await.expect(200);
+        holder.get("sys/rekey/init").await.expect(200);
+    }
+    for nobody in [&share_holders[0], &share_holders[2]] {
+        for begun in [path, "sys/rekey/init"] {
+            says(
+                &nobody.post(begun, json!({})).await,
+                403,
+                "conclave vault root-token",
+            );
+            says(&nobody.delete(begun).await, 403, "conclave vault root-token");
+        }
+    }
+    says(
+        &share_holders[1].post(path, json!({})).await,
+        403,
+        "permission denied",
+    );
+    says(&root.post(path, json!({"otp": "short"})).await, 400, "otp: ");
+    says(&root.post(path, json!({"pgp_key": "a"})).await, 400, "pgp_key: ");
+    let ann = PgpHolder::new("ann");
+    let both = json!({"pgp_key": ann.exported, "otp": "BMjzW3wAsEzINXCM05Wbas3u9zSl"});
+    says(&root.post(path, both).await, 400, "not both");
+
+    // The second as hvac and Vault's later releases have it, at OpenBao's later path.
+    for (path, otp) in [
+        ("sys/generate-root", None),
+        ("sys/generate-root-token", Some("BMjzW3wAsEzINXCM05Wbas3u9zSl")),
+    ] {
+        let (attempt, update) = (format!("{path}/attempt"), format!("{path}/update"));
+        let begun = root
+            .post(&attempt, json!({ "otp": otp }))
+            .await
+            .expect(200)
+            .json();
+        let otp = otp.unwrap_or_else(|| begun["otp"].as_str().expect("a text"));
+        let nonce = &begun["nonce"];
+        says(&root.post(&attempt, json!({})).await, 400, "begun already");
+        let enter = async |holder: usize, key: &str, nonce: &Value| {
+            let share = json!({"key": key, "nonce": nonce});
+            share_holders[holder].post(&update, share).await
+        };
+        says(&enter(0, &keys[0], &json!("another")).await, 400, "nonce");
+        for (holder, key) in keys[..2].iter().enumerate() {
+            enter(holder, key, nonce).await.expect(200);
+        }
+        says(&enter(2, &keys[0], nonce).await, 400, "entered already");
+        assert_eq!(read(root, &attempt).await["progress"], 2);
+        let made = enter(2, &keys[3], nonce).await.expect(200).json();
+        assert_eq!(made["complete"], true);
+        let encoded = made["data"]["encoded_token"].as_str().expect("a text");
+        let token = STANDARD_NO_PAD.decode(encoded).expect("base64");
+        let token: Vec<u8> = token
+            .iter()
+            .zip(otp.bytes())
+            .map(|(byte, other)| byte ^ other)
+            .collect();
+        let token = String::from_utf8(token).expect("a token is text");
+        let looked = root
+            .with(&token)
+            .get("auth/token/lookup-self")
+            .await
+            .expect(200)
+            .json();
+        assert_eq!(looked["data"]["policies"], json!(["root"]));
+        let decoded = share_holders[0]
+            .post("sys/decode-token", json!({"encoded_token": encoded, "otp": otp}))
+            .await;
+        assert_eq!(decoded.expect(200).json()["data"]["token"], token.as_str());
+        assert_eq!(read(root, &attempt).await["started"], false);
+    }
+
+    // For one person's PGP key.
+    let begun = root.post(path, json!({"pgp_key": ann.exported})).await;
+    let begun = begun.expect(200).json();
+    assert_eq!(
+        (&begun["pgp_fingerprint"], &begun["otp"]),
+        (&json!(ann.fingerprint), &json!(""))
+    );
+    let mut made = Value::Null;
+    for key in &keys[..3] {
+        let entered = json!({"key": key, "nonce": begun["nonce"]});
+        made = ask(root, "sys/generate-root/update", entered)
+            .await
+            .expect(200)
+            .json();
+    }
+    assert_eq!(made["pgp_fingerprint"], ann.fingerprint);
+    let token = ann.read(made["encoded_token"].as_str().expect("a text"));
+    root.with(&token).get("auth/token/lookup-self").await.expect(200);
+
+    root.post(path, json!({})).await.expect(200);
+    root.delete(path).await.expect(204);
+    assert_eq!(read(root, path).await["started"], false);
+}
+
+/// Answers the new shares, which open nodes at once; the former ones do not any more.
+async fn replaced(root: &Vault, keys: &[String]) -> Vec<String> {
+    let (init, update) = ("sys/rekey/init", "sys/rekey/update");
+    let wanted = json!({"secret_shares": 3, "secret_threshold": 2});
+    says(&ask(root, init, wanted.clone()).await, 403, "permission denied");
+    for (wrong, named) in [
+        (
+            json!({"secret_shares": 2, "secret_threshold": 3}),
+            "secret_threshold",
+        ),
+        (
+            json!({"secret_shares": 1, "secret_threshold": 1, "pgp_keys": ["a"]}),
+            "pgp_keys",
+        ),
+        (
+            json!({"secret_shares": 1, "secret_threshold": 1, "backup": true}),
+            "backup: shares are kept nowhere",
+        ),
+        (
+            json!({"secret_shares": 1, "secret_threshold": 1, "after_leak": true}),
+            "after_leak: it wants `require_verification`",
+        ),
+    ] {
+        says(&root.post(init, wrong).await, 400, named);
+    }
+    let begun = root.post(init, wanted).await.expect(200).json();
+    let progress = ["started", "t", "n", "progress", "required"].map(|field| begun[field].clone());
+    assert_eq!(progress, [json!(true), json!(2), json!(3), json!(0), json!(3)]);
+    let enter = async |key: &str| ask(root, update, json!({"key": key, "nonce": begun["nonce"]})).await;
+    for key in &keys[..2] {
+        enter(key).await.expect(200);
+    }
+    assert_eq!(read(root, init).await["progress"], 2);
+    let made = enter(&keys[2]).await.expect(200).json();
+    assert_eq!(
+        (&made["complete"], &made["verification_required"]),
+        (&json!(true), &json!(false))
+    );
+    let new = texts(&made["keys"]);
+    assert_eq!(new.len(), 3);
+
+    root.post("sys/seal", json!({})).await.expect(204);
+    says(
+        &ask(root, "sys/unseal", json!({"key": keys[0]})).await,
+        400,
+        "no share of the present",
+    );
+    open(root, &new).await;
+    says(
+        &root.get("sys/rekey/backup").await,
+        400,
+        "no backed-up keys found",
+    );
+    root.delete("sys/rekey/backup").await.expect(204);
+    says(
+        &root.get("sys/rekey-recovery-key/init").await,
+        400,
+        "recovery keys",
+    );
+    new
+}
+
+/// The same by OpenBao's later paths, where the new shares are for five people, and count only once they came back.
+async fn replaced_once_they_came_back(root: &Vault, keys: &[String]) -> Vec<String> {
+    let people = ["ann", "ben", "cem", "dag", "eve"].map(PgpHolder::new);
+    let fingerprints = json!(people.each_ref().map(|holder| &holder.fingerprint));
+    let wanted = json!({
+        "secret_shares": 5,
+        "secret_threshold": 3,
+        "require_verification": true,
+        "pgp_keys": people.each_ref().map(|holder| &holder.exported),
+    });
+    let begin = async || {
+        let begun = root
+            .post("sys/rotate/root/init", wanted.clone())
+            .await
+            .expect(200);
+        let begun = begun.json()["data"].clone();
+        assert_eq!(begun["pgp_fingerprints"], fingerprints);
+        begun["nonce"].clone()
+    };
+    begin().await;
+    root.delete("sys/rotate/root/init").await.expect(204);
+    says(
+        &root.get("sys/rotate/root/verify").await,
+        400,
+        "no rekey configuration",
+    );
+    let nonce = begin().await;
+    let mut made = Value::Null;
+    for key in &keys[..2] {
+        let entered = json!({"key": key, "nonce": nonce});
+        made = ask(root, "sys/rotate/root/update", entered)
+            .await
+            .expect(200)
+            .json()["data"]
+            .clone();
+    }
+    assert_eq!(made["verification_required"], true);
+    assert_eq!(made["pgp_fingerprints"], fingerprints);
+    let new = read_by(&people, &made);
+
+    // Nothing has changed yet, and it can be begun anew.
+    let restarted = root.delete("sys/rotate/root/verify").await.expect(200).json();
+    assert_ne!(restarted["nonce"], made["verification_nonce"]);
+    let verify = async |key: &str| {
+        let entered = json!({"key": key, "nonce": restarted["nonce"]});
+        ask(root, "sys/rotate/root/verify", entered).await
+    };
+    says(&verify(&keys[0]).await, 400, "no share of the present");
+    for key in &new[..2] {
+        verify(key).await.expect(200);
+    }
+    let status = read(root, "sys/rotate/root/verify").await;
+    assert_eq!(
+        (&status["started"], &status["progress"]),
+        (&json!(true), &json!(2))
+    );
+    assert_eq!(verify(&new[4]).await.expect(200).json()["complete"], true);
+    assert_eq!(read(root, "sys/rotate/root/init").await["started"], false);
+    new
+}
+
+async fn data_keys(root: &Vault) {
+    let status = async || root.get("sys/key-status").await.expect(200).json()["data"].clone();
+    let before = status().await;
+    assert!(
+        before["install_time"]
+            .as_str()
+            .is_some_and(|time| time.ends_with('Z'))
+    );
+    root.post("sys/rotate", json!({})).await.expect(204);
+    let term = |status: &Value| status["term"].as_u64().expect("a number");
+    assert_eq!(term(&status().await), term(&before) + 1);
+    let config = root.get("sys/rotate/config").await.expect(200).json();
+    assert_eq!(config["data"]["enabled"], false);
+    says(
+        &root.post("sys/rotate/config", json!({"enabled": true})).await,
+        400,
+        "enabled: ",
+    );
+}
+
+#[tokio::test]
+async fn a_cluster_with_a_key_file_says_so() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let status = read(&root, "sys/seal-status").await;
+    assert_eq!(
+        (&status["type"], &status["initialized"], &status["sealed"]),
+        (&json!("keyfile"), &json!(true), &json!(false))
+    );
+    assert_eq!(read(&root, "sys/init").await, json!({"initialized": true}));
+    let shares = json!({"secret_shares": 5, "secret_threshold": 3});
+    says(
+        &ask(&root, "sys/init", shares.clone()).await,
+        400,
+        "already initialized",
+    );
+    says(
+        &ask(&root, "sys/unseal", json!({"key": "a"})).await,
+        400,
+        "a key file opens this node",
+    );
+    for path in ["sys/rekey/init", "sys/generate-root/attempt"] {
+        says(
+            &root.post(path, shares.clone()).await,
+            400,
+            "a key file opens this cluster",
+        );
+        says(&root.get(path).await, 400, "a key file opens this cluster");
+    }
+    let leader = read(&root, "sys/leader").await;
+    assert_eq!(
+        (&leader["ha_enabled"], &leader["is_self"]),
+        (&json!(true), &json!(true))
+    );
+    assert!(leader["raft_applied_index"].as_u64() > Some(0), "{leader}");
+
+    let health = async |query: &str| {
+        send(root.without_token("HEAD", &format!("sys/health?{query}")))
+            .await
+            .status
+    };
+    assert_eq!(health("sealedcode=299&activecode=201&standbyok=true").await, 201);
+    assert_eq!(health("drsecondarycode=soon").await, 400);
+    root.post("sys/seal", json!({})).await.expect(204);
+    assert_eq!((health("").await, health("sealedcode=299").await), (503, 299));
+    assert_eq!(read(&root, "sys/seal-status").await["sealed"], true);
+    cluster.succeed(&["seal", "retry"]);
+    assert_eq!(health("").await, 200);
+}
+
+/// Enters shares until the node is open.
+async fn open(node: &Vault, keys: &[String]) {
+    let mut status = Value::Null;
+    for key in keys {
+        status = ask(node, "sys/unseal", json!({ "key": key }))
+            .await
+            .expect(200)
+            .json();
+        if status["sealed"] == false {
+            assert_eq!((&status["progress"], &status["nonce"]), (&json!(0), &json!("")));
+            return;
+        }
+    }
+    panic!("it stays sealed: {status}");
+}
+
+/// Without a token, as people have none who only have a share.
+async fn ask(vault: &Vault, path: &str, body: Value) -> Answer {
+    send(vault.without_token("PUT", path).body(body.to_string())).await
+}
+
+async fn read(vault: &Vault, path: &str) -> Value {
+    send(vault.without_token("GET", path)).await.expect(200).json()
+}
+
+fn texts(list: &Value) -> Vec<String> {
+    let texts = list.as_array().expect("a list").iter();
+    texts
+        .map(|text| text.as_str().expect("a text").to_owned())
+        .collect()
+}
+
+fn bytes_of(digits: &str) -> Vec<u8> {
+    let digit = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).expect("two digits");
+    (0..digits.len()).step_by(2).map(digit).collect()
+}
+
+#[track_caller]
+fn says(answer: &Answer, status: u16, words: &str) {
+    let said = answer.text();
+    assert!(
+        answer.status == status && said.contains(words),
+        "{}: {said}",
+        answer.status
+    );
+}

@@ -1,0 +1,452 @@
+//! Tokens at every node: what their policies allow, and nothing from the answer on by which they were revoked.
+
+use conclave_testkit::{TestCluster, setec::send, vault::Vault};
+use futures::{
+    StreamExt,
+    future::{join, join_all},
+    stream,
+};
+use serde_json::{Value, json};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::{Duration, Instant},
+};
+
+const APP: &str = r#"
+    path "secret/data/app/*" { capabilities = ["read"] }
+    path "secret/data/new/*" { capabilities = ["create"] }
+    path "secret/data/old/*" { capabilities = ["update"] }
+"#;
+
+#[tokio::test]
+async fn a_token_does_what_its_policies_say_until_it_is_revoked() {
+    let mut cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    root.policy("app", APP).await;
+    for name in ["app/db", "other", "old/there"] {
+        root.put(name, json!({"a": "b"})).await;
+    }
+
+    // As `vault token create -policy=app` and `vault kv get` do it.
+    let (app, accessor) = root
+        .create(json!({"policies": ["app"], "display_name": "ci", "ttl": "1h"}))
+        .await;
+    for node in 0..cluster.len() {
+        let app = app.at(node);
+        let mount = app.get("sys/internal/ui/mounts/secret/app/db").await.expect(200);
+        assert_eq!(mount.json()["data"]["options"]["version"], "2");
+        assert_eq!(app.fields("app/db").await, (json!({"a": "b"}), 1));
+        for (method, path) in [
+            ("GET", "secret/data/other"),
+            ("DELETE", "secret/data/app/db"),
+            ("GET", "secret/metadata/app/db"),
+            ("LIST", "secret/metadata/app"),
+            ("GET", "secret/config"),
+            ("LIST", "auth/token/accessors"),
+            // What does not exist looks like what is not allowed.
+            ("GET", "nowhere/at/all"),
+            ("GET", "auth/token/create"),
+        ] {
+            let refused = send(app.request(method, path)).await.expect(403);
+            assert!(refused.text().contains("permission denied"), "{method} {path}");
+        }
+        // Making a secret is another right than changing one.
+        let data = json!({"data": {"c": "d"}});
+        let new = format!("secret/data/new/{node}");
+        app.post(&new, data.clone()).await.expect(200);
+        app.post(&new, data.clone()).await.expect(403);
+        app.post("secret/data/old/there", data.clone()).await.expect(200);
+        app.post("secret/data/old/nowhere", data).await.expect(403);
+    }
+    root.get("nowhere/at/all").await.expect(404);
+
+    // A policy is in force everywhere once it is written.
+    for node in 0..cluster.len() {
+        root.at(node)
+            .policy("app", r#"path "secret/data/other" { capabilities = ["read"] }"#)
+            .await;
+        for other in 0..cluster.len() {
+            app.at(other).get("secret/data/other").await.expect(200);
+            app.at(other).get("secret/data/app/db").await.expect(403);
+        }
+        root.at(node).policy("app", APP).await;
+        for other in 0..cluster.len() {
+            app.at(other).get("secret/data/app/db").await.expect(200);
+            app.at(other).get("secret/data/other").await.expect(403);
+        }
+    }
+
+    // It outlives the leader, and what is revoked then is revoked everywhere.
+    let leader = cluster.leader().await;
+    cluster.kill(leader).await;
+    cluster.wait_until_another_leads(leader).await;
+    let left: Vec<usize> = (0..cluster.len()).filter(|node| *node != leader).collect();
+    for revoking in &left {
+        let (short, _) = root.at(*revoking).create(json!({"policies": ["app"]})).await;
+        let short = root.with(short.token());
+        for node in &left {
+            short.at(*node).get("secret/data/app/db").await.expect(200);
+        }
+        root.at(*revoking)
+            .post("auth/token/revoke", json!({"token": short.token()}))
+            .await
+            .expect(204);
+        for node in &left {
+            for path in [
+                "secret/data/app/db",
+                "auth/token/lookup-self",
+                "sys/internal/ui/mounts",
+            ] {
+                short.at(*node).get(path).await.expect(403);
+            }
+        }
+    }
+    let by_accessor = json!({ "accessor": accessor });
+    root.at(left[0])
+        .post("auth/token/revoke-accessor", by_accessor)
+        .await
+        .expect(204);
+    app.at(left[1]).get("secret/data/app/db").await.expect(403);
+
+    // Records say who it was, and neither they nor the logs have the token.
+    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    assert!(log.contains(&format!("token:token-ci/{accessor}")), "{log}");
+    assert!(!log.contains(app.token()) && !cluster.logs().contains(app.token()));
+}
+
+#[tokio::test]
+async fn whoever_reads_all_the_time_is_stopped_at_every_node() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    root.policy("app", APP).await;
+    root.put("app/db", json!({"a": "b"})).await;
+    for revoking in 0..cluster.len() {
+        let (app, _) = root.create(json!({"policies": ["app"]})).await;
+        let revoked = AtomicBool::new(false);
+        let read = async |node: usize| {
+            let app = app.at(node);
+            let mut before = 0;
+            loop {
+                let is_revoked = revoked.load(Ordering::SeqCst);
+                match app.get("secret/data/app/db").await.status {
+                    200 if !is_revoked => before += 1,
+                    403 if is_revoked => return before,
+                    403 => {}
+                    status => panic!("{status} although revoked: {is_revoked}"),
+                }
+            }
+        };
+        let revoke = async {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            let token = json!({"token": app.token()});
+            root.at(revoking)
+                .post("auth/token/revoke", token)
+                .await
+                .expect(204);
+            revoked.store(true, Ordering::SeqCst);
+        };
+        let (before, ()) = join(join_all((0..9).map(|reader| read(reader % 3))), revoke).await;
+        assert!(before.iter().all(|reads| *reads > 0), "{before:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_production_cluster_gets_its_first_token_from_whoever_may_operate_it() {
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .production()
+        .grant("uri:operator", &["operate"], &[])
+        .start()
+        .await;
+    // Who may only operate it does not read secrets by a detour.
+    let operator = cluster.identity("uri:operator");
+    let mut command = cluster.command_as(Some(&operator));
+    let refused = command.args(["vault", "root-token"]).output().expect("it runs");
+    assert_eq!(refused.status.code(), Some(4), "{refused:?}");
+    let made = cluster.succeed(&["vault", "root-token"]);
+    let root = Vault::holding(&cluster, made.trim());
+    root.put("a", json!({"b": "c"})).await;
+    let shown = root.get("auth/token/lookup-self").await.expect(200).json();
+    assert_eq!(shown["data"]["policies"], json!(["root"]));
+    assert_eq!(
+        (&shown["data"]["ttl"], &shown["data"]["expire_time"]),
+        (&json!(0), &json!(null))
+    );
+    // What it makes dies with it, also where that has no end.
+    let (child, _) = root.create(json!({})).await;
+    let (orphan, _) = root.create(json!({"no_parent": true, "ttl": "1h"})).await;
+    assert_eq!(child.fields("a").await.1, 1);
+    root.post("auth/token/revoke-self", json!({})).await.expect(204);
+    for (token, status) in [(&root, 403), (&child, 403), (&orphan, 200)] {
+        assert_eq!(token.get("secret/data/a").await.status, status);
+    }
+    let log = cluster.succeed(&["--json", "audit", "list"]);
+    assert!(log.contains("vault root-token") && !log.contains(made.trim()));
+}
+
+#[tokio::test]
+async fn what_hangs_on_a_token_dies_with_it() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let maker = r#"
+        path "auth/token/*" { capabilities = ["create", "update", "sudo"] }
+        path "secret/data/*" { capabilities = ["read"] }"#;
+    root.policy("maker", maker).await;
+    root.put("a", json!({"b": "c"})).await;
+    let reads = async |token: &Vault| token.get("secret/data/a").await.status;
+
+    let (parent, _) = root.create(json!({"policies": ["maker"]})).await;
+    let (child, _) = parent.create(json!({})).await;
+    let (grandchild, _) = child.create(json!({"ttl": "2h", "num_uses": 9})).await;
+    let (orphan, _) = child.create(json!({"no_parent": true})).await;
+    let alone = child.post("auth/token/create-orphan", json!({})).await;
+    let alone = alone.expect(200).json()["auth"].clone();
+    assert_eq!(alone["orphan"], true);
+    let alone = root.with(alone["client_token"].as_str().expect("a token"));
+    for token in [&parent, &child, &grandchild, &orphan, &alone] {
+        assert_eq!(reads(token).await, 200);
+    }
+    // Alone: what hangs on it lives on.
+    root.post("auth/token/revoke-orphan", json!({"token": child.token()}))
+        .await
+        .expect(204);
+    assert_eq!((reads(&child).await, reads(&grandchild).await), (403, 200));
+
+    let (below, _) = parent.create(json!({})).await;
+    let (deeper, _) = below.create(json!({})).await;
+    parent.post("auth/token/revoke-self", json!({})).await.expect(204);
+    for (token, status) in [
+        (&parent, 403),
+        (&below, 403),
+        (&deeper, 403),
+        (&grandchild, 200),
+        (&orphan, 200),
+        (&alone, 200),
+    ] {
+        assert_eq!(reads(token).await, status);
+    }
+}
+
+#[tokio::test]
+async fn of_a_hundred_who_race_for_its_uses_so_many_win() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    root.policy("app", APP).await;
+    root.put("app/db", json!({"a": "b"})).await;
+    let (counted, _) = root.create(json!({"policies": ["app"], "num_uses": 5})).await;
+    // What it may not do spends none.
+    counted.get("secret/data/other").await.expect(403);
+    let reads = (0..100).map(|_| counted.get("secret/data/app/db"));
+    let statuses: Vec<u16> = join_all(reads).await.iter().map(|answer| answer.status).collect();
+    let won = statuses.iter().filter(|status| **status == 200).count();
+    assert_eq!(won, 5, "{statuses:?}");
+    assert!(
+        statuses.iter().all(|status| [200, 403].contains(status)),
+        "{statuses:?}"
+    );
+
+    let (twice, _) = root.create(json!({"policies": ["app"], "num_uses": 2})).await;
+    let shown = twice.get("auth/token/lookup-self").await.expect(200).json();
+    assert_eq!(shown["data"]["num_uses"], 1);
+    // The last use does all that the request needs.
+    twice.get("secret/data/app/db").await.expect(200);
+    twice.get("auth/token/lookup-self").await.expect(403);
+}
+
+#[tokio::test]
+async fn tokens_are_shown_and_renewed_as_openbao_does_it() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let wanted = json!({"policies": ["app"], "ttl": "1h", "meta": {"team": "a"}, "num_uses": 0});
+    let made = root.post("auth/token/create", wanted).await.expect(200).json();
+    assert_eq!(made["warnings"], json!(["Policy \"app\" does not exist"]));
+    let auth = &made["auth"];
+    for (field, value) in [
+        ("policies", json!(["app", "default"])),
+        ("token_policies", json!(["app", "default"])),
+        ("metadata", json!({"team": "a"})),
+        ("lease_duration", json!(3600)),
+        ("renewable", json!(true)),
+        ("token_type", json!("service")),
+        ("orphan", json!(false)),
+    ] {
+        assert_eq!(auth[field], value, "{field}");
+    }
+    let (token, accessor) = (auth["client_token"].as_str().unwrap(), auth["accessor"].clone());
+    assert!(token.starts_with("s.") && token.len() == 26);
+    let holder = root.with(token);
+
+    let data = |answer: Value| answer["data"].clone();
+    let own = data(holder.get("auth/token/lookup-self").await.expect(200).json());
+    assert_eq!((&own["id"], &own["accessor"]), (&json!(token), &accessor));
+    assert_eq!(
+        (&own["display_name"], &own["path"]),
+        (&json!("token"), &json!("auth/token/create"))
+    );
+    assert!(
+        own["ttl"]
+            .as_u64()
+            .is_some_and(|ttl| (3_590..=3_600).contains(&ttl))
+    );
+    let by_accessor = json!({ "accessor": accessor });
+    let shown = root.post("auth/token/lookup-accessor", by_accessor.clone()).await;
+    assert_eq!(data(shown.expect(200).json())["id"], "");
+    let by_token = json!({ "token": token });
+    let shown = root.post("auth/token/lookup", by_token.clone()).await;
+    assert_eq!(data(shown.expect(200).json())["meta"], json!({"team": "a"}));
+    let listed = send(root.request("LIST", "auth/token/accessors"))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(listed["data"]["keys"], json!([accessor]));
+
+    for (holder, path, body, seconds) in [
+        (
+            &holder,
+            "auth/token/renew-self",
+            json!({"increment": "2h"}),
+            7_200,
+        ),
+        (
+            &root,
+            "auth/token/renew",
+            json!({"token": token, "increment": 60}),
+            60,
+        ),
+        (&root, "auth/token/renew-accessor", by_accessor, 3_600),
+    ] {
+        let renewed = holder.post(path, body).await.expect(200).json();
+        assert_eq!(renewed["auth"]["lease_duration"], seconds, "{path}");
+    }
+    // Longer than a token may live.
+    let far = json!({"token": token, "increment": "9999h"});
+    let renewed = root.post("auth/token/renew", far).await.expect(200).json();
+    assert!(
+        renewed["auth"]["lease_duration"]
+            .as_u64()
+            .is_some_and(|left| left <= 768 * 3_600)
+    );
+    assert!(
+        renewed["warnings"][0]
+            .as_str()
+            .is_some_and(|said| said.contains("exceeded the effective max_ttl"))
+    );
+}
+
+#[tokio::test]
+async fn wrong_requests_about_tokens_are_told_what_is_wrong() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    root.policy("app", APP).await;
+    for (body, named) in [
+        (json!({"ttl": "-1"}), "ttl"),
+        (json!({"ttl": "9999999h"}), "ttl"),
+        (json!({"ttl": "long"}), "ttl"),
+        (json!({"policies": {"app": true}}), "policies"),
+        (json!({"num_uses": -1}), "num_uses"),
+        (json!({"meta": ["a"]}), "meta"),
+        (json!({"type": "batch"}), "type"),
+    ] {
+        let refused = root.post("auth/token/create", body.clone()).await.expect(400);
+        assert!(
+            refused.json()["errors"][0].as_str().unwrap().starts_with(named),
+            "{body}"
+        );
+    }
+    let unknown = json!({"token": "s.nobodyhasthis", "accessor": "nobodyhasthis"});
+    for (path, status, said) in [
+        ("lookup", 403, "bad token"),
+        ("lookup-accessor", 400, "invalid accessor"),
+        ("renew", 400, "token not found"),
+        ("renew-accessor", 400, "invalid accessor"),
+        ("revoke", 204, ""),
+        ("revoke-accessor", 200, "No token found with this accessor"),
+        ("revoke-orphan", 400, "token to revoke not found"),
+    ] {
+        let answer = root.post(&format!("auth/token/{path}"), unknown.clone()).await;
+        assert!(
+            answer.status == status && answer.text().contains(said),
+            "{path}: {}",
+            answer.text()
+        );
+    }
+    for (path, said) in [
+        ("renew", "missing token ID"),
+        ("revoke", "missing token ID"),
+        ("revoke-orphan", "missing token ID"),
+        ("lookup-accessor", "missing accessor"),
+        ("renew-self", "lease is not renewable"),
+        ("revoke-self", "cannot be revoked"),
+    ] {
+        let answer = root
+            .post(&format!("auth/token/{path}"), json!({}))
+            .await
+            .expect(400);
+        assert!(answer.text().contains(said), "{path}: {}", answer.text());
+    }
+
+    // Nobody gives more than it has, unless it may.
+    let (app, _) = root.create(json!({"policies": ["app"]})).await;
+    app.post("auth/token/create", json!({})).await.expect(403);
+    let maker = r#"path "auth/token/create" { capabilities = ["update"] }"#;
+    root.policy("maker", maker).await;
+    let (maker, _) = root.create(json!({"policies": ["maker"]})).await;
+    for (body, said) in [
+        (
+            json!({"policies": ["app"]}),
+            "child policies must be subset of parent",
+        ),
+        (
+            json!({"policies": ["root"]}),
+            "child policies must be subset of parent",
+        ),
+        (
+            json!({"no_parent": true}),
+            "root or sudo privileges required to create orphan token",
+        ),
+        (
+            json!({"period": "1h"}),
+            "root or sudo privileges required to create periodic token",
+        ),
+    ] {
+        let refused = maker.post("auth/token/create", body).await.expect(400);
+        assert!(refused.text().contains(said), "{}", refused.text());
+    }
+    let (counted, _) = root.create(json!({"policies": ["maker"], "num_uses": 9})).await;
+    let refused = counted.post("auth/token/create", json!({})).await.expect(400);
+    assert!(
+        refused
+            .text()
+            .contains("restricted use token cannot generate child tokens")
+    );
+}
+
+/// cargo test --release --test product vault::tokens::a_hundred_thousand -- --ignored
+#[tokio::test]
+#[ignore = "a minute or more: a hundred thousand tokens"]
+async fn a_hundred_thousand_that_hang_on_one_are_revoked_within_ten_milliseconds() {
+    const AT_ONCE: usize = 96;
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let (top, _) = Vault::root(&cluster).create(json!({"ttl": "1h"})).await;
+    let made = stream::iter(0..100_000).map(|_| async { top.create(json!({"ttl": "1h"})).await.0 });
+    let some: Vec<Vault> = made
+        .buffer_unordered(AT_ONCE)
+        .enumerate()
+        .filter_map(async |(number, token)| number.is_multiple_of(1_000).then_some(token))
+        .collect()
+        .await;
+    let began = Instant::now();
+    top.at(0)
+        .post("auth/token/revoke-self", json!({}))
+        .await
+        .expect(204);
+    let took = began.elapsed();
+    for (number, token) in some.iter().enumerate() {
+        token
+            .at(number % 3)
+            .get("auth/token/lookup-self")
+            .await
+            .expect(403);
+    }
+    assert!(took < Duration::from_millis(10), "{took:?}");
+}

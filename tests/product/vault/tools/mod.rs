@@ -1,0 +1,142 @@
+//! Random bytes, hashes, passwords, quotas and the audit device.
+
+mod entries;
+mod quotas;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, send},
+    vault::Vault,
+};
+use serde_json::{Value, json};
+
+const POLICY: &str = r#"
+    length = 12
+    rule "charset" { charset = "abcdefghijklmnopqrstuvwxyz" min-chars = 1 }
+    rule "charset" { charset = "0123456789" min-chars = 3 }
+    rule "charset" { charset = "-" min-chars = 5 }"#;
+
+#[tokio::test]
+async fn random_bytes_hashes_and_passwords_are_made_as_openbao_makes_them() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let data = |answer: Answer| answer.expect(200).json()["data"].clone();
+
+    for (path, body, length) in [
+        ("random", json!({}), 32),
+        ("random/16", json!({"format": "base64"}), 16),
+        ("random/platform/7", json!({}), 7),
+        ("random/seal", json!({"bytes": 5}), 5),
+    ] {
+        let drawn = root.post(&format!("sys/tools/{path}"), body).await;
+        let drawn = data(drawn)["random_bytes"]
+            .as_str()
+            .map(|text| STANDARD.decode(text));
+        assert_eq!(drawn.expect("a text").expect("base64").len(), length, "{path}");
+    }
+    let hexadecimal = root.post("sys/tools/random/2", json!({"format": "hex"})).await;
+    assert_eq!(data(hexadecimal)["random_bytes"].as_str().map(str::len), Some(4));
+    for (path, said) in [
+        ("random/0", "'bytes' cannot be less than 1"),
+        ("random/131073", "'bytes' should be less than 131072"),
+        ("random/dice/1", "unsupported entropy source"),
+        ("hash/md5", "unsupported algorithm md5"),
+    ] {
+        let refused = root.post(&format!("sys/tools/{path}"), json!({})).await;
+        says(&refused, said);
+    }
+    let abc = "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=";
+    let body = json!({"input": "YWJj", "format": "base64"});
+    assert_eq!(data(root.post("sys/tools/hash", body.clone()).await)["sum"], abc);
+    assert_eq!(data(root.post("sys/tools/hash/sha2-256", body).await)["sum"], abc);
+
+    // Passwords.
+    let listed = async || send(root.request("LIST", "sys/policies/password")).await;
+    listed().await.expect(404);
+    let missing = root.get("sys/policies/password/strict").await.expect(404);
+    assert_eq!(missing.json(), json!({"errors": ["policy does not exist"]}));
+    let encoded = json!({"policy": STANDARD.encode(POLICY)});
+    root.post("sys/policies/password/strict", encoded)
+        .await
+        .expect(204);
+    assert_eq!(
+        data(root.get("sys/policies/password/strict").await),
+        json!({ "policy": POLICY })
+    );
+    assert_eq!(data(listed().await)["keys"], json!(["strict"]));
+    let mut seen = Vec::new();
+    for _ in 0..20 {
+        let password = data(root.get("sys/policies/password/strict/generate").await)["password"].clone();
+        let text = password.as_str().expect("a text").to_owned();
+        let count = |is: fn(&char) -> bool| text.chars().filter(is).count();
+        assert_eq!(text.len(), 12);
+        assert!(
+            count(char::is_ascii_digit) >= 3 && count(char::is_ascii_lowercase) >= 1,
+            "{text}"
+        );
+        assert!(text.matches('-').count() >= 5, "{text}");
+        assert!(!seen.contains(&text));
+        seen.push(text);
+    }
+
+    // What no password satisfies is refused, and leaves what is there.
+    let impossible = json!({"policy": POLICY.replace("min-chars = 5", "min-chars = 9")});
+    let refused = root.post("sys/policies/password/strict", impossible).await;
+    says(
+        &refused,
+        "line 2, column 14: specified rules require at least 13 characters but 12 is specified",
+    );
+    says(
+        &root.post("sys/policies/password/strict", json!({})).await,
+        "missing policy",
+    );
+    let misspelt = json!({"policy": POLICY.replace("min-chars = 5", "min_chars = 5")});
+    let warned = root.post("sys/policies/password/lax", misspelt).await.expect(200);
+    assert!(warned.text().contains("min_chars"), "{}", warned.text());
+    assert_eq!(
+        data(root.get("sys/policies/password/strict").await),
+        json!({ "policy": POLICY })
+    );
+    root.delete("sys/policies/password/strict").await.expect(204);
+    root.get("sys/policies/password/strict/generate")
+        .await
+        .expect(404);
+}
+
+#[tokio::test]
+async fn there_is_one_audit_device_which_stays() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let devices = root.get("sys/audit").await.expect(200).json();
+    assert_eq!(devices["conclave/"]["type"], "conclave");
+    assert_eq!(devices["data"]["conclave/"], devices["conclave/"]);
+    let file = json!({"type": "file", "options": {"file_path": "/var/log/audit.log"}});
+    says(
+        &root.post("sys/audit/file", file).await,
+        "conclave audit follow --format vault",
+    );
+    says(&root.delete("sys/audit/conclave").await, "always on");
+    root.delete("sys/audit/file").await.expect(204);
+    root.policy("all", "path \"sys/audit\" { capabilities = [\"read\"] }")
+        .await;
+    let (reader, _) = root.create(json!({"policies": ["all"]})).await;
+    // It wants `sudo`.
+    reader.get("sys/audit").await.expect(403);
+    says(
+        &root.post("sys/audit-hash/file", json!({"input": "a"})).await,
+        "unknown audit backend",
+    );
+    says(
+        &root.post("sys/audit-hash/conclave", json!({})).await,
+        "parameter is empty",
+    );
+}
+
+#[track_caller]
+fn says(answer: &Answer, words: &str) {
+    assert_eq!(answer.status, 400, "{}", answer.text());
+    let errors: Value = answer.json()["errors"].clone();
+    let said = errors[0].as_str().unwrap_or_default();
+    assert!(said.contains(words), "{said}");
+}

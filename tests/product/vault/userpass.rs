@@ -1,0 +1,214 @@
+//! People log in by name and password, at any node.
+
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, send},
+    vault::Vault,
+};
+use futures::{
+    StreamExt,
+    future::{join_all, pending},
+    stream::FuturesUnordered,
+};
+use serde_json::{Value, json};
+use std::time::Instant;
+
+async fn log_in(vault: &Vault, name: &str, password: &str) -> Answer {
+    let request = vault.without_token("POST", &format!("auth/userpass/login/{name}"));
+    send(request.body(json!({ "password": password }).to_string())).await
+}
+
+fn token(answer: &Answer) -> String {
+    let answer: Value = answer.json();
+    answer["auth"]["client_token"]
+        .as_str()
+        .expect("a token")
+        .to_owned()
+}
+
+#[tokio::test]
+async fn people_log_in_by_their_passwords() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    root.post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    root.policy("app", r#"path "secret/data/app" { capabilities = ["read"] }"#)
+        .await;
+    root.put("app", json!({"a": "b"})).await;
+    let alice = json!({"password": "correct horse", "token_policies": ["app"], "ttl": "1h"});
+    root.post("auth/userpass/users/alice", alice).await.expect(204);
+
+    for node in 0..cluster.len() {
+        let answer = log_in(&root.at(node), "Alice", "correct horse").await.expect(200);
+        let auth = answer.json()["auth"].clone();
+        assert_eq!(auth["metadata"], json!({"username": "alice"}));
+        assert_eq!(auth["lease_duration"], 3600);
+        let holder = root.with(&token(&answer));
+        for other in 0..cluster.len() {
+            holder.at(other).get("secret/data/app").await.expect(200);
+        }
+        let own = holder.get("auth/token/lookup-self").await.expect(200).json();
+        assert_eq!(own["data"]["display_name"], "userpass-alice");
+        holder.post("auth/token/renew-self", json!({})).await.expect(200);
+    }
+
+    let shown = root.get("auth/userpass/users/alice").await.expect(200).json();
+    assert_eq!(
+        (&shown["data"]["ttl"], &shown["data"]["token_ttl"]),
+        (&json!(3600), &json!(3600))
+    );
+    assert!(!shown.to_string().contains("$2"), "{shown}");
+    let listed = send(root.request("LIST", "auth/userpass/users"))
+        .await
+        .expect(200);
+    assert_eq!(listed.json()["data"]["keys"], json!(["alice"]));
+
+    // A rule for a name holds for all its spellings, and making somebody is another right than changing them.
+    let rules = r#"
+        path "auth/userpass/users/*" { capabilities = ["update"] }
+        path "auth/userpass/users/alice" { capabilities = ["deny"] }"#;
+    root.policy("helper", rules).await;
+    let (helper, _) = root.create(json!({"policies": ["helper"]})).await;
+    for name in ["alice", "Alice", "dave"] {
+        let body = json!({"password": "taken over"});
+        let refused = helper.post(&format!("auth/userpass/users/{name}"), body).await;
+        assert_eq!(refused.status, 403, "{name}");
+    }
+
+    // Hashes may be brought along; with another password the former one counts no more.
+    let hash = "$2b$05$5/qPUbUDOKyBmmWGmvttEuptuXeKRaHvFrds6WWY3rwN5DxpS9NuO";
+    root.post("auth/userpass/users/bob", json!({ "password_hash": hash }))
+        .await
+        .expect(204);
+    log_in(&root, "bob", "secret").await.expect(200);
+    let changed = json!({"password": "another"});
+    root.post("auth/userpass/users/alice/password", changed)
+        .await
+        .expect(204);
+    log_in(&root, "alice", "correct horse").await.expect(400);
+    let answer = log_in(&root, "alice", "another").await.expect(200);
+    let holder = root.with(&token(&answer));
+
+    // Nobody keeps by renewing what an administrator took away.
+    for (policies, status) in [("default", 400), ("app", 200)] {
+        let policies = json!({ "token_policies": policies });
+        root.post("auth/userpass/users/alice/policies", policies)
+            .await
+            .expect(204);
+        let renewed = holder.post("auth/token/renew-self", json!({})).await;
+        assert_eq!(renewed.status, status);
+    }
+
+    // Without its user a token is not renewed any more.
+    root.delete("auth/userpass/users/alice").await.expect(204);
+    log_in(&root, "alice", "another").await.expect(400);
+    holder.get("secret/data/app").await.expect(200);
+    holder.post("auth/token/renew-self", json!({})).await.expect(400);
+
+    for (path, body, words) in [
+        (
+            "users/carol",
+            json!({}),
+            "must provide either password or password_hash",
+        ),
+        ("users/carol", json!({"password": []}), "password: "),
+        ("users/carol", json!({"password_hash": "x"}), "password_hash: "),
+        (
+            "users/carol",
+            json!({"password": "a", "token_policies": {}}),
+            "token_policies: ",
+        ),
+        ("login/bob", json!({}), "missing password"),
+    ] {
+        let refused = root
+            .post(&format!("auth/userpass/{path}"), body)
+            .await
+            .expect(400);
+        assert!(refused.text().contains(words), "{path}: {}", refused.text());
+    }
+    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    assert!(log.contains("token:userpass-alice") && log.contains("address:127.0.0.1"));
+    assert!(!log.contains("correct horse") && !cluster.logs().contains("correct horse"));
+}
+
+#[tokio::test]
+async fn whoever_fails_too_often_is_kept_out() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    root.post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    root.post("auth/userpass/users/alice", json!({"password": "right"}))
+        .await
+        .expect(204);
+
+    // A right password ends the count.
+    for _ in 0..2 {
+        for guess in 0..4 {
+            log_in(&root.at(guess % 3), "alice", "wrong").await.expect(400);
+        }
+        log_in(&root.at(2), "alice", "right").await.expect(200);
+    }
+
+    // Five are five, however many nodes are asked at once. Whether there is such a user shows neither in the answer nor in how
+    // long it takes.
+    let (mut answers, first) = (Vec::new(), root.at(0));
+    for name in ["alice", "nobody"] {
+        let began = Instant::now();
+        let nodes: Vec<Vault> = (0..3).map(|node| root.at(node)).collect();
+        let guesses = join_all((0..12).map(|guess| log_in(&nodes[guess % 3], name, "wrong"))).await;
+        let (wrong, refused): (Vec<_>, Vec<_>) = guesses.iter().partition(|guess| guess.status == 400);
+        assert_eq!(wrong.len(), 5, "{name}");
+        for failure in wrong {
+            assert_eq!(
+                failure.json(),
+                json!({"errors": ["invalid username or password"]})
+            );
+        }
+        assert!(refused.iter().all(|guess| guess.status == 403));
+        assert!(began.elapsed().as_millis() >= 500);
+        answers.push(log_in(&first, name, "right").await.expect(403).json());
+    }
+    assert_eq!(answers[0], answers[1]);
+
+    // All nodes know it, until somebody lets her in again.
+    for node in 0..cluster.len() {
+        log_in(&root.at(node), "alice", "right").await.expect(403);
+    }
+    let locked = root.get("sys/locked-users").await.expect(200).json()["data"].clone();
+    assert_eq!(locked["total"], 2);
+    let mount = &locked["by_namespace"][0]["mount_accessors"][0];
+    assert_eq!(mount["alias_identifiers"], json!(["alice", "nobody"]));
+    let accessor = mount["mount_accessor"].as_str().expect("an accessor");
+    let unlock = format!("sys/locked-users/{accessor}/unlock/alice");
+    root.at(1).post(&unlock, json!({})).await.expect(204);
+    for node in 0..cluster.len() {
+        log_in(&root.at(node), "alice", "right").await.expect(200);
+    }
+
+    // Who guesses at many names at once keeps nobody else waiting: others, with connections of their own.
+    root.put("a", json!({"b": "c"})).await;
+    let reader = Vault::root(&cluster).at(0);
+    let guess = |number: usize| {
+        let first = &first;
+        async move { log_in(first, &format!("guess{number}"), "wrong").await }
+    };
+    let mut guesses: FuturesUnordered<_> = (0..100).map(guess).collect();
+    guesses.next().await.expect("an answer");
+    let reads = async {
+        for _ in 0..20 {
+            let began = Instant::now();
+            assert_eq!(reader.fields("a").await.1, 1);
+            assert!(began.elapsed().as_secs() < 5);
+        }
+    };
+    let others = async {
+        while guesses.next().await.is_some() {}
+        pending::<()>().await;
+    };
+    tokio::select! {
+        () = reads => {}
+        () = others => {}
+    }
+}

@@ -1,0 +1,363 @@
+//! Answers that are handed over once, and cubbyholes, at every node.
+
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, send},
+    vault::Vault,
+};
+use futures::future::join_all;
+use serde_json::{Value, json};
+
+const WRAP: &str = "X-Vault-Wrap-TTL";
+
+/// Asks for a wrapped answer, and returns what is said of it.
+async fn wrapped(holder: &Vault, method: &str, path: &str, body: Value) -> Value {
+    let request = holder.request(method, path).header(WRAP, "5m");
+    let answer = send(request.body(body.to_string())).await.expect(200).json();
+    assert!(answer["data"].is_null() && answer["auth"].is_null(), "{answer}");
+    answer["wrap_info"].clone()
+}
+
+/// Takes it out with nothing but its token.
+async fn unwrap(anybody: &Vault, token: &str) -> Answer {
+    let request = anybody.without_token("POST", "sys/wrapping/unwrap");
+    send(request.header("X-Vault-Token", token)).await
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_else(|| panic!("no text: {value}"))
+}
+
+#[tokio::test]
+async fn an_answer_is_handed_over_once() {
+    let mut cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    root.put("app/db", json!({"password": "geheim-4711"})).await;
+
+    let info = wrapped(&root, "GET", "secret/data/app/db", json!({})).await;
+    assert_eq!(
+        (&info["ttl"], &info["creation_path"]),
+        (&json!(300), &json!("secret/data/app/db"))
+    );
+    assert!(info.get("wrapped_accessor").is_none());
+    // Whoever was given the token sees that nobody used it, and for what it is.
+    let (token, node) = (text(&info["token"]), root.at(1));
+    let about = json!({ "token": token });
+    let lookup = node
+        .without_token("POST", "sys/wrapping/lookup")
+        .body(about.to_string());
+    let told = send(lookup).await.expect(200).json();
+    assert_eq!(
+        told["data"],
+        json!({"creation_path": "secret/data/app/db", "creation_time": info["creation_time"], "creation_ttl": 300})
+    );
+    // It opens nothing else.
+    root.with(token).get("secret/data/app/db").await.expect(403);
+    root.with(token).get("auth/token/lookup-self").await.expect(403);
+    // Of a hundred who race for it, at all nodes, one gets the answer.
+    let racing = (0..100).map(|racer| unwrap_at(&root, racer % 3, token));
+    let answers = join_all(racing).await;
+    let (won, lost): (Vec<_>, Vec<_>) = answers.iter().partition(|answer| answer.status == 200);
+    assert_eq!(won.len(), 1);
+    assert_eq!(won[0].json()["data"]["data"], json!({"password": "geheim-4711"}));
+    for answer in lost {
+        assert_eq!(answer.status, 400);
+        assert!(
+            answer
+                .text()
+                .contains("wrapping token is not valid or does not exist")
+        );
+    }
+    let lookup = root
+        .without_token("POST", "sys/wrapping/lookup")
+        .body(about.to_string());
+    send(lookup).await.expect(400);
+
+    // With a token of one's own, that of the answer is in the body.
+    let made = wrapped(
+        &root,
+        "POST",
+        "auth/token/create",
+        json!({"policies": ["default"]}),
+    )
+    .await;
+    let (holder, _) = root.create(json!({"policies": ["default"]})).await;
+    let unwrapped = holder
+        .post("sys/wrapping/unwrap", json!({"token": made["token"]}))
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(unwrapped["auth"]["accessor"], made["wrapped_accessor"]);
+    let token = text(&unwrapped["auth"]["client_token"]);
+    root.with(token).get("auth/token/lookup-self").await.expect(200);
+
+    // Wrapped again, the former token ends.
+    let given = wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": {"b": 1.50}})).await;
+    let again = root
+        .post("sys/wrapping/rewrap", json!({"token": given["token"]}))
+        .await
+        .expect(200)
+        .json();
+    let again = &again["wrap_info"];
+    assert_eq!(
+        (&again["creation_path"], &again["ttl"]),
+        (&json!("sys/wrapping/wrap"), &json!(300))
+    );
+    unwrap(&root, text(&given["token"])).await.expect(400);
+
+    // Whoever handed it over takes it back, without having the token.
+    for path in ["revoke", "revoke-accessor"] {
+        let given = wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": 1})).await;
+        root.post(&format!("auth/token/{path}"), given.clone())
+            .await
+            .expect(204);
+        unwrap(&root, text(&given["token"])).await.expect(400);
+    }
+
+    // What a leader's death leaves open is open for nobody else: each is given out once, or still there.
+    let mut waiting = vec![text(&again["token"]).to_owned()];
+    for number in 0..11 {
+        let given = wrapped(&root, "POST", "sys/wrapping/wrap", json!({ "number": number })).await;
+        waiting.push(text(&given["token"]).to_owned());
+    }
+    let leader = cluster.leader().await;
+    let left: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
+    let taking = waiting
+        .iter()
+        .enumerate()
+        .map(|(number, token)| unwrap_at(&root, left[number % 2], token));
+    let (taken, ()) = futures::future::join(join_all(taking), cluster.kill(leader)).await;
+    cluster.wait_until_another_leads(leader).await;
+    for (first, token) in taken.iter().zip(&waiting) {
+        let second = unwrap_at(&root, left[0], token).await;
+        match first.status {
+            200 => assert_eq!(second.status, 400, "given out twice"),
+            // Nobody knew whether it was.
+            503 => assert!([200, 400].contains(&second.status), "{}", second.text()),
+            status => panic!("{status}: {}", first.text()),
+        }
+    }
+    assert!(taken.iter().any(|answer| answer.status == 200));
+
+    // The audit knows who took the value out, and logs have neither that nor tokens.
+    let log = cluster.succeed(&["--json", "audit", "list", "--secret", "app/db", "--limit", "1000"]);
+    assert!(log.contains("out of wrapped answer"), "{log}");
+    let all = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    for kept in ["geheim-4711", text(&info["token"]), text(&made["token"])] {
+        assert!(!all.contains(kept) && !cluster.logs().contains(kept));
+    }
+}
+
+async fn unwrap_at(anybody: &Vault, node: usize, token: &str) -> Answer {
+    unwrap(&anybody.at(node), token).await
+}
+
+#[tokio::test]
+async fn what_programs_log_in_with_is_handed_over_wrapped() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let role = "auth/approle/role/app";
+    root.post("sys/auth/approle", json!({"type": "approle"}))
+        .await
+        .expect(204);
+    root.post(role, json!({"token_policies": ["default"]}))
+        .await
+        .expect(204);
+    let role_id = root.get(&format!("{role}/role-id")).await.expect(200).json()["data"]["role_id"].clone();
+
+    let info = wrapped(&root, "POST", &format!("{role}/secret-id"), json!({})).await;
+    assert_eq!(info["creation_path"], format!("{role}/secret-id"));
+    let secret_id = unwrap(&root, text(&info["token"])).await.expect(200).json()["data"].clone();
+    assert_eq!(secret_id["secret_id_accessor"], info["wrapped_accessor"]);
+
+    // Whoever logs in has no token yet, and has nothing kept for longer than tokens live.
+    let proof = json!({"role_id": role_id, "secret_id": secret_id["secret_id"]}).to_string();
+    let login = |ttl| {
+        root.without_token("POST", "auth/approle/login")
+            .header(WRAP, ttl)
+            .body(proof.clone())
+    };
+    let refused = send(login("33d")).await.expect(400);
+    assert!(
+        refused
+            .text()
+            .contains("without a token it is at most 2764800 seconds")
+    );
+    let info = send(login("60")).await.expect(200).json()["wrap_info"].clone();
+    let auth = unwrap(&root, text(&info["token"])).await.expect(200).json()["auth"].clone();
+    assert_eq!(auth["accessor"], info["wrapped_accessor"]);
+    root.with(text(&auth["client_token"]))
+        .get("auth/token/lookup-self")
+        .await
+        .expect(200);
+
+    // What is wrapped in a namespace is taken out from anywhere, while the namespace is there.
+    root.post("sys/namespaces/team", json!({})).await.expect(200);
+    let given = async || wrapped(&root, "POST", "team/sys/wrapping/wrap", json!({"a": 1})).await;
+    let (first, second) = (given().await, given().await);
+    assert_eq!(first["creation_path"], "sys/wrapping/wrap");
+    let taken = unwrap(&root, text(&first["token"])).await.expect(200);
+    assert_eq!(taken.json()["data"], json!({"a": 1}));
+    let deleted = root.delete("sys/namespaces/team").await;
+    assert!([200, 202, 204].contains(&deleted.status), "{}", deleted.text());
+    unwrap(&root, text(&second["token"])).await.expect(400);
+}
+
+#[tokio::test]
+async fn wrapping_has_its_rules() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    root.put("a", json!({"b": "c"})).await;
+    let rules = r#"
+        path "secret/data/a" { capabilities = ["read"] min_wrapping_ttl = "1m" max_wrapping_ttl = "1h" }"#;
+    root.policy("handing-over", rules).await;
+    let (holder, _) = root.create(json!({"policies": ["handing-over"]})).await;
+    for (ttl, status) in [("", 403), ("30s", 403), ("60", 200), ("1h", 200), ("2h", 403)] {
+        let request = holder.request("GET", "secret/data/a").header(WRAP, ttl);
+        assert_eq!(send(request).await.status, status, "{ttl:?}");
+    }
+    for (ttl, said) in [
+        ("-1", "negative"),
+        ("soon", "X-Vault-Wrap-TTL"),
+        ("9999999h", "292 years"),
+    ] {
+        let request = root.request("POST", "secret/data/a").header(WRAP, ttl);
+        let data = json!({"data": {"b": "d"}});
+        let refused = send(request.body(data.to_string())).await.expect(400);
+        assert!(refused.text().contains(said), "{}", refused.text());
+    }
+    assert_eq!(root.fields("a").await.1, 1, "nothing was half done");
+
+    // What is refused, or has nothing to say, is answered as it is; so is what is told to anybody.
+    let open = root
+        .without_token("GET", "sys/internal/ui/mounts")
+        .header(WRAP, "106000d");
+    let told = send(open).await.expect(200).json();
+    assert!(told["wrap_info"].is_null() && told["data"].is_object(), "{told}");
+    let wrapped = |method, path| root.request(method, path).header(WRAP, "60");
+    let missing = send(wrapped("GET", "secret/data/nowhere")).await.expect(404);
+    assert_eq!(missing.json(), json!({"errors": []}));
+    let policy = json!({"policy": "path \"a\" { capabilities = [\"read\"] }"});
+    send(wrapped("POST", "sys/policies/acl/a").body(policy.to_string()))
+        .await
+        .expect(204);
+
+    let token = json!({"token": root.token()});
+    for (path, body, said) in [
+        (
+            "wrap",
+            json!({"a": 1}),
+            "endpoint requires response wrapping to be used",
+        ),
+        (
+            "unwrap",
+            json!({}),
+            "wrapping token is not valid or does not exist",
+        ),
+        (
+            "unwrap",
+            token.clone(),
+            "wrapping token is not valid or does not exist",
+        ),
+        ("unwrap", json!({"token": ""}), "empty token"),
+        ("unwrap", json!({"token": ["a"]}), "token"),
+        (
+            "lookup",
+            json!({"token": "w.nobodyhasthis"}),
+            "wrapping token is not valid or does not exist",
+        ),
+        ("rewrap", token, "wrapping token is not valid or does not exist"),
+    ] {
+        let refused = root.post(&format!("sys/wrapping/{path}"), body).await.expect(400);
+        assert!(refused.text().contains(said), "{path}: {}", refused.text());
+    }
+    // A token that was to be unwrapped by mistake has lost no use.
+    let (counted, _) = root.create(json!({"policies": ["default"], "num_uses": 1})).await;
+    let mistaken = json!({"token": counted.token()});
+    root.post("sys/wrapping/unwrap", mistaken).await.expect(400);
+    counted.get("auth/token/lookup-self").await.expect(200);
+}
+
+#[tokio::test]
+async fn a_cubbyhole_is_its_tokens_alone() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = Vault::root(&cluster);
+    let (one, _) = root.create(json!({})).await;
+    let (other, _) = root.create(json!({"policies": ["default"]})).await;
+    let names = async |holder: &Vault, method: &str, path: &str| {
+        send(holder.request(method, path)).await.expect(200).json()["data"]["keys"].clone()
+    };
+
+    for (name, value) in [("a", 1), ("b/c", 2), ("b/d/e", 3)] {
+        one.at(0)
+            .post(&format!("cubbyhole/{name}"), json!({ "v": value }))
+            .await
+            .expect(204);
+    }
+    for node in 0..3 {
+        let one = one.at(node);
+        assert_eq!(
+            one.get("cubbyhole/b/c").await.expect(200).json()["data"],
+            json!({"v": 2})
+        );
+        for nobody in [&other.at(node), &root.at(node)] {
+            nobody.get("cubbyhole/b/c").await.expect(404);
+            send(nobody.request("LIST", "cubbyhole/")).await.expect(404);
+        }
+        // Written anew, and again right after it was deleted.
+        one.post("cubbyhole/a", json!({ "node": node })).await.expect(204);
+        assert_eq!(
+            one.get("cubbyhole/a").await.expect(200).json()["data"],
+            json!({ "node": node })
+        );
+        one.delete("cubbyhole/a").await.expect(204);
+        one.get("cubbyhole/a").await.expect(404);
+        one.delete("cubbyhole/a").await.expect(204);
+        one.post("cubbyhole/a", json!({"v": 1})).await.expect(204);
+    }
+    assert_eq!(names(&one, "LIST", "cubbyhole/").await, json!(["a", "b/"]));
+    assert_eq!(names(&one, "LIST", "cubbyhole/b").await, json!(["c", "d/"]));
+    assert_eq!(
+        names(&one, "SCAN", "cubbyhole/").await,
+        json!(["a", "b/c", "b/d/e"])
+    );
+    assert_eq!(
+        names(&one, "GET", "cubbyhole/?list=true&after=a&limit=1").await,
+        json!(["b/"])
+    );
+    one.post("cubbyhole/a", json!({})).await.expect(400);
+    one.post("cubbyhole/b/", json!({"v": 1})).await.expect(400);
+
+    // It has an end, and what is there can be written anew all the same.
+    let (full, _) = root.create(json!({"policies": ["default"]})).await;
+    let large = json!({"v": "x".repeat((1 << 20) - 8)});
+    for number in 0..16 {
+        full.post(&format!("cubbyhole/{number}"), large.clone())
+            .await
+            .expect(204);
+    }
+    let refused = full.post("cubbyhole/16", json!({"v": 1})).await.expect(400);
+    assert!(refused.text().contains("16 MiB"), "{}", refused.text());
+    full.post("cubbyhole/15", json!({"v": 1})).await.expect(204);
+    full.post("cubbyhole/16", json!({"v": 1})).await.expect(204);
+
+    // One use to leave something there, and the last one to take it out.
+    let (twice, _) = root.create(json!({"policies": ["default"], "num_uses": 2})).await;
+    twice
+        .post("cubbyhole/for-you", json!({"key": "k"}))
+        .await
+        .expect(204);
+    let taken = twice.at(1).get("cubbyhole/for-you").await.expect(200);
+    assert_eq!(taken.json()["data"], json!({"key": "k"}));
+    twice.get("cubbyhole/for-you").await.expect(403);
+    let (twice, _) = root.create(json!({"policies": ["default"], "num_uses": 2})).await;
+    twice.post("cubbyhole/a", json!({"v": 1})).await.expect(204);
+    assert_eq!(names(&twice.at(2), "LIST", "cubbyhole/").await, json!(["a"]));
+    twice.get("cubbyhole/a").await.expect(403);
+
+    // It goes with its token.
+    one.post("auth/token/revoke-self", json!({})).await.expect(204);
+    one.get("cubbyhole/b/c").await.expect(403);
+    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    assert!(log.contains("cubbyhole entry") && !log.contains("for-you"));
+}

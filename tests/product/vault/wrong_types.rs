@@ -1,0 +1,154 @@
+//! Every field of every path, sent as what it is not. Which there are is said by the server itself, in its OpenAPI document:
+//! what is added to the table of routes is tried here.
+
+use conclave_testkit::{
+    TestCluster,
+    setec::{Answer, send},
+    vault::Vault,
+};
+use reqwest::header::CONTENT_TYPE;
+use serde_json::{Map, Value, json};
+
+/// What is mounted to be tried, beside what is there from the start.
+const MOUNTS: [(&str, &str); 6] = [
+    ("mounts/first", "kv"),
+    ("auth/userpass", "userpass"),
+    ("auth/approle", "approle"),
+    ("auth/jwt", "jwt"),
+    ("auth/kubernetes", "kubernetes"),
+    ("auth/cert", "cert"),
+];
+
+#[tokio::test]
+async fn wrong_types_are_refused_in_every_field_and_change_nothing() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let vault = Vault::root(&cluster);
+    vault.put(NAME, json!({"a": "b"})).await;
+    for (path, kind) in MOUNTS {
+        let mount = json!({ "type": kind });
+        vault.post(&format!("sys/{path}"), mount).await.expect(204);
+    }
+    let document = vault.get("sys/internal/specs/openapi").await.expect(200).json();
+    let paths = document["paths"].as_object().expect("paths");
+    let before = seen(&vault, paths).await;
+
+    let (mut tried, mut wrong) = (0, Vec::new());
+    for (path, item) in paths {
+        for (method, name) in [("post", "POST"), ("patch", "PATCH")] {
+            let schema = &item[method]["requestBody"]["content"]["application/json"]["schema"];
+            let Some(fields) = schema["properties"].as_object() else {
+                continue;
+            };
+            let at = (name, path_of(path));
+            for (field, kind) in fields {
+                for value in no_values_of(kind) {
+                    tried += 1;
+                    wrong.extend(accepted(&vault, &at, fields, field, &value).await);
+                }
+            }
+        }
+    }
+    assert!(tried > 100, "only {tried} were tried");
+    assert!(wrong.is_empty(), "of {tried}: {wrong:#?}");
+    assert_eq!(
+        seen(&vault, paths).await,
+        before,
+        "something was written all the same"
+    );
+}
+
+/// What paths name.
+const NAME: &str = "there";
+
+/// A path of the document, with names in the place of its parameters.
+fn path_of(documented: &str) -> String {
+    let mut parts = documented.trim_start_matches('/').split('{');
+    let mut path = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        path.push_str(NAME);
+        path.push_str(part.split_once('}').expect("a brace is closed").1);
+    }
+    path
+}
+
+/// Says what is wrong with the answer to a field that has this value. Most fields are looked at before others are missed.
+async fn accepted(
+    vault: &Vault,
+    at: &(&str, String),
+    fields: &Map<String, Value>,
+    field: &str,
+    value: &Value,
+) -> Option<String> {
+    let alone = json!({ field: value });
+    let mut among_others: Map<String, Value> = fields
+        .iter()
+        .filter_map(|(name, kind)| Some((name.clone(), a_value_of(kind)?)))
+        .collect();
+    among_others.insert(field.to_owned(), value.clone());
+    for body in [alone, among_others.into()] {
+        let answer = sent(vault, at, &body).await;
+        let (status, said) = (answer.status, answer.text());
+        if status != 400 || answer.json()["errors"][0].as_str().is_none() {
+            return Some(format!("{at:?} {body}: {status} {said}"));
+        }
+        if said.contains(field) {
+            return None;
+        }
+    }
+    Some(format!("{at:?} {field}: {value}: it is not named"))
+}
+
+async fn sent(vault: &Vault, (method, path): &(&str, String), body: &Value) -> Answer {
+    let request = vault.request(method, path).body(body.to_string());
+    let kind = match *method {
+        "PATCH" => "application/merge-patch+json",
+        _ => "application/json",
+    };
+    send(request.header(CONTENT_TYPE, kind)).await
+}
+
+/// What no field of this kind can be.
+fn no_values_of(kind: &Value) -> Vec<Value> {
+    match (kind["type"].as_str(), kind["format"].as_str()) {
+        (Some("string"), Some("duration")) => vec![json!("soon"), json!([]), json!({}), json!(true)],
+        (Some("string"), _) => vec![json!({}), json!([1])],
+        (Some("integer"), _) => vec![json!("many"), json!(1.5), json!([]), json!({})],
+        (Some("boolean"), _) => vec![json!("perhaps"), json!([]), json!({})],
+        (Some("array"), _) => vec![json!({}), json!([{}])],
+        (Some("object"), _) => vec![json!("text"), json!([1])],
+        _ => Vec::new(),
+    }
+}
+
+/// What one can be.
+fn a_value_of(kind: &Value) -> Option<Value> {
+    match kind["type"].as_str()? {
+        "string" if kind["format"] == "duration" => Some(json!("1h")),
+        "string" => Some(json!("a")),
+        "array" if kind["items"]["type"] == "integer" => Some(json!([1])),
+        "array" => Some(json!(["a"])),
+        "object" => Some(json!({})),
+        _ => None,
+    }
+}
+
+/// What lists say, wherever there are any.
+async fn seen(vault: &Vault, paths: &Map<String, Value>) -> Vec<(String, u16, Value)> {
+    let mut seen = Vec::new();
+    for (path, item) in paths {
+        let parameters = item["get"]["parameters"].as_array();
+        let lists = |parameter: &Value| parameter["name"] == "list";
+        if parameters.is_some_and(|parameters| parameters.iter().any(lists)) {
+            let path = path_of(path);
+            let answer = send(vault.request("LIST", &path)).await;
+            let data = match answer.status {
+                200 => answer.json()["data"].clone(),
+                _ => Value::Null,
+            };
+            seen.push((path, answer.status, data));
+        }
+    }
+    let (fields, version) = vault.fields(NAME).await;
+    seen.push((NAME.to_owned(), 200, json!([fields, version])));
+    seen
+}

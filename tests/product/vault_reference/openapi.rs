@@ -1,0 +1,153 @@
+//! Every request field is enforced, informational or rejected. The OpenAPI documents list the fields.
+
+use super::server::RealServer;
+use conclave_testkit::{TestCluster, vault::Vault};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// One mount of each type that a new server lacks.
+const MOUNTS: [(&str, &str); 6] = [
+    ("sys/mounts/kv1", "kv"),
+    ("sys/auth/approle", "approle"),
+    ("sys/auth/cert", "cert"),
+    ("sys/auth/jwt", "jwt"),
+    ("sys/auth/kubernetes", "kubernetes"),
+    ("sys/auth/userpass", "userpass"),
+];
+
+/// Paths of Vault's that Conclave serves, and documents, under a route with a wildcard.
+const WILDCARD_ROUTES: [(&str, &str); 4] = [
+    ("/sys/auth/{}/tune", "/sys/auth/{}"),
+    ("/sys/mounts/{}/tune", "/sys/mounts/{}"),
+    ("/sys/mounts/auth/{}/tune", "/sys/mounts/{}"),
+    ("/sys/tools/random/{}/{}", "/sys/tools/random/{}"),
+];
+
+const DOCUMENT: &str = "sys/internal/specs/openapi";
+const CLASS: &str = "x-conclave-class";
+
+#[tokio::test]
+#[ignore = "it needs a real Vault server: make clients"]
+async fn every_field_of_vault_has_a_class() {
+    let real = RealServer::start().await;
+    for (path, kind) in MOUNTS {
+        real.ask("POST", path, json!({ "type": kind })).await;
+    }
+    let theirs = real.ask("GET", DOCUMENT, Value::Null).await;
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let ours = document(&Vault::root(&cluster)).await;
+    let served: BTreeMap<String, &Value> = paths(&ours).map(|(path, item)| (pattern(path), item)).collect();
+
+    let (mut compared, mut missing) = (0, Vec::new());
+    for (path, item) in paths(&theirs) {
+        let pattern = pattern(path);
+        let wildcard = WILDCARD_ROUTES.iter().find(|(specific, _)| *specific == pattern);
+        let Some(own) = served.get(wildcard.map_or(pattern.as_str(), |(_, route)| *route)) else {
+            continue;
+        };
+        let own = fields(&ours, own);
+        for field in fields(&theirs, item) {
+            compared += 1;
+            if !own
+                .iter()
+                .any(|own| own.name == field.name && own.schema[CLASS].is_string())
+            {
+                missing.push(format!("{path}: {}", field.name));
+            }
+        }
+    }
+    missing.dedup();
+    assert!(missing.is_empty(), "fields without a class: {missing:#?}");
+    assert!(compared > 500, "only {compared} fields were compared");
+}
+
+#[tokio::test]
+async fn every_rejected_field_is_rejected() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let document = document(&root).await;
+
+    let (mut named, mut accepted) = (0, Vec::new());
+    for (path, item) in paths(&document) {
+        let path = pattern(path).replace("{}", "example");
+        let path = path.trim_start_matches('/');
+        for field in fields(&document, item) {
+            if field.schema[CLASS] != "rejected" {
+                continue;
+            }
+            let value = match field.schema["type"].as_str() {
+                Some("boolean") => json!(true),
+                Some("integer") => json!(7),
+                Some("object") => json!({"a": "b"}),
+                _ => json!("7"),
+            };
+            let response = if field.is_in_query {
+                root.get(&format!("{path}?{}=1", field.name)).await
+            } else {
+                root.post(path, json!({ field.name: value })).await
+            };
+            if response.status != 400 {
+                accepted.push(format!("{path}: {}: {}", field.name, response.status));
+            }
+            named += usize::from(
+                response
+                    .text()
+                    .contains(&format!("{}: it is not supported", field.name)),
+            );
+        }
+    }
+    assert!(accepted.is_empty(), "{accepted:#?}");
+    assert!(named >= 10, "only {named} errors named their field");
+}
+
+async fn document(root: &Vault) -> Value {
+    for (path, kind) in MOUNTS {
+        root.post(path, json!({ "type": kind })).await.expect(204);
+    }
+    root.get(DOCUMENT).await.expect(200).json()
+}
+
+fn paths(document: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    document["paths"].as_object().expect("paths").iter()
+}
+
+/// A path without the names of its parameters and without a trailing slash.
+fn pattern(path: &str) -> String {
+    let segments = path.trim_end_matches('/').split('/');
+    let segments = segments.map(|segment| if segment.starts_with('{') { "{}" } else { segment });
+    segments.collect::<Vec<_>>().join("/")
+}
+
+struct DocumentedField<'a> {
+    name: &'a str,
+    schema: &'a Value,
+    is_in_query: bool,
+}
+
+/// The body fields and query parameters of all operations on a path. `list` selects an operation and is left out.
+fn fields<'a>(document: &'a Value, item: &'a Value) -> Vec<DocumentedField<'a>> {
+    let mut fields = Vec::new();
+    for operation in [item, &item["get"], &item["post"], &item["patch"], &item["delete"]] {
+        for parameter in operation["parameters"].as_array().into_iter().flatten() {
+            let name = parameter["name"].as_str().expect("a name");
+            if parameter["in"] == "query" && name != "list" {
+                fields.push(DocumentedField {
+                    name,
+                    schema: &parameter["schema"],
+                    is_in_query: true,
+                });
+            }
+        }
+        let mut body = &operation["requestBody"]["content"]["application/json"]["schema"];
+        if let Some(reference) = body["$ref"].as_str() {
+            body = document.pointer(&reference[1..]).expect("a schema");
+        }
+        let properties = body["properties"].as_object().into_iter().flatten();
+        fields.extend(properties.map(|(name, schema)| DocumentedField {
+            name,
+            schema,
+            is_in_query: false,
+        }));
+    }
+    fields
+}

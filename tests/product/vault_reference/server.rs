@@ -1,0 +1,75 @@
+//! A real Vault server in development mode, on loopback.
+
+use conclave_testkit::{PATIENCE, eventually, loopback::own_address, programs::succeeded, setec::send};
+use reqwest::{Method, RequestBuilder};
+use serde_json::Value;
+use std::process::{Command, Stdio};
+
+/// The server's root token.
+pub const ROOT_TOKEN: &str = "root";
+
+/// A running server. Dropping it kills the process.
+pub struct RealServer {
+    /// Its URL, without a trailing slash.
+    pub address: String,
+    http: reqwest::Client,
+    _process: tokio::process::Child,
+}
+
+impl RealServer {
+    /// Starts the binary that `scripts/install-vault-server` provides.
+    pub async fn start() -> Self {
+        let installed =
+            Command::new(conclave_testkit::repository().join("scripts/install-vault-server")).output();
+        let program = succeeded("installing Vault", &installed.expect("the script runs"));
+        let address = own_address();
+        let process = tokio::process::Command::new(program.trim_end())
+            .args(["server", "-dev", "-dev-no-store-token"])
+            .arg(format!("-dev-root-token-id={ROOT_TOKEN}"))
+            .arg(format!("-dev-listen-address={address}"))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("Vault starts");
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let http = reqwest::Client::builder().no_proxy().build();
+        let server = Self {
+            address: format!("http://{address}"),
+            http: http.expect("an HTTP client"),
+            _process: process,
+        };
+        eventually("Vault serves its KV mount", PATIENCE, async || {
+            let request = server.without_token("GET", "secret/config");
+            let response = request.header("X-Vault-Token", ROOT_TOKEN).send().await;
+            let response = response.and_then(reqwest::Response::error_for_status);
+            response.map(drop).map_err(|error| error.to_string())
+        })
+        .await;
+        server
+    }
+
+    /// A request to a path below `/v1/`.
+    pub fn without_token(&self, method: &str, path: &str) -> RequestBuilder {
+        let method = Method::from_bytes(method.as_bytes()).expect("a method");
+        self.http.request(method, format!("{}/v1/{path}", self.address))
+    }
+
+    /// Sends a request with the root token, which must succeed. A `null` body is not sent.
+    pub async fn ask(&self, method: &str, path: &str, body: Value) -> Value {
+        let mut request = self
+            .without_token(method, path)
+            .header("X-Vault-Token", ROOT_TOKEN);
+        if !body.is_null() {
+            request = request.body(body.to_string());
+        }
+        let response = send(request).await;
+        assert!(
+            response.status < 300,
+            "{path}: {} {}",
+            response.status,
+            response.text()
+        );
+        serde_json::from_slice(&response.body).unwrap_or_default()
+    }
+}

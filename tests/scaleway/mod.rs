@@ -1,9 +1,0 @@
-//! Scaleway's Secret Manager API against real nodes.
-
-mod bad_input;
-pub mod caller;
-mod clients;
-mod document;
-mod lists;
-mod secrets;
-mod versions;

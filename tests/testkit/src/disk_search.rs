@@ -1,0 +1,217 @@
+//! Searches data directories for plaintext, in the encodings in which it could leak.
+
+use crate::{TestCluster, folders};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE},
+};
+use rocksdb::{DB, IteratorMode, Options};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+};
+
+/// Copies of all data directories. One node dies as it is, the others end in order.
+pub async fn copies_of_disks(cluster: &mut TestCluster, scratch: &Path) -> Vec<PathBuf> {
+    cluster.kill(0).await;
+    cluster.stop(1).await;
+    cluster.stop(2).await;
+    let copy = |node: usize| {
+        let copied = scratch.join(format!("copy-{node}"));
+        folders::copy(&cluster.node(node).data_dir, &copied);
+        copied
+    };
+    (0..cluster.len()).map(copy).collect()
+}
+
+/// Looks for marks in many encodings at once.
+pub struct Search {
+    needles: Vec<Needle>,
+    /// Needles by their first two bytes.
+    by_start: BTreeMap<[u8; 2], Vec<usize>>,
+    starts: Vec<bool>,
+}
+
+/// A mark in one encoding.
+pub struct Needle {
+    pub what: String,
+    pub bytes: Vec<u8>,
+}
+
+#[derive(Default)]
+pub struct Found {
+    /// Where, and what.
+    pub marks: BTreeMap<String, BTreeSet<String>>,
+    pub files: usize,
+    pub bytes: u64,
+}
+
+impl Search {
+    pub fn for_marks(marks: &[&str]) -> Self {
+        let needles: Vec<Needle> = marks.iter().flat_map(|mark| encodings_of(mark)).collect();
+        let mut by_start: BTreeMap<[u8; 2], Vec<usize>> = BTreeMap::new();
+        let mut starts = vec![false; 1 << 16];
+        for (position, needle) in needles.iter().enumerate() {
+            let start = [needle.bytes[0], needle.bytes[1]];
+            starts[usize::from(u16::from_be_bytes(start))] = true;
+            by_start.entry(start).or_default().push(position);
+        }
+        Self {
+            needles,
+            by_start,
+            starts,
+        }
+    }
+
+    pub fn look_at(&self, bytes: &[u8]) -> BTreeSet<String> {
+        let mut found = BTreeSet::new();
+        for (position, pair) in bytes.windows(2).enumerate() {
+            let start = [pair[0], pair[1]];
+            if self.starts[usize::from(u16::from_be_bytes(start))] {
+                for &needle in &self.by_start[&start] {
+                    if bytes[position..].starts_with(&self.needles[needle].bytes) {
+                        found.insert(self.needles[needle].what.clone());
+                    }
+                }
+            }
+        }
+        found
+    }
+
+    /// Every file below a folder, its name too, and every record of every RocksDB.
+    pub fn through(&self, folder: &Path) -> Found {
+        let mut found = Found::default();
+        let note = |found: &mut Found, place: String, marks: BTreeSet<String>| {
+            if !marks.is_empty() {
+                found.marks.entry(place).or_default().extend(marks);
+            }
+        };
+        for path in files(folder) {
+            let bytes = fs::read(&path).expect("a file");
+            found.files += 1;
+            found.bytes += bytes.len() as u64;
+            let relative = path.strip_prefix(folder).expect("below the folder");
+            let name = relative.to_string_lossy();
+            note(
+                &mut found,
+                format!("name of {name}"),
+                self.look_at(name.as_bytes()),
+            );
+            note(&mut found, format!("file {name}"), self.look_at(&bytes));
+        }
+        for database in databases(folder) {
+            let (options, families) = (Options::default(), families(&database));
+            let open = DB::open_cf_for_read_only(&options, &database, &families, false).expect("a database");
+            for family in &families {
+                let handle = open.cf_handle(family).expect("a column family");
+                for record in open.iterator_cf(handle, IteratorMode::Start) {
+                    let (key, value) = record.expect("a record");
+                    for part in [key, value] {
+                        let place = format!("record of {} in {family}", database.display());
+                        note(&mut found, place, self.look_at(&part));
+                    }
+                }
+            }
+        }
+        found
+    }
+}
+
+pub fn encodings_of(mark: &str) -> Vec<Needle> {
+    let mut needles = Vec::new();
+    let mut add = |how: &str, bytes: Vec<u8>| {
+        needles.push(Needle {
+            what: format!("{mark} {how}"),
+            bytes,
+        });
+    };
+    add("in clear", mark.as_bytes().to_vec());
+    add(
+        "in UTF-16LE",
+        mark.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+    );
+    add(
+        "in UTF-16BE",
+        mark.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    );
+    if let Ok(address) = mark.parse::<Ipv4Addr>() {
+        // Four bytes alone occur by chance: each codec puts something of its own before them.
+        let bytes = address.octets();
+        let number = u32::from_be_bytes(bytes).to_le_bytes();
+        for (how, before, bytes) in [
+            ("as serde writes an address", vec![0], bytes),
+            ("with its length", vec![4], bytes),
+            ("as bincode writes a number", vec![0xfc], number),
+            ("mapped to IPv6", vec![0xff, 0xff], bytes),
+        ] {
+            add(how, [before, bytes.to_vec()].concat());
+        }
+    }
+    let digits = mark.replace('-', "");
+    if let (32, Ok(number)) = (digits.len(), u128::from_str_radix(&digits, 16)) {
+        add("as a number", number.to_be_bytes().to_vec());
+        add("as a number, turned", number.to_le_bytes().to_vec());
+        add("without hyphens", digits.into_bytes());
+    }
+    let hex: String = mark.bytes().map(|byte| format!("{byte:02x}")).collect();
+    add("in hex", hex.clone().into_bytes());
+    add("in upper-case hex", hex.to_uppercase().into_bytes());
+    // Within a longer text a mark may begin at any of three positions of a group; what its
+    // neighbours decide is cut off.
+    for before in 0..3 {
+        for (how, engine) in [("base64", &STANDARD), ("URL-safe base64", &URL_SAFE)] {
+            let text = [vec![0; before], mark.as_bytes().to_vec()].concat();
+            let whole = (text.len() - text.len() % 3) / 3 * 4;
+            let first = [0, 2, 3][before];
+            let encoded = engine.encode(&text).into_bytes();
+            add(&format!("in {how} at {before}"), encoded[first..whole].to_vec());
+        }
+    }
+    needles
+}
+
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let mut all = Vec::new();
+    for entry in fs::read_dir(folder).expect("a folder") {
+        let entry = entry.expect("an entry");
+        if entry.file_type().expect("a type").is_dir() {
+            all.extend(files(&entry.path()));
+        } else {
+            all.push(entry.path());
+        }
+    }
+    all
+}
+
+pub fn databases(folder: &Path) -> Vec<PathBuf> {
+    files(folder)
+        .into_iter()
+        .filter(|path| path.file_name().is_some_and(|name| name == "CURRENT"))
+        // The log has such a file too, and is no database.
+        .filter(|path| fs::read(path).is_ok_and(|text| text.starts_with(b"MANIFEST")))
+        .map(|path| path.parent().expect("a file lies in a folder").to_owned())
+        .collect()
+}
+
+fn families(database: &Path) -> Vec<String> {
+    DB::list_cf(&Options::default(), database).expect("column families")
+}
+
+/// Puts each needle into records: of each column family one, as key and as value.
+pub fn plant(database: &Path, needles: &[Needle]) {
+    let families = families(database);
+    let open = DB::open_cf(&Options::default(), database, &families).expect("a database");
+    for (position, needle) in needles.iter().enumerate() {
+        let family = &families[position % families.len()];
+        let handle = open.cf_handle(family).expect("a column family");
+        let record = [&b"planted"[..], &needle.bytes, b"here"].concat();
+        let (key, value) = if position % 2 == 0 {
+            (record, Vec::new())
+        } else {
+            (format!("planted {position}").into_bytes(), record)
+        };
+        open.put_cf(handle, key, value).expect("a planted record");
+    }
+}

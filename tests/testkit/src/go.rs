@@ -1,0 +1,88 @@
+//! Programs in Go, for what others than we have to judge: modules in `tests/interop`.
+
+use crate::skip;
+use std::{
+    fs,
+    path::PathBuf,
+    process::{Command, Output},
+};
+
+/// A module that this machine can run.
+pub struct GoModule(PathBuf);
+
+/// Major, minor and patch version.
+pub type GoVersion = [u32; 3];
+
+impl GoModule {
+    /// Finds the module in `tests/interop/NAME`. `None`: the test is skipped, as `what` needs a newer Go.
+    pub fn find(name: &str, what: &str) -> Option<Self> {
+        let folder = crate::repository().join("tests/interop").join(name);
+        let module = fs::read_to_string(folder.join("go.mod")).expect("the module is there");
+        // An older Go would fetch the one that the module asks for, and there may be no network.
+        let wanted = version_in(
+            module
+                .lines()
+                .find(|line| line.starts_with("go "))
+                .unwrap_or_default(),
+        );
+        let wanted = wanted.expect("go.mod names a version of Go");
+        let needs = format!("{what}: it needs Go {}", written(wanted));
+        match installed_version() {
+            Some(version) if version >= wanted => return Some(Self(folder)),
+            Some(version) => skip(&format!("{needs} or later, here is {}", written(version))),
+            None => skip(&format!("{needs} or later, here is none")),
+        }
+        None
+    }
+
+    /// Compiles its tests into one program, and tells where that lies. `arguments` are those of `go test`.
+    pub fn compile_tests(&self, name: &str, arguments: &[&str]) -> PathBuf {
+        let program = crate::build_cache().join(name);
+        let mut command = Command::new("go");
+        command.args(["test", "-c", "-o"]).arg(&program).args(arguments);
+        let compiled = command.current_dir(&self.0).output().expect("go runs");
+        let said = String::from_utf8_lossy(&compiled.stderr);
+        assert!(compiled.status.success(), "{name} does not compile:\n{said}");
+        program
+    }
+
+    /// Runs `go` in it, with the variables of a command.
+    pub async fn go(&self, environment: &Command, arguments: &[&str]) -> Output {
+        let mut command = Command::new("go");
+        command.args(arguments).current_dir(&self.0);
+        for (name, value) in environment.get_envs() {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        tokio::task::spawn_blocking(move || command.output())
+            .await
+            .expect("the task ends")
+            .expect("go runs")
+    }
+}
+
+fn installed_version() -> Option<GoVersion> {
+    let output = Command::new("go").args(["env", "GOVERSION"]).output().ok()?;
+    version_in(&String::from_utf8(output.stdout).ok()?)
+}
+
+/// Reads `go1.25.5`, `go 1.25.5`, `go1.26rc1` and the like.
+pub fn version_in(text: &str) -> Option<GoVersion> {
+    let text = text.trim().strip_prefix("go")?.trim_start();
+    let digits = |part: &str| {
+        let end = part.find(|c: char| !c.is_ascii_digit()).unwrap_or(part.len());
+        part[..end].parse().ok()
+    };
+    let mut parts = text.split('.');
+    Some([
+        digits(parts.next()?)?,
+        digits(parts.next()?)?,
+        parts.next().and_then(digits).unwrap_or(0),
+    ])
+}
+
+fn written([major, minor, patch]: GoVersion) -> String {
+    format!("{major}.{minor}.{patch}")
+}

@@ -1,0 +1,46 @@
+//! Programs in `tests/interop` that use clients which others made.
+
+use serde_json::Value;
+use std::{
+    path::PathBuf,
+    process::{Command, Output},
+};
+
+/// A path in `tests/interop`.
+pub fn interop(path: &str) -> PathBuf {
+    crate::repository().join("tests/interop").join(path)
+}
+
+/// Runs a program, which has to succeed.
+pub async fn run(what: &str, mut program: Command) {
+    let output = tokio::task::spawn_blocking(move || program.output()).await;
+    succeeded(what, &output.expect("the task ends").expect("it runs"));
+}
+
+/// What a program that has succeeded said.
+pub fn succeeded(what: &str, output: &Output) -> String {
+    let [said, errors] = [&output.stdout, &output.stderr].map(|said| String::from_utf8_lossy(said));
+    assert!(output.status.success(), "{what}:\n{said}{errors}");
+    said.into_owned()
+}
+
+/// What a command printed.
+pub fn printed(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// What a command printed in JSON, a value a line.
+#[track_caller]
+pub fn json_lines(output: &Output) -> Vec<Value> {
+    let lines = printed(output);
+    let values = lines.lines().map(serde_json::from_str);
+    values.collect::<Result<_, _>>().expect("JSON")
+}
+
+/// What `conclave import --json` told of a secret.
+#[track_caller]
+pub fn outcome(output: &Output, name: &str) -> Value {
+    let mut lines = json_lines(output).into_iter();
+    let found = lines.find(|line| line["name"] == name);
+    found.unwrap_or_else(|| panic!("{name}: {output:?}"))
+}

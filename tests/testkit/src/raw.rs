@@ -1,0 +1,31 @@
+//! Requests as no HTTP client sends them: byte by byte.
+
+use crate::{PATIENCE, TestCluster};
+use rustls_pki_types::ServerName;
+use std::{io, sync::Arc};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
+use tokio_rustls::TlsConnector;
+
+/// Sends these very bytes by HTTP/1, without a certificate, and reads what comes until the node closes.
+pub async fn send(cluster: &TestCluster, node: usize, request: &str) -> String {
+    let mut tls = cluster
+        .settings(None)
+        .tls()
+        .expect("the client's files are there");
+    tls.alpn_protocols = Vec::new();
+    let name = ServerName::try_from("127.0.0.1").expect("an address");
+    let exchange = async {
+        let tcp = TcpStream::connect(("127.0.0.1", cluster.node(node).ports.api)).await?;
+        let mut stream = TlsConnector::from(Arc::new(tls)).connect(name, tcp).await?;
+        stream.write_all(request.as_bytes()).await?;
+        let mut answer = Vec::new();
+        stream.read_to_end(&mut answer).await?;
+        Ok::<_, io::Error>(String::from_utf8_lossy(&answer).into_owned())
+    };
+    let answer = timeout(PATIENCE, exchange).await.expect("an answer in time");
+    answer.expect("an answer")
+}

@@ -1,0 +1,111 @@
+//! Vault's API call by call, as a bare HTTP client sees it.
+
+use crate::{
+    TestCluster,
+    setec::{Answer, Setec, send},
+};
+use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
+use serde_json::{Value, json};
+
+/// Who holds a token, and calls one node after the other.
+#[derive(Clone)]
+pub struct Vault {
+    http: Setec,
+    token: String,
+}
+
+impl Vault {
+    /// Who holds the root token.
+    pub fn root(cluster: &TestCluster) -> Self {
+        let token = cluster.layout().root_token().expect("a root token");
+        Self::holding(cluster, &token)
+    }
+
+    /// Who holds this token.
+    pub fn holding(cluster: &TestCluster, token: &str) -> Self {
+        Self {
+            // Without a certificate: only the token counts.
+            http: Setec::new(cluster, None),
+            token: token.to_owned(),
+        }
+    }
+
+    /// Who holds another token.
+    pub fn with(&self, token: &str) -> Self {
+        Self {
+            token: token.to_owned(),
+            ..self.clone()
+        }
+    }
+
+    /// The same holder, who calls this node only.
+    pub fn at(&self, node: usize) -> Self {
+        Self {
+            http: self.http.at(node),
+            ..self.clone()
+        }
+    }
+
+    /// What it presents.
+    pub fn token(&self) -> &str {
+        &self.token
+    }
+
+    /// Makes a token of what the request says, and answers its holder and its accessor.
+    pub async fn create(&self, wanted: Value) -> (Self, String) {
+        let answer = self.post("auth/token/create", wanted).await.expect(200).json();
+        let said = |field: &str| answer["auth"][field].as_str().expect("a text").to_owned();
+        (self.with(&said("client_token")), said("accessor"))
+    }
+
+    /// Writes a policy.
+    pub async fn policy(&self, name: &str, text: &str) {
+        let path = format!("sys/policies/acl/{name}");
+        self.post(&path, json!({ "policy": text })).await.expect(204);
+    }
+
+    /// A request with the token, below `/v1/`.
+    pub fn request(&self, method: &str, path: &str) -> RequestBuilder {
+        self.without_token(method, path)
+            .header("X-Vault-Token", &self.token)
+    }
+
+    /// The same without.
+    pub fn without_token(&self, method: &str, path: &str) -> RequestBuilder {
+        let method = Method::from_bytes(method.as_bytes()).expect("a method");
+        self.http.bare(method, &format!("/v1/{path}"))
+    }
+
+    pub async fn get(&self, path: &str) -> Answer {
+        send(self.request("GET", path)).await
+    }
+
+    pub async fn delete(&self, path: &str) -> Answer {
+        send(self.request("DELETE", path)).await
+    }
+
+    pub async fn post(&self, path: &str, body: Value) -> Answer {
+        send(self.request("POST", path).body(body.to_string())).await
+    }
+
+    pub async fn patch(&self, path: &str, body: Value) -> Answer {
+        let request = self.request("PATCH", path).body(body.to_string());
+        send(request.header(CONTENT_TYPE, "application/merge-patch+json")).await
+    }
+
+    /// Writes a secret's fields, and answers the number of their version.
+    pub async fn put(&self, name: &str, fields: Value) -> u64 {
+        let answer = self
+            .post(&format!("secret/data/{name}"), json!({ "data": fields }))
+            .await;
+        let answer = answer.expect(200).json();
+        answer["data"]["version"].as_u64().expect("a version")
+    }
+
+    /// A secret's fields and the number of their version.
+    pub async fn fields(&self, name: &str) -> (Value, u64) {
+        let answer = self.get(&format!("secret/data/{name}")).await.expect(200).json();
+        let version = answer["data"]["metadata"]["version"].as_u64().expect("a version");
+        (answer["data"]["data"].clone(), version)
+    }
+}

@@ -1,0 +1,489 @@
+//! Whoever takes a disk learns no value, no name, no caller and no caller's address: after a workload
+//! with marked ones, no mark lies in any data directory, in clear or in base64, hexadecimal or
+//! UTF-16 (an address also as the bytes that codecs make of it), neither in the files as they lie nor
+//! in the state's records as RocksDB's own readers give them (where no block's edge runs through a mark). The log's
+//! records lie in its files as they are.
+//!
+//! Whether the search would find a leak is tried in three ways: every mark is planted in every
+//! encoding, as a file and in records of the state; the same nodes go through the same workload
+//! with an edge that leaks what it copies; and a real node runs under an edge that forgot to seal, so
+//! that the marks take the way into records which a leak in a build would take.
+
+mod machines;
+mod secret_manager;
+
+use crate::lone_node;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_cluster::{
+    command::{Activation, Command, Create, NumberChoice, Operation, Outcome, Put, SameValue, Step},
+    model::{Action, AuditStub, Place, Sealed, SecretId, SecretSettings, Token, ValueDigest, ValueId},
+};
+use conclave_testkit::{
+    PATIENCE, TestCluster,
+    disk_search::{Needle, Search, copies_of_disks, databases, encodings_of, plant},
+    eventually, folders,
+    preload::preloadable,
+    requests,
+};
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// No part of them occurs in the product or in random bytes.
+const NAME: &str = "qzx-marked-name/alpha";
+const REFUSED_NAME: &str = "qzx-marked-name/refused";
+const MISSING_NAME: &str = "qzx-marked-name/missing";
+const VALUE: &str = "qzx-marked-value-one";
+const DESTROYED_VALUE: &str = "qzx-marked-value-two";
+const ACTOR: &str = "uri:qzx-marked-actor://app";
+const STRANGER: &str = "email:qzx-marked-stranger@example.org";
+const ADDRESS: &str = "127.93.82.71";
+const POLICY: &str = "qzx-marked-policy";
+const RULE: &str = "qzx-marked-rule";
+const HOLDER: &str = "qzx-marked-holder";
+const NAMESPACE: &str = "qzx-marked-namespace";
+const MOUNT: &str = "qzx-marked-mount";
+const METHOD: &str = "qzx-marked-method";
+const USER: &str = "qzx-marked-user";
+const PASSWORD: &str = "qzx-marked-password";
+const ROLE: &str = "qzx-marked-duty";
+const ROLE_ID: &str = "qzx-marked-identifier";
+const HANDED_OVER: &str = "qzx-marked-wrapping";
+const HIDDEN: &str = "qzx-marked-cubbyhole";
+const MARKS: [&str; 20] = [
+    NAME,
+    REFUSED_NAME,
+    MISSING_NAME,
+    VALUE,
+    DESTROYED_VALUE,
+    // Without the types, which are words of the product.
+    "qzx-marked-actor://app",
+    "qzx-marked-stranger@example.org",
+    ADDRESS,
+    POLICY,
+    RULE,
+    HOLDER,
+    NAMESPACE,
+    MOUNT,
+    METHOD,
+    USER,
+    PASSWORD,
+    ROLE,
+    ROLE_ID,
+    HANDED_OVER,
+    HIDDEN,
+];
+
+#[tokio::test]
+async fn no_mark_lies_on_any_disk() {
+    let (mut cluster, given_out) = after_the_workload(None).await;
+    let marks: Vec<&str> = MARKS
+        .into_iter()
+        .chain(secret_manager::MARKS)
+        .chain(machines::MARKS)
+        .chain(given_out.iter().map(String::as_str))
+        .collect();
+
+    // Neither logs nor metrics name secrets or values, and metrics no persons.
+    let persons = [
+        "qzx-marked-actor://app",
+        "qzx-marked-stranger@example.org",
+        ADDRESS,
+        HOLDER,
+        METHOD,
+        USER,
+        ROLE,
+    ];
+    let said = marks.iter().filter(|mark| !persons.contains(mark));
+    let said = Search::for_marks(&said.copied().collect::<Vec<_>>());
+    // A project is known by its id to whoever configures nodes, and metrics say of which one they tell.
+    let shown_by_none = marks.iter().filter(|mark| **mark != secret_manager::PROJECT);
+    let shown_by_none = Search::for_marks(&shown_by_none.copied().collect::<Vec<_>>());
+    for node in 0..cluster.len() {
+        for line in requests::log(&cluster, node).lines() {
+            assert_eq!(said.look_at(line.as_bytes()), BTreeSet::new(), "{line}");
+        }
+        let shown = requests::metrics(&cluster, node).await;
+        assert_eq!(shown_by_none.look_at(shown.as_bytes()), BTreeSet::new());
+    }
+
+    let scratch = tempfile::tempdir().expect("a temporary folder");
+    let search = Search::for_marks(&marks);
+    for (node, copied) in copies_of_disks(&mut cluster, scratch.path())
+        .await
+        .iter()
+        .enumerate()
+    {
+        let found = search.through(copied);
+        assert_eq!(found.marks, BTreeMap::new(), "node {node} leaks");
+        assert!(
+            found.files > 8 && found.bytes > 512 << 10,
+            "{} files of {} bytes",
+            found.files,
+            found.bytes
+        );
+        // It did read the records: what must lie there in clear, nodes' own addresses, is seen.
+        let own = format!("127.0.0.1:{}", cluster.node(node).ports.cluster);
+        let control = Search::for_marks(&[&own]).through(copied);
+        let shown: Vec<&String> = control.marks.keys().collect();
+        for database in [LOG, STATE] {
+            assert!(
+                shown.iter().any(|place| lies_in(place, database)),
+                "no record of the {database:?} in {shown:?}"
+            );
+        }
+    }
+
+    // Planted in every encoding, in a file and in the state's records, each is found.
+    let planted = scratch.path().join("copy-1");
+    let encodings: Vec<Needle> = marks.iter().flat_map(|mark| encodings_of(mark)).collect();
+    let file = planted.join("planted");
+    for needle in &encodings {
+        fs::write(&file, [&b"before"[..], &needle.bytes, b"after"].concat()).expect("a file");
+        let found = search.look_at(&fs::read(&file).expect("a file"));
+        assert!(found.contains(&needle.what), "{} in a file", needle.what);
+    }
+    fs::remove_file(&file).expect("the planted file");
+    for database in databases(&planted) {
+        plant(&database, &encodings);
+        let found = search.through(&database).marks;
+        let in_records: BTreeSet<&String> = found
+            .iter()
+            .filter(|(place, _)| place.starts_with("record of"))
+            .flat_map(|(_, marks)| marks)
+            .collect();
+        let missed: Vec<&String> = encodings
+            .iter()
+            .map(|needle| &needle.what)
+            .filter(|what| !in_records.contains(what))
+            .collect();
+        assert!(missed.is_empty(), "{}: {missed:?}", database.display());
+    }
+}
+
+/// The same workload and the same search find every node's leak.
+#[tokio::test]
+async fn an_edge_that_leaks_what_it_copies_is_found() {
+    let (mut cluster, _) = after_the_workload(Some(preloadable("leak"))).await;
+    let scratch = tempfile::tempdir().expect("a temporary folder");
+    let search = Search::for_marks(&MARKS);
+    let copies = copies_of_disks(&mut cluster, scratch.path()).await;
+    // Callers asked these two.
+    for copied in &copies[..2] {
+        let marks = search.through(copied).marks;
+        let leaked = marks.get(&format!("file {LEAK}"));
+        let leaked = leaked.unwrap_or_else(|| panic!("only {marks:#?}"));
+        for mark in [NAME, "qzx-marked-actor://app", ADDRESS] {
+            assert!(leaked.contains(&format!("{mark} in clear")), "{mark}: {leaked:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_edge_that_forgets_to_seal_is_found() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let cluster = lone_node::start(folder.path()).await;
+    let leaked = |mark: &str| Sealed {
+        key_term: 1,
+        value_id: ValueId([7; 16]),
+        nonce: [7; 24],
+        ciphertext: mark.as_bytes().to_vec().into(),
+    };
+    let token = |byte| Token([byte; 16]);
+    let put = Put {
+        place: Place {
+            namespace: token(1),
+            store: token(2),
+            name: token(3),
+        },
+        secret: SecretId([4; 16]),
+        create: Some(Create {
+            name: leaked(NAME),
+            metadata: None,
+            settings: SecretSettings::default(),
+        }),
+        number: NumberChoice::Next,
+        activation: Activation::WhenNoneActive,
+        same_value: SameValue::Store,
+        check_and_set: None,
+        value: leaked(&STANDARD.encode(VALUE)),
+        digest: ValueDigest { key: 1, mac: [5; 32] },
+        metadata: None,
+        lifetime_ms: None,
+        disclosures: None,
+        on_end: None,
+    };
+    let audit = AuditStub {
+        action: Action::Put,
+        principal: token(6),
+        commitment: [8; 32],
+        sealed: leaked(&format!(
+            "{{\"principal\":\"{ACTOR}\",\"remote\":\"{ADDRESS}:4711\"}}"
+        )),
+    };
+    let command = Command {
+        guards: Vec::new(),
+        steps: vec![Step {
+            preconditions: Vec::new(),
+            operation: Operation::Put(put),
+            audit: Some(audit),
+        }],
+    };
+    let deadline = Instant::now() + PATIENCE;
+    let answer = cluster.propose(command, deadline).await.expect("an answer");
+    assert!(matches!(answer.outcome, Outcome::Done(_)), "{:?}", answer.outcome);
+    assert!(cluster.wait_applied(answer.index, deadline).await);
+    cluster.shutdown(Duration::from_secs(5)).await;
+    drop(cluster);
+
+    let scratch = tempfile::tempdir().expect("a temporary folder");
+    let copied = scratch.path().join("copy");
+    folders::copy(&folder.path().join("data"), &copied);
+    let found = Search::for_marks(&MARKS).through(&copied).marks;
+    for database in [LOG, STATE] {
+        let marks: BTreeSet<&str> = found
+            .iter()
+            .filter(|(place, _)| lies_in(place, database))
+            .flat_map(|(_, marks)| marks.iter().map(String::as_str))
+            .collect();
+        for expected in [
+            format!("{NAME} in clear"),
+            format!("{ADDRESS} in clear"),
+            "qzx-marked-actor://app in clear".to_owned(),
+        ] {
+            assert!(
+                marks.contains(expected.as_str()),
+                "{expected} in {database:?}: {found:#?}"
+            );
+        }
+        let in_base64 = |mark: &&&str| mark.starts_with(VALUE) && mark.contains("base64");
+        assert!(
+            marks.iter().any(|mark| in_base64(&mark)),
+            "{database:?}: {found:#?}"
+        );
+    }
+}
+
+/// How the places begin, and what they name, where records of the log and of the state were looked at.
+const LOG: [&str; 2] = ["file log/", ".segment"];
+const STATE: [&str; 2] = ["record of", "state"];
+
+fn lies_in(place: &str, [begins, names]: [&str; 2]) -> bool {
+    place.starts_with(begins) && place.contains(names)
+}
+
+/// A file of a data directory that only a leaking edge makes.
+const LEAK: &str = "leaked";
+
+/// Three nodes that went through everything, under an edge that leaks if a library makes it so; and what they gave out for
+/// people to present.
+async fn after_the_workload(leaking: Option<PathBuf>) -> (TestCluster, Vec<String>) {
+    let mut cluster = TestCluster::builder()
+        .nodes(3)
+        .production()
+        // So that snapshots are taken and the log is purged.
+        .setting("cluster.snapshot_log_bytes", "262144")
+        .setting("cluster.snapshot_keep_log_bytes", "262144")
+        .setting("scaleway.default_project", secret_manager::PROJECT)
+        .grant(
+            ACTOR,
+            &["get", "info", "put", "create-version", "activate", "delete"],
+            &["qzx-marked-name/*"],
+        )
+        .start_only(&[])
+        .launch();
+    for node in 0..cluster.len() {
+        if let Some(library) = &leaking {
+            let leak = cluster.node(node).data_dir.join(LEAK);
+            cluster.set_environment(node, "LD_PRELOAD", library);
+            cluster.set_environment(node, "CONCLAVE_TEST_LEAK", leak);
+        }
+        cluster.spawn(node);
+    }
+    cluster.wait_until_serving().await;
+    // That takes a cluster whose nodes are all known to run this version.
+    let root = cluster.succeed(&["vault", "root-token"]);
+    // One misses most of it, and gets it by another way.
+    cluster.kill(2).await;
+    let mut given_out = workload(&cluster, root.trim()).await;
+    given_out.push(root.trim().to_owned());
+    cluster.restart(2).await;
+    eventually("a snapshot was taken", PATIENCE, async || {
+        match cluster.status(0).await.and_then(|status| status.snapshot_index) {
+            Some(_) => Ok(()),
+            None => Err("none".to_owned()),
+        }
+    })
+    .await;
+    cluster.wait_until_equal().await;
+    (cluster, given_out)
+}
+
+/// Everything that a caller can do with a marked secret, also without success. Answers what was given out to be presented.
+async fn workload(cluster: &TestCluster, root: &str) -> Vec<String> {
+    let address = ADDRESS.parse().expect("an address of loopback");
+    let actor = requests::http_from(cluster, &cluster.identity(ACTOR), address);
+    let stranger = requests::http_from(cluster, &cluster.identity(STRANGER), address);
+    let value = |text: &str| STANDARD.encode(text);
+    let calls = [
+        ("put", json!({"Name": NAME, "Value": value(VALUE)}), 200),
+        ("put", json!({"Name": NAME, "Value": value(DESTROYED_VALUE)}), 200),
+        (
+            "create-version",
+            json!({"Name": NAME, "Version": 9, "Value": value(VALUE)}),
+            200,
+        ),
+        ("get", json!({"Name": NAME}), 200),
+        ("get", json!({"Name": NAME, "Version": 2}), 200),
+        (
+            "get",
+            json!({"Name": NAME, "Version": 9, "UpdateIfChanged": true}),
+            304,
+        ),
+        ("info", json!({"Name": NAME}), 200),
+        ("list", json!({}), 200),
+        ("activate", json!({"Name": NAME, "Version": 1}), 200),
+        ("delete-version", json!({"Name": NAME, "Version": 2}), 200),
+        ("get", json!({"Name": MISSING_NAME}), 404),
+        ("put", json!({"Name": "elsewhere", "Value": value(VALUE)}), 403),
+    ];
+    for (method, body, expected) in calls {
+        let node = usize::from(method.len() % 2 == 0);
+        let (status, text) =
+            requests::answer(requests::setec(&actor, cluster, node, method, body).await).await;
+        assert_eq!(status.as_u16(), expected, "{method}: {text}");
+    }
+    for (method, body) in [
+        ("get", json!({"Name": REFUSED_NAME})),
+        ("put", json!({"Name": REFUSED_NAME, "Value": value(VALUE)})),
+    ] {
+        let (status, _) = requests::answer(requests::setec(&stranger, cluster, 0, method, body).await).await;
+        assert_eq!(status.as_u16(), 403);
+    }
+    let mut given_out = programs(cluster, &actor, root).await;
+    given_out.extend(secret_manager::workload(cluster, &actor).await);
+    given_out.extend(machines::workload(cluster).await);
+    // Enough of it that files are written and the log is purged; one value crosses blocks.
+    for round in 0..40 {
+        let text = VALUE.repeat(if round == 0 { 20_000 } else { 1_000 }) + &round.to_string();
+        let body = json!({"Name": format!("{NAME}/{round}"), "Value": value(&text)});
+        let (status, text) = requests::answer(requests::setec(&actor, cluster, 0, "put", body).await).await;
+        assert_eq!(status.as_u16(), 200, "{text}");
+    }
+    let (status, _) = requests::answer(
+        requests::setec(&actor, cluster, 1, "delete", json!({"Name": format!("{NAME}/1")})).await,
+    )
+    .await;
+    assert_eq!(status.as_u16(), 200);
+    // The marks did get where they could leak: an auditor reads them all.
+    let records = requests::audit(cluster).await;
+    let seen = |secret: &str, principal: &str| {
+        records.iter().any(|record| {
+            record.secret.as_deref() == Some(secret)
+                && record.principal.as_deref() == Some(principal)
+                && record
+                    .remote
+                    .as_deref()
+                    .is_some_and(|remote| remote.starts_with(ADDRESS))
+        })
+    };
+    assert!(seen(NAME, ACTOR) && seen(MISSING_NAME, ACTOR), "{records:#?}");
+    assert!(seen(REFUSED_NAME, STRANGER), "{records:#?}");
+    given_out
+}
+
+/// What an API for programs knows: namespaces, mounts, policies, users, roles, what they log in with and get for it, and
+/// what is handed over. Answers all that somebody was given to present.
+async fn programs(cluster: &TestCluster, http: &reqwest::Client, root: &str) -> Vec<String> {
+    let ask = async |token: &str, path: &str, wrap_for: &str, body: serde_json::Value| {
+        let request = http.post(format!("{}/v1/{path}", cluster.api(0)));
+        let request = request
+            .header("x-vault-token", token)
+            .header("x-vault-wrap-ttl", wrap_for);
+        let (status, text) = requests::answer(request.body(body.to_string()).send().await).await;
+        assert!(status.is_success(), "{path}: {text}");
+        serde_json::from_str::<serde_json::Value>(&text).unwrap_or_default()
+    };
+    let post = async |token: &str, path: &str, body| ask(token, path, "", body).await;
+    let text = |answer: &serde_json::Value, part: &str, field: &str| {
+        let text = answer[part][field].as_str();
+        text.unwrap_or_else(|| panic!("no {field}: {answer}")).to_owned()
+    };
+
+    let rule = format!(
+        "path \"secret/data/{RULE}\" {{ capabilities = [\"create\", \"update\"] }}
+         path \"cubbyhole/*\" {{ capabilities = [\"create\", \"update\"] }}"
+    );
+    let within = format!("{NAMESPACE}/{MOUNT}/{NAME}");
+    let user = json!({"password": PASSWORD, "token_policies": [POLICY]});
+    for (path, body) in [
+        (format!("sys/policies/acl/{POLICY}"), json!({ "policy": rule })),
+        (
+            format!("sys/namespaces/{NAMESPACE}"),
+            json!({"custom_metadata": {HOLDER: MOUNT}}),
+        ),
+        (
+            format!("{NAMESPACE}/sys/mounts/{MOUNT}"),
+            json!({"type": "kv", "description": MOUNT}),
+        ),
+        (within, json!({ HIDDEN: VALUE })),
+        (
+            format!("sys/auth/{METHOD}"),
+            json!({"type": "userpass", "description": METHOD}),
+        ),
+        (format!("auth/{METHOD}/users/{USER}"), user),
+        ("sys/auth/approle".to_owned(), json!({"type": "approle"})),
+        (
+            format!("auth/approle/role/{ROLE}"),
+            json!({"token_policies": [POLICY]}),
+        ),
+        (
+            format!("auth/approle/role/{ROLE}/role-id"),
+            json!({ "role_id": ROLE_ID }),
+        ),
+    ] {
+        post(root, &path, body).await;
+    }
+
+    let wanted = json!({"policies": [POLICY], "display_name": HOLDER, "meta": {HOLDER: POLICY}});
+    let made = text(
+        &post(root, "auth/token/create", wanted).await,
+        "auth",
+        "client_token",
+    );
+    post(
+        &made,
+        &format!("secret/data/{RULE}"),
+        json!({"data": {"a": VALUE}}),
+    )
+    .await;
+    post(&made, &format!("cubbyhole/{HIDDEN}"), json!({ HIDDEN: VALUE })).await;
+    let by_password = post(
+        "",
+        &format!("auth/{METHOD}/login/{USER}"),
+        json!({"password": PASSWORD}),
+    )
+    .await;
+    let secret_id = post(root, &format!("auth/approle/role/{ROLE}/secret-id"), json!({})).await;
+    let secret_id = text(&secret_id, "data", "secret_id");
+    let proof = json!({"role_id": ROLE_ID, "secret_id": secret_id});
+    let by_role = post("", "auth/approle/login", proof).await;
+    let waiting = ask(root, "sys/wrapping/wrap", "1h", json!({ HANDED_OVER: VALUE })).await;
+    let taken = ask(root, "sys/wrapping/wrap", "1h", json!({ HANDED_OVER: VALUE })).await;
+    let taken = text(&taken, "wrap_info", "token");
+    let unwrapped = post(root, "sys/wrapping/unwrap", json!({ "token": taken })).await;
+    assert_eq!(unwrapped["data"][HANDED_OVER], VALUE);
+    vec![
+        made,
+        text(&by_password, "auth", "client_token"),
+        secret_id,
+        text(&by_role, "auth", "client_token"),
+        text(&waiting, "wrap_info", "token"),
+        taken,
+    ]
+}

@@ -1,0 +1,92 @@
+//! Marked secrets through Scaleway's API, whose secrets and versions say more of themselves than others do.
+
+use super::{VALUE, requests};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_proto::{Permission, messages::CreateScalewayKey};
+use conclave_testkit::TestCluster;
+use serde_json::{Value, json};
+
+/// The id of the project that the root namespace is.
+pub const PROJECT: &str = "7a1c3f52-9d4e-4b68-a0c7-5e2d8b91f364";
+const FOLDER: &str = "qzx-marked-folder";
+const TITLE: &str = "qzx-marked-title";
+const RENAMED: &str = "qzx-marked-successor";
+const DESCRIPTION: &str = "qzx-marked-description";
+const TAG: &str = "qzx-marked-tag";
+const REMARK: &str = "qzx-marked-remark";
+/// A word of the product, which no disk needs.
+const KIND: &str = "database_credentials";
+/// As Python's SDK sends it.
+const END: &str = "2097-02-03T04:05:06.789012";
+
+pub const MARKS: [&str; 9] = [
+    PROJECT,
+    FOLDER,
+    TITLE,
+    RENAMED,
+    DESCRIPTION,
+    TAG,
+    REMARK,
+    KIND,
+    END,
+];
+
+/// Makes, reads, changes and deletes secrets. Answers the keys that it was given for that.
+pub async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<String> {
+    let wanted = CreateScalewayKey {
+        project_id: Some(PROJECT.to_owned()),
+        permission: Permission::Full,
+        path: Some(format!("/{FOLDER}")),
+        ttl_ms: None,
+    };
+    let key = cluster
+        .client()
+        .create_scaleway_key(&wanted)
+        .await
+        .expect("a key");
+    let ask = async |method: reqwest::Method, path: &str, body: Value| {
+        let address = format!("{}/secret-manager/v1beta1/regions/fr-par/{path}", cluster.api(0));
+        let request = http
+            .request(method.clone(), address)
+            .header("x-auth-token", &*key.secret_key);
+        let (status, text) = requests::answer(request.body(body.to_string()).send().await).await;
+        assert!(status.is_success(), "{method} {path}: {text}");
+        serde_json::from_str::<Value>(&text).unwrap_or_default()
+    };
+    let (get, post, patch) = (
+        reqwest::Method::GET,
+        reqwest::Method::POST,
+        reqwest::Method::PATCH,
+    );
+
+    let secret = json!({
+        "project_id": PROJECT, "path": format!("/{FOLDER}"), "name": TITLE, "type": KIND, "tags": [TAG],
+        "description": DESCRIPTION,
+    });
+    let made = ask(post.clone(), "secrets", secret).await;
+    let secret = format!("secrets/{}", made["id"].as_str().expect("an id"));
+    let login = json!({
+        "engine": "postgres", "username": "a", "password": VALUE, "host": "db", "dbname": "a", "port": "5432",
+    });
+    let version = json!({"data": STANDARD.encode(login.to_string()), "description": REMARK});
+    let versions = format!("{secret}/versions");
+    ask(post, &versions, version).await;
+    let ends = json!({"ephemeral_properties": {"expires_at": END, "action": "disable"}});
+    ask(patch.clone(), &format!("{versions}/1"), ends).await;
+    let renamed = json!({"name": RENAMED, "description": format!("{DESCRIPTION} too")});
+    ask(patch, &secret, renamed).await;
+    for path in [
+        format!("{versions}/latest/access"),
+        format!(
+            "secrets-by-path/versions/1/access?project_id={PROJECT}&secret_path=/{FOLDER}&secret_name={RENAMED}"
+        ),
+        format!("secrets?project_id={PROJECT}&path=/{FOLDER}&tags={TAG}&type={KIND}"),
+        format!("secrets/browse?project_id={PROJECT}&prefix=/{FOLDER}"),
+        format!("tags?project_id={PROJECT}"),
+    ] {
+        let shown = ask(get.clone(), &path, Value::Null).await;
+        assert_ne!(shown["total_count"], 0, "{path}: {shown}");
+    }
+    ask(reqwest::Method::DELETE, &secret, Value::Null).await;
+    vec![key.secret_key.to_string(), key.access_key]
+}

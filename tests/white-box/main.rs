@@ -1,0 +1,14 @@
+//! White-box tests: they read what a node stored, call server crates beside a running node, or check the repository.
+//!
+//! May depend on every crate. A test that only needs the binary belongs in `tests/product`, which compiles less often.
+
+mod architecture;
+mod blind_disk;
+mod documents;
+#[path = "../support/lone_node.rs"]
+mod lone_node;
+mod readers;
+mod released;
+mod released_format_2;
+mod revocation;
+mod seal;

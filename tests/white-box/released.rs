@@ -1,0 +1,247 @@
+//! What a released build stored opens whole in this one. `tests/released/make` made it, and says how.
+
+use bytes::Bytes;
+use conclave_client::Client;
+use conclave_cluster::state::Store;
+use conclave_raft::storage::{abandoned_log::AbandonedLog, engine::LogDisk, segments::SegmentDisk};
+use conclave_testkit::{Builder, PATIENCE, TestCluster, eventually};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::{Command, Output, Stdio},
+};
+
+/// Format 1, rules 6.
+const FORMAT_1: &str = "format-1";
+
+/// A secret as it has to come back.
+struct Stored {
+    name: &'static str,
+    versions: &'static [u32],
+    active: u32,
+    value: &'static [u8],
+}
+
+const SECRETS: [Stored; 4] = [
+    stored("app/after-rotation", &[1], 1, b"later"),
+    stored("app/numbered", &[4_000_000_000], 4_000_000_000, b"far"),
+    stored("app/password", &[2, 3], 2, b"second"),
+    stored("Übung/Wert mit Leerzeichen", &[1], 1, b"\0\xff\n"),
+];
+/// Written after the backup, when node-3 had been killed.
+const LAST: Stored = stored("app/after-kill", &[1], 1, b"without node-3");
+
+#[tokio::test]
+async fn released_data_directories_open_and_go_on() {
+    let mut cluster = nodes_without_data(TestCluster::builder()).await;
+    for node in 0..3 {
+        unpack(&cluster, FORMAT_1, node);
+        cluster.spawn(node);
+    }
+    cluster.wait_until_serving().await;
+    for node in 0..3 {
+        assert_holds(&cluster.client_of(node), SECRETS.iter().chain([&LAST])).await;
+    }
+
+    // Who did what is there too, and what was signed then is continued.
+    let listed = text(&run(&cluster, &["audit", "list", "--limit", "0"]).await);
+    assert!(listed.contains("nothing/here"), "{listed}");
+    assert!(listed.contains("app/after-kill"), "{listed}");
+    let (bundle, checkpoint) = (
+        path(&cluster.path().join("bundle")),
+        path(&released(FORMAT_1).join("checkpoint")),
+    );
+    run(
+        &cluster,
+        &["audit", "export", "-o", &bundle, "--previous", &checkpoint],
+    )
+    .await;
+    let keys = fs::read_to_string(released(FORMAT_1).join("keys")).expect("keys");
+    let verify = [
+        "audit",
+        "verify",
+        &bundle,
+        "--key",
+        &keys,
+        "--previous",
+        &checkpoint,
+    ];
+    run(&cluster, &verify).await;
+
+    // And it can be written to: at the next number, and on every node.
+    let client = cluster.client();
+    assert_eq!(client.put("app/password", b"fourth").await, Ok(4));
+    run(&cluster, &["seal", "rotate", "--wait"]).await;
+    run(&cluster, &["cluster", "verify"]).await;
+    assert_holds(
+        &client,
+        SECRETS.iter().filter(|secret| secret.name != "app/password"),
+    )
+    .await;
+}
+
+/// The first start stores the log anew and gives the state further tables. It is ended at each of its syncs in turn.
+#[tokio::test]
+async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step() {
+    // It was killed, so that a part of its log is in no table yet.
+    const NODE: usize = 2;
+    let mut cluster = nodes_without_data(TestCluster::builder().with_faults()).await;
+    let data_dir = cluster.node(NODE).data_dir.clone();
+    unpack(&cluster, FORMAT_1, NODE);
+    let whole = all_in(&data_dir);
+    for loses_power in [true, false] {
+        for sync in 1.. {
+            fs::remove_dir_all(&data_dir).expect("it can be removed");
+            unpack(&cluster, FORMAT_1, NODE);
+            cluster.faults(NODE).take_as_durable(&data_dir);
+            cluster.set_environment(NODE, "CONCLAVE_TEST_KILL_AT_SYNC", sync.to_string());
+            cluster.spawn(NODE);
+            let has_started = eventually("the node ends or answers", PATIENCE, async || {
+                let asked = cluster.http(None).head(cluster.api(NODE)).send().await;
+                match asked {
+                    Ok(_) => Ok(true),
+                    Err(_) if !cluster.runs(NODE) => Ok(false),
+                    Err(error) => Err(error.to_string()),
+                }
+            })
+            .await;
+            cluster.kill(NODE).await;
+            if loses_power {
+                cluster.faults(NODE).lose_what_was_not_synced(&data_dir);
+            }
+            assert!(all_in(&data_dir) == whole, "sync {sync}, {loses_power}");
+            if has_started {
+                assert!(sync > 8, "it was not ended on its way:\n{}", cluster.logs());
+                break;
+            }
+            assert!(sync < 500, "it never starts:\n{}", cluster.logs());
+        }
+    }
+}
+
+/// Each record of the log, and the digest of the state once all of that is applied.
+fn all_in(data_dir: &Path) -> (BTreeMap<Vec<u8>, Vec<u8>>, [u8; 32]) {
+    let engine = SegmentDisk::within(data_dir).open().expect("the log opens");
+    let mut records = BTreeMap::new();
+    let scanned = engine.scan(Bytes::new()..Bytes::from_static(b"~"), &mut |key, value| {
+        records.insert(key.to_vec(), value.to_vec());
+        Ok(true)
+    });
+    scanned.expect("the log is read");
+    let state = Store::open(&data_dir.join("state")).expect("the state opens");
+    let applied = AbandonedLog::read(engine).and_then(|log| log.apply_to(&state));
+    applied.expect("the log is applied");
+    (records, state.view().running_digest().expect("a digest"))
+}
+
+#[tokio::test]
+async fn a_released_backup_is_restored() {
+    let mut cluster = nodes_without_data(TestCluster::builder()).await;
+    let backup = path(&released(FORMAT_1).join("backup"));
+    let keys = fs::read_to_string(released(FORMAT_1).join("keys")).expect("keys");
+    let key = keys.lines().next().expect("the log's key");
+    run(&cluster, &["backup", "verify", &backup, "--key", key]).await;
+    let config = path(&cluster.node(0).config);
+    run(&cluster, &["restore", &backup, "--key", key, "--config", &config]).await;
+    cluster.restart(0).await;
+    assert_holds(&cluster.client_of(0), &SECRETS).await;
+}
+
+#[tokio::test]
+async fn a_released_export_is_verified() {
+    let cluster = nodes_without_data(TestCluster::builder()).await;
+    let file = |name: &str| path(&released(FORMAT_1).join(name));
+    let keys = fs::read_to_string(file("keys")).expect("keys");
+    let verified = run(
+        &cluster,
+        &["--json", "audit", "verify", &file("audit-export"), "--key", &keys],
+    )
+    .await;
+    assert!(text(&verified).contains("\"records\""), "{verified:?}");
+}
+
+/// Three nodes with new certificates and ports, and the seal key that opens what is stored.
+async fn nodes_without_data(builder: Builder) -> TestCluster {
+    let cluster = builder.start_only(&[]).start().await;
+    let key = fs::read(released(FORMAT_1).join("seal.key")).expect("the seal key");
+    fs::write(cluster.layout().seal_key(), key).expect("the seal key is replaced");
+    cluster
+}
+
+async fn assert_holds(client: &Client, secrets: impl IntoIterator<Item = &Stored>) {
+    for secret in secrets {
+        let name = secret.name;
+        let info = eventually("the secret is there", PATIENCE, async || {
+            client
+                .info(name)
+                .await
+                .map_err(|error| format!("{name}: {error}"))
+        })
+        .await;
+        assert_eq!(
+            (&info.versions[..], info.active_version),
+            (secret.versions, secret.active),
+            "{name}"
+        );
+        let got = client.get(name, None).await.map_err(|error| error.to_string());
+        let got = got.expect("the active value");
+        assert_eq!(
+            (&got.value[..], got.version),
+            (secret.value, secret.active),
+            "{name}"
+        );
+    }
+}
+
+const fn stored(name: &'static str, versions: &'static [u32], active: u32, value: &'static [u8]) -> Stored {
+    Stored {
+        name,
+        versions,
+        active,
+        value,
+    }
+}
+
+pub fn released(format: &str) -> PathBuf {
+    conclave_testkit::repository().join("tests/released").join(format)
+}
+
+/// Gives a node the data directory that was released.
+pub fn unpack(cluster: &TestCluster, format: &str, node: usize) {
+    let archive = &released(format).join(format!("node-{}.tar.xz", node + 1));
+    let folder = cluster.node(node).config.parent().expect("the node's folder");
+    let unpacked = Command::new("tar")
+        .arg("--extract")
+        .arg("--file")
+        .arg(archive)
+        .arg("--directory")
+        .arg(folder)
+        .status();
+    assert!(
+        unpacked.expect("tar and xz are there").success(),
+        "{}",
+        archive.display()
+    );
+}
+
+/// Runs the command without holding up the test's own tasks; it has to succeed.
+pub async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
+    let mut command = tokio::process::Command::from(cluster.command());
+    let output = command
+        .args(arguments)
+        .stdin(Stdio::null())
+        .output()
+        .await
+        .expect("it runs");
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    output
+}
+
+pub fn text(output: &Output) -> String {
+    String::from_utf8(output.stdout.clone()).expect("text")
+}
+
+pub fn path(path: &Path) -> String {
+    path.to_str().expect("a path in UTF-8").to_owned()
+}

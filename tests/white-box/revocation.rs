@@ -1,0 +1,576 @@
+//! A stolen certificate is refused by every node, at once and for good: a client's, a node's, on connections
+//! that are open, by sealed nodes, after restarts. And whoever has an authority of his own brings its lists.
+
+use crate::lone_node;
+use conclave_cluster::{
+    command::{Command, Expected, Operation, Outcome, Step},
+    model::{SecretSettings, Token},
+    node::Cluster,
+    time::{Clocks, SystemClocks},
+};
+use conclave_identity::Revocations;
+use conclave_pki::{Authority, AuthorityKind, ClientName, NodeName, Validity};
+use conclave_proto::messages::{KnownCertificate, Status};
+use conclave_raft::transport::certificates::{Certificates, Fingerprint, ShownBy};
+use conclave_testkit::{
+    Identity, PATIENCE, TestCluster, eventually,
+    folders::{self, section},
+    requests,
+};
+use rcgen::{
+    CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber,
+    date_time_ymd,
+};
+use reqwest::Response;
+use rustix::process::Signal;
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, SystemTime},
+};
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+const APP: &str = "uri:app";
+/// Within which every node refuses; far more on a busy machine.
+const BRIEFLY: Duration = Duration::from_secs(20);
+
+#[tokio::test]
+async fn a_stolen_client_certificate_is_refused_by_every_node_for_good() {
+    let mut cluster = TestCluster::builder()
+        .production()
+        .grant(APP, &["get", "info", "put"], &["app/*"])
+        .start_only(&[])
+        .launch();
+    // One node stays sealed.
+    folders::configure(&cluster, 2, |config| {
+        section(config, "seal").remove("key_file");
+    });
+    (0..3).for_each(|node| cluster.spawn(node));
+    let (stolen, renewed) = (issue(&cluster, "stolen"), issue(&cluster, "renewed"));
+    for node in 0..2 {
+        let app = cluster.client_as(Some(&stolen)).at(node);
+        eventually("the node serves", PATIENCE, async || {
+            app.put("app/a", b"value")
+                .await
+                .map_err(|error| error.to_string())
+        })
+        .await;
+    }
+    let held: Vec<reqwest::Client> = (0..3).map(|_| cluster.http(Some(&stolen))).collect();
+    for (node, http) in held.iter().enumerate() {
+        health(&cluster, node, http).await.expect("a connection");
+    }
+    let mut streams = Vec::new();
+    for (node, http) in held[..2].iter().enumerate() {
+        let url = format!("{}/conclave/v1/events/stream", cluster.api(node));
+        let stream = http.get(url).send().await.expect("a stream");
+        assert_eq!(stream.status(), 200);
+        streams.push(stream);
+    }
+
+    let file = stolen.certificate.to_str().expect("a path in UTF-8");
+    let said = cluster.succeed(&["pki", "revoke", file]);
+    assert!(said.contains(APP) && said.contains("is revoked"), "{said}");
+    let fingerprint = fingerprint_of(&stolen.certificate);
+    let until_refused = async |cluster: &TestCluster, node: usize| {
+        eventually("the node refuses it", BRIEFLY, async || {
+            match health(cluster, node, &cluster.http(Some(&stolen))).await {
+                Err(_) => Ok(()),
+                Ok(status) => Err(format!("node {node} answers {status}")),
+            }
+        })
+        .await;
+    };
+    for (node, http) in held.iter().enumerate() {
+        until_refused(&cluster, node).await;
+        let again = health(&cluster, node, http).await;
+        assert!(again.is_err(), "an open connection to node {node} still serves");
+        // Another certificate of the same name.
+        health(&cluster, node, &cluster.http(Some(&renewed)))
+            .await
+            .expect("the new certificate");
+    }
+    for stream in streams {
+        tokio::time::timeout(BRIEFLY, read_to_end(stream))
+            .await
+            .expect("the stream ends");
+    }
+    let app = cluster.client_as(Some(&renewed)).at(0);
+    assert_eq!(
+        app.get("app/a", None).await.expect("the secret").value.as_slice(),
+        b"value"
+    );
+
+    // Twice is as once, by the fingerprint as openssl shows it too.
+    let pairs: Vec<&str> = (0..32).map(|byte| &fingerprint[2 * byte..2 * byte + 2]).collect();
+    let said = cluster.succeed(&["pki", "revoke", "--fingerprint", &pairs.join(":").to_uppercase()]);
+    assert!(said.contains("before"), "{said}");
+    let listed = cluster.succeed(&["--json", "pki", "list"]);
+    let listed: Vec<KnownCertificate> = listed
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("a certificate"))
+        .collect();
+    let of = |identity: &Identity| {
+        let fingerprint = fingerprint_of(&identity.certificate);
+        listed.iter().find(|known| known.fingerprint == fingerprint)
+    };
+    let (old, new) = (
+        of(&stolen).expect("the stolen one"),
+        of(&renewed).expect("the new one"),
+    );
+    assert!(
+        old.revoked && old.revoked_ms.is_some() && !new.revoked,
+        "{listed:#?}"
+    );
+    assert_eq!((old.name.as_deref(), new.name.as_deref()), (Some(APP), Some(APP)));
+    let recorded = requests::audit(&cluster).await;
+    let what = format!("certificate revoke {fingerprint} of {APP}");
+    assert!(
+        recorded
+            .iter()
+            .any(|record| record.action == "operate" && record.detail.as_ref() == Some(&what)),
+        "{recorded:#?}"
+    );
+
+    // Nobody else may, and not one's own by mistake.
+    let refused = cluster
+        .command_as(Some(&renewed))
+        .args(["pki", "revoke", file])
+        .output()
+        .expect("it runs");
+    assert_eq!(refused.status.code(), Some(4), "{refused:?}");
+    let own = cluster.administrator().certificate;
+    let refused = cluster.run(&["pki", "revoke", own.to_str().expect("a path in UTF-8")]);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        refused.status.code() == Some(5) && said.contains("you call with"),
+        "{refused:?}"
+    );
+
+    for node in [0, 2] {
+        cluster.kill(node).await;
+        cluster.spawn(node);
+        eventually("the node answers again", PATIENCE, async || {
+            health(&cluster, node, &cluster.http(Some(&renewed))).await
+        })
+        .await;
+        until_refused(&cluster, node).await;
+    }
+
+    // A cluster that is founded on a backup refuses what was revoked before.
+    let backup = cluster.path().join("backup");
+    let backup = backup.to_str().expect("a path in UTF-8");
+    cluster.succeed(&["backup", backup]);
+    for node in 0..3 {
+        cluster.kill(node).await;
+    }
+    fs::remove_dir_all(&cluster.node(0).data_dir).expect("the disk is wiped");
+    let config = cluster.node(0).config.to_str().expect("a path in UTF-8");
+    cluster.succeed(&["restore", backup, "--config", config]);
+    cluster.restart(0).await;
+    until_refused(&cluster, 0).await;
+    health(&cluster, 0, &cluster.http(Some(&renewed)))
+        .await
+        .expect("the new certificate");
+}
+
+#[tokio::test]
+async fn a_stolen_node_certificate_is_cut_off_until_its_node_has_another() {
+    let mut cluster = TestCluster::builder().start().await;
+    let behind = (cluster.leader().await + 1) % 3;
+    let client = cluster.client().at((behind + 1) % 3);
+    client.put("a", b"before").await.expect("a put");
+    let stolen = cluster.node(behind).config.with_file_name("node.pem");
+    let file = stolen.to_str().expect("a path in UTF-8").to_owned();
+    let addresses = cluster.api((behind + 1) % 3);
+    let revoke = |more: &[&str]| {
+        let mut arguments = vec!["pki", "revoke", &file, "--addresses", &addresses];
+        arguments.extend(more);
+        cluster.run(&arguments)
+    };
+    let asked = cluster.client_of((behind + 1) % 3);
+    let fingerprint = fingerprint_of(&stolen);
+    eventually("the node has shown it", PATIENCE, async || {
+        let known = asked.certificates().await.map_err(|error| error.to_string())?;
+        let shown = known
+            .certificates
+            .into_iter()
+            .find(|known| known.fingerprint == fingerprint);
+        match shown {
+            Some(shown) if shown.open_connections > 0 => Ok(()),
+            shown => Err(format!("{shown:?}")),
+        }
+    })
+    .await;
+    let refused = revoke(&[]);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        refused.status.code() == Some(5) && said.contains("a node uses"),
+        "{refused:?}"
+    );
+    let done = revoke(&["--yes"]);
+    assert!(done.status.success(), "{done:?}");
+
+    let alone = async |status: Status| match status.staleness_ms {
+        Some(ms) if ms < 3_000 => Err(format!("{ms} ms")),
+        _ => Ok(status),
+    };
+    eventually("the node is cut off", PATIENCE, async || {
+        alone(cluster.status(behind).await.ok_or("no status")?).await
+    })
+    .await;
+    client.put("a", b"without it").await.expect("a put");
+    let written = cluster
+        .status((behind + 1) % 3)
+        .await
+        .expect("a status")
+        .applied_index;
+
+    let authority = cluster.layout().authority();
+    let authority = Authority::load(
+        AuthorityKind::Nodes,
+        &authority,
+        &cluster.path().join("node-ca.key"),
+    )
+    .expect("the node CA");
+    let name = NodeName::new("dev", &cluster.node(behind).name).expect("a name");
+    let issued = authority
+        .issue_node(&name, Validity::days(1))
+        .expect("a certificate");
+    fs::write(&stolen, &issued.certificate_pem).expect("the certificate");
+    fs::write(stolen.with_extension("key"), &*issued.private_key_pem).expect("its key");
+    cluster.signal(behind, Signal::HUP);
+    eventually("the node has caught up", PATIENCE, async || {
+        let status = cluster.status(behind).await.ok_or("no status")?;
+        if status.applied_index >= written && status.staleness_ms.is_some_and(|ms| ms < 3_000) {
+            Ok(())
+        } else {
+            Err(format!("{status:?}"))
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn lists_of_an_authority_are_read_again_and_what_cannot_be_read_changes_nothing() {
+    let mut cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .grant(APP, &["get", "put"], &["app/*"])
+        .start_only(&[])
+        .launch();
+    let path = cluster.path().join("clients.crl");
+    let (certificate, key) = cluster.layout().client_authority();
+    let key = KeyPair::from_pem(&fs::read_to_string(key).expect("the CA's key")).expect("a key");
+    let issuer =
+        Issuer::from_ca_cert_pem(&fs::read_to_string(certificate).expect("the CA"), key).expect("the CA");
+    // Long out of date, as when a nightly job fails.
+    let publish = |revoked: &[&Identity]| {
+        let revoked = revoked.iter().map(|identity| RevokedCertParams {
+            serial_number: serial_of(&identity.certificate),
+            revocation_time: date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        });
+        let list = CertificateRevocationListParams {
+            this_update: date_time_ymd(2020, 1, 1),
+            next_update: date_time_ymd(2021, 1, 1),
+            crl_number: SerialNumber::from(1),
+            issuing_distribution_point: None,
+            revoked_certs: revoked.collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let list = list.signed_by(&issuer).expect("a list");
+        fs::write(&path, list.pem().expect("PEM")).expect("the list");
+    };
+    publish(&[]);
+    folders::configure(&cluster, 0, |config| {
+        let path = path.to_str().expect("a path in UTF-8");
+        section(config, "tls").insert("client_revocations".into(), path.into());
+    });
+    cluster.spawn(0);
+    let (stolen, renewed) = (issue(&cluster, "stolen"), issue(&cluster, "renewed"));
+    let held = cluster.http(Some(&stolen));
+    eventually("the node answers", PATIENCE, async || {
+        health(&cluster, 0, &held).await
+    })
+    .await;
+    assert!(requests::log(&cluster, 0).contains("is out of date"));
+    let expiry = requests::metric(&cluster, 0, "conclave_revocation_lists_expiry_timestamp_seconds").await;
+    assert!(expiry.is_nan() || expiry > 0.0, "{expiry}");
+
+    publish(&[&stolen]);
+    reload(&mut cluster, "conclave_reloads_total").await;
+    eventually("it is refused", BRIEFLY, async || {
+        match health(&cluster, 0, &held).await {
+            Err(_) => Ok(()),
+            Ok(status) => Err(status.to_string()),
+        }
+    })
+    .await;
+    assert!(health(&cluster, 0, &cluster.http(Some(&stolen))).await.is_err());
+    let new = cluster.http(Some(&renewed));
+    health(&cluster, 0, &new).await.expect("the new certificate");
+
+    fs::write(&path, "nonsense").expect("a file");
+    reload(&mut cluster, "conclave_reload_errors_total").await;
+    assert!(health(&cluster, 0, &cluster.http(Some(&stolen))).await.is_err());
+    health(&cluster, 0, &new).await.expect("the new certificate");
+    assert!(requests::log(&cluster, 0).contains("clients.crl: "));
+}
+
+/// Knowledge of revocations that is younger than a round trip is never to be had.
+#[tokio::test]
+async fn callers_with_a_certificate_are_served_however_fresh_polls_have_to_be() {
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .setting("cluster.staleness_bound_ms", "1")
+        .launch();
+    let client = cluster.client();
+    eventually("the cluster serves", PATIENCE, async || {
+        let put = client.put("a", b"value").await;
+        put.map_err(|error| error.to_string())
+    })
+    .await;
+    for _ in 0..20 {
+        let secret = client.get("a", None).await.expect("the secret");
+        assert_eq!(secret.value.as_slice(), b"value");
+    }
+}
+
+/// Who repairs a cluster needs to see its members, though this node cannot know any more whose certificate is revoked.
+#[tokio::test]
+async fn a_node_that_was_cut_off_lists_members_and_certificates() {
+    let mut cluster = TestCluster::builder().nodes(3).start().await;
+    cluster.client().put("a", b"value").await.expect("a put");
+    for node in [0, 1] {
+        cluster.kill(node).await;
+    }
+    eventually("the majority is lost", PATIENCE, async || {
+        match cluster.status(2).await {
+            Some(status) if status.quorum_lost => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    let left = cluster.client_of(2).with_timeout(Duration::from_secs(2));
+    assert!(left.get("a", None).await.is_err(), "it serves nothing else");
+    let members = cluster.succeed(&["cluster", "list"]);
+    for node in 0..3 {
+        assert!(members.contains(&cluster.node(node).name), "{members}");
+    }
+    let certificates = cluster.succeed(&["pki", "list"]);
+    assert!(certificates.lines().count() > 1, "{certificates}");
+}
+
+/// Somebody with a node's certificate and without keys deletes what is stored.
+#[tokio::test]
+async fn nobody_takes_a_revocation_back() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let cluster = lone_node::start(folder.path()).await;
+    let follow =
+        |certificates: &Arc<Certificates>| follow(&cluster, certificates, &[], Duration::from_secs(2));
+    let certificates = Arc::new(Certificates::default());
+    let revocations = follow(&certificates);
+    let soon = || tokio::time::Instant::now() + PATIENCE;
+    let stolen = Fingerprint::of(b"stolen");
+    assert!(
+        revocations
+            .revoke(stolen, &[], soon())
+            .await
+            .expect("it is revoked")
+    );
+    assert!(
+        !revocations
+            .revoke(stolen, &[], soon())
+            .await
+            .expect("it was revoked")
+    );
+    eventually("it is known", PATIENCE, async || {
+        certificates
+            .is_revoked(&stolen)
+            .then_some(())
+            .ok_or("not yet".to_owned())
+    })
+    .await;
+    let all = revocations.all().expect("a state");
+    assert_eq!((all.len(), all[0].fingerprint), (1, Some(stolen)));
+
+    let secrets = cluster.view().secrets(None, 100).expect("a state");
+    let (secret, _) = secrets
+        .into_iter()
+        .find(|(_, record)| {
+            let place = record.place.expect("it lies somewhere");
+            place.namespace == Token::SYSTEM_NAMESPACE && place.name.0 == stolen.start()
+        })
+        .expect("the revocation");
+    let at = Expected::Id(secret);
+    let unprotect = Operation::Configure {
+        at,
+        metadata: None,
+        settings: Some(SecretSettings::default()),
+    };
+    let delete = Operation::Delete {
+        at,
+        recoverable_ms: None,
+    };
+    for operation in [unprotect, delete] {
+        let step = Step {
+            preconditions: Vec::new(),
+            operation,
+            audit: None,
+        };
+        let command = Command {
+            guards: Vec::new(),
+            steps: vec![step],
+        };
+        let answer = cluster.propose(command, soon()).await.expect("an outcome");
+        assert!(matches!(answer.outcome, Outcome::Done(_)), "{answer:?}");
+        cluster.wait_applied(answer.index, soon()).await;
+    }
+    let after_a_restart = Arc::new(Certificates::default());
+    let revocations = follow(&after_a_restart);
+    assert!(after_a_restart.is_revoked(&stolen) && certificates.is_revoked(&stolen));
+    let all = revocations.all().expect("a state");
+    assert_eq!(
+        (all.len(), all[0].fingerprint, all[0].start),
+        (1, None, stolen.start())
+    );
+    cluster.shutdown(Duration::from_secs(1)).await;
+}
+
+/// Whoever may operate the cluster revokes what he invented.
+#[tokio::test]
+async fn invented_certificates_take_no_place_from_stolen_ones() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let cluster = lone_node::start(folder.path()).await;
+    let certificates = Arc::new(Certificates::default());
+    let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).expect("a CA");
+    let trusted = folder.path().join("clients.pem");
+    fs::write(&trusted, authority.certificate_pem()).expect("a file");
+    let revocations = follow(&cluster, &certificates, &[trusted], Duration::from_secs(2));
+    let invented = |number: usize| Fingerprint::of(&number.to_be_bytes());
+    certificates.revoke((0..10_000).map(|number| invented(number).start()));
+    let soon = || tokio::time::Instant::now() + PATIENCE;
+    let issued = |authority: &Authority, name: &str| {
+        let name = ClientName::parse(name).expect("a principal");
+        let issued = authority
+            .issue_client(&name, Validity::days(1))
+            .expect("a certificate");
+        CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).expect("a certificate")
+    };
+
+    let stolen = issued(&authority, APP);
+    let fingerprint = Fingerprint::of(&stolen);
+    let refused = revocations
+        .revoke(fingerprint, &[], soon())
+        .await
+        .expect_err("it is unknown");
+    assert!(refused.to_string().contains("give the certificate"), "{refused}");
+    let done = revocations.revoke(fingerprint, &[stolen], soon()).await;
+    assert!(done.expect("it is revoked"));
+
+    let other = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).expect("a CA");
+    let strange = issued(&other, APP);
+    let fingerprint = Fingerprint::of(&strange);
+    let refused = revocations.revoke(fingerprint, &[strange], soon()).await;
+    assert!(refused.is_err(), "another CA's");
+    // Somebody showed it, so its authority was trusted.
+    let by = ShownBy::Client("127.0.0.1:1".into());
+    drop(certificates.in_use(fingerprint, APP.into(), by, SystemTime::now()));
+    let done = revocations.revoke(fingerprint, &[], soon()).await;
+    assert!(done.expect("it is revoked"));
+    cluster.shutdown(Duration::from_secs(1)).await;
+}
+
+/// A laptop is opened again, a virtual machine resumed.
+#[tokio::test]
+async fn after_a_suspension_what_was_known_is_old() {
+    struct Suspended(SystemClocks, Arc<AtomicU64>);
+    impl Clocks for Suspended {
+        fn wall_ms(&self) -> u64 {
+            self.0.wall_ms() + self.1.load(Ordering::SeqCst)
+        }
+        fn since_boot(&self) -> Duration {
+            self.0.since_boot() + Duration::from_millis(self.1.load(Ordering::SeqCst))
+        }
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let suspended_ms = Arc::new(AtomicU64::new(0));
+    let clocks = Suspended(SystemClocks::default(), suspended_ms.clone());
+    let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;
+    // Long enough that nothing is confirmed anew while this test looks.
+    let revocations = follow(&cluster, &Arc::default(), &[], 8 * PATIENCE);
+    let now = tokio::time::Instant::now;
+    assert!(revocations.are_known(now() + PATIENCE).await);
+    assert!(revocations.are_known(now()).await);
+    let an_hour_ms = 3_600_000;
+    suspended_ms.store(an_hour_ms, Ordering::SeqCst);
+    assert!(!revocations.are_known(now()).await);
+    cluster.shutdown(Duration::from_secs(1)).await;
+}
+
+fn follow(
+    cluster: &Cluster,
+    certificates: &Arc<Certificates>,
+    authorities: &[PathBuf],
+    bound: Duration,
+) -> Arc<Revocations> {
+    Revocations::follow(cluster.clone(), certificates.clone(), authorities.to_vec(), bound).expect("a state")
+}
+
+/// A certificate of [`APP`], one of several.
+fn issue(cluster: &TestCluster, file: &str) -> Identity {
+    let (certificate, key) = cluster.layout().client_authority();
+    let authority = Authority::load(AuthorityKind::Clients, &certificate, &key).expect("the client CA");
+    let name = ClientName::parse(APP).expect("a principal");
+    let issued = authority
+        .issue_client(&name, Validity::days(1))
+        .expect("a certificate");
+    let path = |ending: &str| cluster.path().join(format!("{file}.{ending}"));
+    let identity = Identity {
+        certificate: path("pem"),
+        key: path("key"),
+    };
+    issued
+        .write(&identity.certificate, &identity.key)
+        .expect("the files");
+    identity
+}
+
+fn fingerprint_of(certificate: &Path) -> String {
+    let leaf = CertificateDer::from_pem_file(certificate).expect("a certificate");
+    Fingerprint::of(&leaf).to_string()
+}
+
+fn serial_of(certificate: &Path) -> SerialNumber {
+    let leaf = CertificateDer::from_pem_file(certificate).expect("a certificate");
+    let (_, leaf) = X509Certificate::from_der(&leaf).expect("a certificate");
+    SerialNumber::from_slice(leaf.raw_serial())
+}
+
+/// What a node says of its health, which needs no right, over a connection that proves the certificate.
+async fn health(cluster: &TestCluster, node: usize, http: &reqwest::Client) -> Result<u16, String> {
+    let url = format!("{}/conclave/v1/health", cluster.api(node));
+    let answer = http.get(url).send().await.map_err(|error| error.to_string())?;
+    Ok(answer.status().as_u16())
+}
+
+async fn read_to_end(mut stream: Response) {
+    while let Ok(Some(_)) = stream.chunk().await {}
+}
+
+async fn reload(cluster: &mut TestCluster, counter: &str) {
+    let before = requests::metric(cluster, 0, counter).await;
+    cluster.signal(0, Signal::HUP);
+    eventually("the node has reloaded", PATIENCE, async || {
+        let now = requests::metric(cluster, 0, counter).await;
+        (now > before).then_some(()).ok_or(format!("{counter} {now}"))
+    })
+    .await;
+}
