@@ -1,7 +1,8 @@
-//! Conversions between the `audit.at_limit` setting and its form in the Raft log.
+//! Conversions between retention settings and their form in the Raft log.
 
 use super::AtAuditLimit;
-use conclave_audit_retention::AtAuditLimit as Setting;
+use crate::model::EndAction;
+use conclave_audit_retention::{AtAuditLimit as Setting, OnEnd};
 
 impl From<Setting> for AtAuditLimit {
     fn from(at_limit: Setting) -> Self {
@@ -19,6 +20,19 @@ impl From<AtAuditLimit> for Setting {
             AtAuditLimit::PruneOldest => Self::PruneOldest,
             AtAuditLimit::RefuseDisclosures => Self::RefuseDisclosures,
             AtAuditLimit::PruneArchived => Self::PruneArchived,
+        }
+    }
+}
+
+impl From<OnEnd> for EndAction {
+    fn from(on_end: OnEnd) -> Self {
+        const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+        match on_end {
+            OnEnd::Disable => Self::Disable,
+            OnEnd::Delete => Self::Delete,
+            OnEnd::DeleteForAWeek => Self::DeleteFor {
+                recoverable_ms: WEEK_MS,
+            },
         }
     }
 }

@@ -8,7 +8,7 @@ use super::{
 use conclave_cluster::node;
 use conclave_proto::messages::{
     AddMember, ClusterMembers, ClusterVersions, ErrorCode, MemberChanged, MemberEntry, MemberId,
-    MemberVersion, NodeVerification, TransferLeadership, Verification, Verify,
+    NodeVerification, TransferLeadership, Verification, Verify,
 };
 use conclave_raft::identity::RaftId;
 use conclave_service::operator::Members;
@@ -57,14 +57,7 @@ pub(super) async fn versions(ThoughCutOff(call): ThoughCutOff) -> Result<Json<Cl
 /// Asks every member which state machine version it supports.
 pub(super) async fn ask_versions(call: &Call) -> Result<ClusterVersions, Failure> {
     let members = call.edge.operator.supported_versions(&call.caller).await?;
-    let shown = |(name, supported_rules_version)| MemberVersion {
-        name,
-        supported_rules_version,
-    };
-    Ok(ClusterVersions {
-        rules_version: call.edge.cluster.rules_in_force(),
-        members: members.into_iter().map(shown).collect(),
-    })
+    Ok(ClusterVersions::new(call.edge.cluster.rules_in_force(), members))
 }
 
 pub(super) async fn add(call: Call) -> Changed {

@@ -7,10 +7,10 @@ use super::{
 };
 use conclave_api::{Edge, base64_value};
 use conclave_catalog::metadata::SecretMetadata;
-use conclave_cluster::model::{EndAction, SecretSettings, Version};
+use conclave_cluster::model::{SecretSettings, Version};
 use conclave_identity::{By, Judge, Judgement, Unjudged};
 use conclave_proto::messages::{
-    AboutSecret, ErrorCode, ImportSecret, ImportVersion, OnEnd, SecretImported, StateThere,
+    AboutSecret, ErrorCode, ImportSecret, ImportVersion, SecretImported, StateThere,
 };
 use conclave_service::{
     mounts::{Engine, Found},
@@ -208,18 +208,5 @@ fn settings(about: &AboutSecret) -> SecretSettings {
         default_disclosures: about.disclosures,
         default_on_end: about.on_end.into(),
         protected: about.protected,
-    }
-}
-
-impl From<OnEnd> for EndAction {
-    fn from(on_end: OnEnd) -> Self {
-        const WEEK_MS: u64 = 7 * 24 * 3_600_000;
-        match on_end {
-            OnEnd::Disable => Self::Disable,
-            OnEnd::Delete => Self::Delete,
-            OnEnd::DeleteForAWeek => Self::DeleteFor {
-                recoverable_ms: WEEK_MS,
-            },
-        }
     }
 }

@@ -156,7 +156,7 @@ fn only(allowed: &'static str, methods: Methods) -> Methods {
 
 fn not_allowed(allowed: &'static str, uri: &Uri, method: &Method) -> Answer {
     let message = format!("{} is not for {method}", uri.path());
-    errors::Failure::new(messages::ErrorCode::MethodNotAllowed, message)
+    errors::Failure::new(conclave_proto::messages::ErrorCode::MethodNotAllowed, message)
         .answer()
         .with_header(ALLOW, HeaderValue::from_static(allowed))
 }

@@ -10,7 +10,7 @@ use conclave_api::{Edge, admission, body};
 use conclave_proto::setec::{NO_BROWSERS, NO_BROWSERS_VALUE};
 use conclave_server::Arrival;
 use conclave_service::operations::{Caller, Dialect};
-use hyper::{HeaderMap, Method, StatusCode, header, header::HeaderName};
+use hyper::{HeaderMap, Method, StatusCode, header};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 

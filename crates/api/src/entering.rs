@@ -42,21 +42,21 @@ pub struct Routes {
 /// Lets requests in.
 #[derive(Clone, Copy)]
 pub struct Entering {
-    pub(super) asked: Asked,
-    pub(super) refuse: Refuse,
+    pub asked: Asked,
+    pub refuse: Refuse,
     /// For a route that tells how the node stands, and nothing else, to whoever asks: by whatever name they ask it.
-    pub(super) by_any_name: bool,
+    pub by_any_name: bool,
 }
 
 /// A handler that requests have to enter first.
 #[derive(Clone)]
 pub struct Entered<H> {
-    pub(super) entering: Entering,
-    pub(super) handler: H,
+    pub entering: Entering,
+    pub handler: H,
 }
 
 /// A request that has come in, or was refused.
-pub(super) struct Answering<F> {
+pub struct Answering<F> {
     arrival: Arc<Arrival>,
     refuse: Refuse,
     answer: Result<F, Option<Answer>>,
@@ -64,7 +64,7 @@ pub(super) struct Answering<F> {
 
 impl Routes {
     /// Below this prefix, which ends with a slash.
-    pub(super) fn new(api: Dialect, prefix: &'static str, refuse: Refuse) -> Self {
+    pub fn new(api: Dialect, prefix: &'static str, refuse: Refuse) -> Self {
         Self {
             api,
             prefix,
@@ -74,7 +74,7 @@ impl Routes {
     }
 
     /// One that does this, in the audit's terms. It is asked whatever the HTTP method is.
-    pub(super) fn route<H, T>(self, path: &'static str, action: Action, handler: H) -> Self
+    pub fn route<H, T>(self, path: &'static str, action: Action, handler: H) -> Self
     where
         H: Handler<T, Arc<Edge>, Future: Unpin>,
         T: 'static,
@@ -83,7 +83,7 @@ impl Routes {
     }
 
     /// One that tells how the node stands, and nothing else, to whoever asks.
-    pub(super) fn open_route<H, T>(self, path: &'static str, handler: H) -> Self
+    pub fn open_route<H, T>(self, path: &'static str, handler: H) -> Self
     where
         H: Handler<T, Arc<Edge>, Future: Unpin>,
         T: 'static,
@@ -121,7 +121,7 @@ impl From<Routes> for Router<Arc<Edge>> {
 
 impl Entering {
     /// Has a request answered by this, if it may come in.
-    pub(super) fn enter<F>(self, request: Request, answer: impl FnOnce(Request) -> F) -> Answering<F> {
+    pub fn enter<F>(self, request: Request, answer: impl FnOnce(Request) -> F) -> Answering<F> {
         let arrival = Arrival::of(request.extensions()).clone();
         arrival.asks(self.asked);
         let answer = match arrival.enter(self.by_any_name) {

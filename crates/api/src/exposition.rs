@@ -22,7 +22,7 @@ pub struct Exposition {
 }
 
 impl Exposition {
-    pub(crate) fn new(prometheus: PrometheusHandle, tls: Arc<Tls>) -> Self {
+    pub fn new(prometheus: PrometheusHandle, tls: Arc<Tls>) -> Self {
         let process = metrics_process::Collector::default();
         process.describe();
         Self {
@@ -33,12 +33,12 @@ impl Exposition {
     }
 
     /// The names in the API's certificate: scrapers ask this node by them as well.
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         self.tls.in_use().names.clone()
     }
 
     /// Keeps memory bounded though nobody scrapes, until `stop` is cancelled.
-    pub(crate) async fn keep_small(&self, stop: CancellationToken) {
+    pub async fn keep_small(&self, stop: CancellationToken) {
         let mut ticks = interval(COUNT_EVERY);
         loop {
             tokio::select! {
@@ -72,7 +72,7 @@ impl Exposition {
 
 impl Edge {
     /// All metrics in Prometheus's text format. `None`: looking them up panicked.
-    pub(crate) async fn metrics(self: &Arc<Self>) -> Option<String> {
+    pub async fn metrics(self: &Arc<Self>) -> Option<String> {
         let edge = self.clone();
         // It asks the databases and the file system.
         tokio::task::spawn_blocking(move || {

@@ -19,10 +19,10 @@ use tower::Service;
 /// The router, to be nested as a service.
 #[derive(Clone)]
 pub struct Nested {
-    pub(super) entering: Entering,
+    pub entering: Entering,
     /// Whether a request only asks how the node stands: then it comes in by whatever name it asks for.
-    pub(super) is_by_any_name: fn(&Uri) -> bool,
-    pub(super) router: Router,
+    pub is_by_any_name: fn(&Uri) -> bool,
+    pub router: Router,
 }
 
 impl Service<Request> for Nested {

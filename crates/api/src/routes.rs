@@ -47,8 +47,8 @@ pub trait Refuse: IntoResponse + Clone + Send + Sync + 'static {
 /// What a request was about.
 pub struct About {
     /// In the audit's terms.
-    pub(super) action: Option<Action>,
-    pub(super) uri: Uri,
+    pub action: Option<Action>,
+    pub uri: Uri,
 }
 
 /// Routes below one path, each with what it does in the audit's terms.
@@ -69,7 +69,7 @@ struct At {
 /// Names the setters by their methods.
 macro_rules! methods {
     ($($name:ident $method:ident)*) => {$(
-        pub(super) fn $name<H, T>(self, path: &'static str, action: Action, handler: H) -> Self
+        pub fn $name<H, T>(self, path: &'static str, action: Action, handler: H) -> Self
         where
             H: Handler<T, Arc<Edge>, Future: Unpin>,
             T: 'static,
@@ -81,7 +81,7 @@ macro_rules! methods {
 }
 
 impl<R: Refuse> Routes<R> {
-    pub(super) const fn below(below: &'static str) -> Self {
+    pub const fn below(below: &'static str) -> Self {
         Self {
             below,
             paths: Vec::new(),
@@ -112,7 +112,7 @@ impl<R: Refuse> Routes<R> {
     }
 
     /// They answer everything below the path at which they are nested.
-    pub(super) fn answering_all(self) -> Router<Arc<Edge>> {
+    pub fn answering_all(self) -> Router<Arc<Edge>> {
         Router::from(self).fallback(nothing::<R>())
     }
 }

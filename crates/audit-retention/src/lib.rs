@@ -1,6 +1,6 @@
-//! The `audit.at_limit` setting: what happens when the audit log reaches its size limit.
+//! Retention settings: what happens when the audit log reaches its size limit, and when a version expires.
 //!
-//! It has a crate of its own because both the client and `conclave-cluster` need it, and neither may depend on the other.
+//! They have a crate of their own because both the client and `conclave-cluster` need them, and neither may depend on the other.
 //!
 //! May depend on no other Conclave crate, and no cipher.
 
@@ -45,6 +45,19 @@ impl FromStr for AtAuditLimit {
             .find(|known| known.to_string() == text)
             .ok_or_else(|| "prune-oldest, refuse-disclosures or prune-archived".to_owned())
     }
+}
+
+/// What happens to a version when it expires or its reads are used up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnEnd {
+    /// It is disabled.
+    #[default]
+    Disable,
+    /// It can be undeleted without limit.
+    Delete,
+    /// It can be restored for seven days.
+    DeleteForAWeek,
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ impl AnonymousBudget {
     const REFILL_INTERVAL: Duration = Duration::from_secs(10);
 
     /// The budget holds at least `entries_per_caller`, so that it never overrides the configured limit per caller.
-    pub(crate) fn new(entries_per_caller: u32, now: Instant) -> Self {
+    pub fn new(entries_per_caller: u32, now: Instant) -> Self {
         let burst = Self::BURST_ENTRIES.max(entries_per_caller);
         Self {
             burst,
@@ -36,12 +36,12 @@ impl AnonymousBudget {
     }
 
     /// Whether a caller is known only by its address.
-    pub(crate) fn applies_to(caller: &Caller) -> bool {
+    pub fn applies_to(caller: &Caller) -> bool {
         caller.principal.kind() == PrincipalKind::Address
     }
 
     /// Like [`SharedRecords::count`], within the budget.
-    pub(crate) fn count(
+    pub fn count(
         &mut self,
         records: &mut SharedRecords,
         caller: &Caller,
@@ -60,7 +60,7 @@ impl AnonymousBudget {
 
     /// Like [`SharedRecords::share`], within the budget.
     #[must_use]
-    pub(crate) fn share(
+    pub fn share(
         &mut self,
         records: &mut SharedRecords,
         caller: &Caller,
@@ -81,7 +81,7 @@ impl AnonymousBudget {
     }
 
     /// Takes entries for optional detail. Half of the budget stays reserved for rejected requests.
-    pub(crate) fn take_spare(&mut self, entries: u32, now: Instant) -> bool {
+    pub fn take_spare(&mut self, entries: u32, now: Instant) -> bool {
         self.take(entries, self.burst / 2, now)
     }
 

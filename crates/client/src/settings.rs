@@ -39,7 +39,7 @@ impl Settings {
     }
 
     /// The addresses as base URLs.
-    pub(crate) fn base_urls(&self) -> Result<Vec<reqwest::Url>, SettingsError> {
+    pub fn base_urls(&self) -> Result<Vec<reqwest::Url>, SettingsError> {
         if self.addresses.is_empty() {
             return Err(SettingsError("no node's address is given".into()));
         }

@@ -15,9 +15,9 @@ use x509_parser::{
 
 /// The authorities of a bundle that clients are judged by.
 pub struct ClientAuthorities {
-    pub(crate) certificates: Vec<CertificateDer<'static>>,
+    pub certificates: Vec<CertificateDer<'static>>,
     /// What was left out of the file, each in a sentence that begins with it.
-    pub(crate) remarks: Vec<String>,
+    pub remarks: Vec<String>,
 }
 
 impl ClientAuthorities {
@@ -25,7 +25,7 @@ impl ClientAuthorities {
     ///
     /// # Errors
     /// What cannot be used, beginning with the file.
-    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+    pub fn read(path: &Path) -> Result<Self, String> {
         let found = pem::certificates_and_rest(path).map_err(|fault| fault.to_string())?;
         let mut remarks: Vec<String> = found.left_out.iter().map(ToString::to_string).collect();
         let (mut certificates, mut left_out) = (Vec::new(), None);

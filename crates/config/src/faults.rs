@@ -10,10 +10,10 @@ use toml::de::{DeTable, DeValue, Deserializer};
 
 /// One fault of a file's form.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Fault {
+pub struct Fault {
     /// 1-based.
-    pub(crate) line: usize,
-    pub(crate) message: String,
+    pub line: usize,
+    pub message: String,
 }
 
 /// So many are told; whoever has more looks again afterwards.

@@ -10,7 +10,7 @@
 mod authorities;
 mod crud;
 mod data_dir;
-pub mod faults;
+mod faults;
 #[cfg(test)]
 mod fuzz;
 mod layers;
@@ -24,7 +24,7 @@ mod tailnet;
 pub use authorities::{ClientAuthorities, check_authorities};
 pub use crud::CrudSection;
 pub use data_dir::make_data_dir;
-pub use faults::faults;
+pub use faults::{Fault, faults};
 pub use layers::{ConfigError, Override, load, overrides_from_environment};
 pub use layers::{FILE_LIMIT_BYTES, line_at, meant_by};
 pub use limits::LimitsSection;

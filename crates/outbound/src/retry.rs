@@ -12,13 +12,13 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    pub(crate) fn new(first: Duration, longest: Duration) -> Self {
+    pub fn new(first: Duration, longest: Duration) -> Self {
         Self { next: first, longest }
     }
 
     /// The next pause. Up to half of it is removed at random, so that clients that failed together do not retry
     /// together.
-    pub(crate) fn pause(&mut self) -> Duration {
+    pub fn pause(&mut self) -> Duration {
         let [random] = random_bytes();
         let pause = self.next.mul_f64(0.5 + f64::from(random) / 512.0);
         self.next = (self.next * 2).min(self.longest);

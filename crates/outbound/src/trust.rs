@@ -57,12 +57,12 @@ pub(super) enum SystemTrustError {
 
 impl ServerTrust {
     /// Trusts the system's CA certificates, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
-    pub(crate) fn system() -> Self {
+    pub fn system() -> Self {
         Self::new(TrustSource::System(OnceLock::new()))
     }
 
     /// Trusts these certificates and no others.
-    pub(crate) fn only(certificates: Vec<CertificateDer<'static>>) -> Result<Self, Fault> {
+    pub fn only(certificates: Vec<CertificateDer<'static>>) -> Result<Self, Fault> {
         let mut roots = RootCertStore::empty();
         for (index, certificate) in certificates.iter().enumerate() {
             roots.add(certificate.clone()).map_err(|error| {
@@ -79,7 +79,7 @@ impl ServerTrust {
     }
 
     /// Trusts the certificates in a PEM file, or the system's if there is no file.
-    pub(crate) fn from_file(path: Option<&Path>) -> Result<Self, FileFault> {
+    pub fn from_file(path: Option<&Path>) -> Result<Self, FileFault> {
         match path {
             Some(path) => Self::only(pem::certificates(path)?).map_err(|fault| fault.of(path)),
             None => Ok(Self::system()),
@@ -87,12 +87,12 @@ impl ServerTrust {
     }
 
     /// Accepts every certificate. Only for downloading public data that the caller verifies in another way.
-    pub(crate) fn unverified() -> Self {
+    pub fn unverified() -> Self {
         Self::new(TrustSource::Unverified)
     }
 
     /// A TLS configuration that uses this verifier and has no client certificate.
-    pub(crate) fn tls(self) -> ClientConfig {
+    pub fn tls(self) -> ClientConfig {
         let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports the default TLS versions")

@@ -135,7 +135,7 @@ impl Authority {
     }
 
     /// Its private key (PKCS #8).
-    pub(crate) fn private_key_pem(&self) -> &Zeroizing<String> {
+    pub fn private_key_pem(&self) -> &Zeroizing<String> {
         &self.private_key_pem
     }
 

@@ -59,8 +59,9 @@ mod devices;
 mod import;
 mod versions;
 
+pub use conclave_audit_retention::OnEnd;
 pub use devices::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevices};
-pub use import::{AboutSecret, ImportSecret, ImportVersion, InBase64, OnEnd, SecretImported, StateThere};
+pub use import::{AboutSecret, ImportSecret, ImportVersion, InBase64, SecretImported, StateThere};
 pub use versions::{ClusterVersions, MemberVersion};
 
 use crate::{

@@ -10,9 +10,9 @@ use std::net::IpAddr;
 #[derive(Clone, Debug, Default)]
 pub struct Entrance {
     /// Host names, in lower case. One that begins with `*.` allows one more label.
-    pub(crate) hosts: Vec<String>,
+    pub hosts: Vec<String>,
     /// Values of `Origin`.
-    pub(crate) origins: Vec<String>,
+    pub origins: Vec<String>,
 }
 
 /// Why a request may not come in.
@@ -49,7 +49,7 @@ impl Entrance {
     }
 
     /// As [`Self::look_at`], where all of it counts.
-    pub(crate) fn check(
+    pub fn check(
         &self,
         uri: &Uri,
         headers: &HeaderMap,

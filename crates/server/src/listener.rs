@@ -23,14 +23,14 @@ const LOG_TARGET: &str = "conclave::server::listener";
 
 /// Limits of connections.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ListenerLimits {
-    pub(super) connections: usize,
-    pub(super) connections_per_source: usize,
-    pub(super) header_bytes: usize,
-    pub(super) handshake_timeout: Duration,
-    pub(super) header_timeout: Duration,
-    pub(super) send_timeout: Duration,
-    pub(super) shutdown_grace: Duration,
+pub struct ListenerLimits {
+    pub connections: usize,
+    pub connections_per_source: usize,
+    pub header_bytes: usize,
+    pub handshake_timeout: Duration,
+    pub header_timeout: Duration,
+    pub send_timeout: Duration,
+    pub shutdown_grace: Duration,
 }
 
 /// A bound listener that doesn't accept yet.
@@ -55,7 +55,7 @@ impl From<&LimitsSection> for ListenerLimits {
 }
 
 impl Listener {
-    pub(crate) async fn bind(address: SocketAddr, tls: Arc<Tls>, limits: ListenerLimits) -> io::Result<Self> {
+    pub async fn bind(address: SocketAddr, tls: Arc<Tls>, limits: ListenerLimits) -> io::Result<Self> {
         Ok(Self {
             socket: TcpListener::bind(address).await?,
             tls,
@@ -63,12 +63,12 @@ impl Listener {
         })
     }
 
-    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
 
     /// Has what may come in answered by this router until `stop` is cancelled, then gives what was accepted its grace.
-    pub(crate) async fn serve(self, router: Router, entrance: Entrance, stop: CancellationToken) {
+    pub async fn serve(self, router: Router, entrance: Entrance, stop: CancellationToken) {
         let Self { socket, tls, limits } = self;
         let requests = Requests::new(router, entrance, tls.clone());
         let slots = Arc::new(Semaphore::new(limits.connections));

@@ -49,23 +49,23 @@ pub struct Tls {
 }
 
 /// One state of the files.
-pub(crate) struct InUse {
+pub struct InUse {
     provider: Arc<CryptoProvider>,
     versions: &'static [&'static SupportedProtocolVersion],
     /// The names that the API's certificate gives it, in lower case.
-    pub(crate) names: Vec<String>,
+    pub names: Vec<String>,
     /// When that certificate ends.
-    pub(crate) expires: SystemTime,
+    pub expires: SystemTime,
     own: Own,
     clients: Clients,
     verifier: Arc<ClientVerifier>,
     /// Cancelled once another state is in use.
-    pub(super) replaced: CancellationToken,
+    pub replaced: CancellationToken,
 }
 
 impl Tls {
     /// Reads the files.
-    pub(crate) fn load(files: &TlsSection, certificates: Arc<Certificates>) -> Result<Self, String> {
+    pub fn load(files: &TlsSection, certificates: Arc<Certificates>) -> Result<Self, String> {
         let clients = Clients::read(files)?;
         clients.say_remarks();
         let in_use = InUse::new(files, Own::read(files)?, clients, &certificates)?;
@@ -78,7 +78,7 @@ impl Tls {
     }
 
     /// From now on these are asked for whom a role speaks. Only the first count.
-    pub(crate) fn ask_roles(&self, roles: Arc<dyn KnowsRoles>) {
+    pub fn ask_roles(&self, roles: Arc<dyn KnowsRoles>) {
         let _ = self.roles.set(roles);
     }
 
@@ -90,7 +90,7 @@ impl Tls {
     }
 
     /// Reads the API's certificate and key again.
-    pub(crate) fn reload_own(&self) -> Result<(), String> {
+    pub fn reload_own(&self) -> Result<(), String> {
         let own = Own::read(&self.files)?;
         // A node may start with such a one, for its clock may be wrong. Here there is one that serves.
         if !(own.certificate.begins..own.certificate.ends).contains(&SystemTime::now()) {
@@ -104,7 +104,7 @@ impl Tls {
 
     /// Reads by what clients are judged again: their authorities, where they `may_change`, and the revocation lists.
     /// What cannot be used of these keeps the other from nothing. Answers what stays old, and why.
-    pub(crate) fn reload_clients(&self, may_change: Result<(), String>) -> Vec<String> {
+    pub fn reload_clients(&self, may_change: Result<(), String>) -> Vec<String> {
         let in_use = self.in_use();
         let mut clients = in_use.clients.clone();
         let mut errors = Vec::new();
@@ -133,7 +133,7 @@ impl Tls {
         Ok(())
     }
 
-    pub(crate) fn in_use(&self) -> Arc<InUse> {
+    pub fn in_use(&self) -> Arc<InUse> {
         self.in_use.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -170,7 +170,7 @@ impl Tls {
 
 /// Whether the files can be used: the API's own, and those that clients are judged by. Errors begin with the file that
 /// they are about.
-pub(crate) fn check(files: &TlsSection) -> [Result<(), String>; 2] {
+pub fn check(files: &TlsSection) -> [Result<(), String>; 2] {
     let clients = Clients::read(files).and_then(|clients| clients.verifier(files, &Arc::default()));
     [Own::read(files).map(drop), clients.map(drop)]
 }

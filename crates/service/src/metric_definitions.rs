@@ -232,7 +232,7 @@ fn describe() {
 pub struct OpenConnection(());
 
 impl OpenConnection {
-    pub(crate) fn count() -> Self {
+    pub fn count() -> Self {
         gauge!(OPEN_CONNECTIONS).increment(1.0);
         Self(())
     }

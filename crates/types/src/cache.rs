@@ -26,7 +26,7 @@ struct CacheState<K, V> {
 }
 
 impl<K: Hash + Eq, V: Clone> BoundedCache<K, V> {
-    pub(crate) fn new(max_bytes: usize) -> Self {
+    pub fn new(max_bytes: usize) -> Self {
         Self {
             state: Mutex::new(CacheState {
                 entries: LruCache::unbounded_with_hasher(RandomState::new()),
@@ -37,7 +37,7 @@ impl<K: Hash + Eq, V: Clone> BoundedCache<K, V> {
     }
 
     /// Returns the value and marks it as the most recently used.
-    pub(crate) fn get<Q>(&self, key: &Q) -> Option<V>
+    pub fn get<Q>(&self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
@@ -48,7 +48,7 @@ impl<K: Hash + Eq, V: Clone> BoundedCache<K, V> {
     /// Inserts or replaces an entry, evicting only as many others as it needs room for.
     ///
     /// An entry that is larger than the whole cache is not stored and evicts nothing but the key's old value.
-    pub(crate) fn insert(&self, key: K, value: V, heap_bytes: usize) {
+    pub fn insert(&self, key: K, value: V, heap_bytes: usize) {
         let evicted = self.lock().insert(key, value, heap_bytes, self.max_bytes);
         // Freeing a large value is slow, so it happens after the lock is released.
         drop(evicted);
@@ -57,7 +57,7 @@ impl<K: Hash + Eq, V: Clone> BoundedCache<K, V> {
     /// Returns the cached value, or stores and returns the one that `make` creates.
     ///
     /// `make` runs under the cache's lock, so concurrent callers get the same value. It must be quick.
-    pub(crate) fn get_or_insert_with(&self, key: K, heap_bytes: usize, make: impl FnOnce() -> V) -> V {
+    pub fn get_or_insert_with(&self, key: K, heap_bytes: usize, make: impl FnOnce() -> V) -> V {
         let mut state = self.lock();
         if let Some((value, _)) = state.entries.get(&key) {
             return value.clone();
@@ -70,7 +70,7 @@ impl<K: Hash + Eq, V: Clone> BoundedCache<K, V> {
     }
 
     /// Drops every entry, for example when the node is sealed.
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         let mut state = self.lock();
         state.entries.clear();
         state.bytes = 0;

@@ -41,7 +41,7 @@ pub struct SecretMetadata {
     /// The products that were added as owners through Scaleway's API. Informational: it grants nothing.
     pub used_by: Vec<String>,
     /// Fields of later builds, as they were written.
-    pub(crate) others: BTreeMap<String, String>,
+    pub others: BTreeMap<String, String>,
 }
 
 const DESCRIPTION: &str = "description";

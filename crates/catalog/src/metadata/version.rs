@@ -28,7 +28,7 @@ pub struct VersionMetadata {
     /// Nobody could read it there any more when it was last compared.
     pub hidden_there: bool,
     /// Fields of later builds, as they were written.
-    pub(crate) others: BTreeMap<String, String>,
+    pub others: BTreeMap<String, String>,
 }
 
 const DESCRIPTION: &str = "description";

@@ -73,7 +73,7 @@ impl ComputedCache {
     /// Returns the cached value if `is_current` accepts it, and builds a new one otherwise.
     ///
     /// `build` also returns the value's size in bytes. It must not use this cache, which could deadlock.
-    pub(crate) fn get_or_build<T: Any + Send + Sync, E>(
+    pub fn get_or_build<T: Any + Send + Sync, E>(
         &self,
         key: &str,
         input_bytes: usize,

@@ -45,11 +45,11 @@ pub struct Planned {
 /// All that a draft comes to.
 #[derive(Default)]
 pub struct Plan {
-    pub(crate) steps: Vec<Planned>,
+    pub steps: Vec<Planned>,
     /// Where records are made that every node holds in memory.
-    pub(crate) grows: BTreeSet<NamespacePath>,
+    pub grows: BTreeSet<NamespacePath>,
     /// A namespace whose records the command depends on as a whole and also changes. Two such commands conflict.
-    pub(crate) exclusive_in: Option<NamespacePath>,
+    pub exclusive_in: Option<NamespacePath>,
 }
 
 /// Where a record is or is to be.
@@ -175,13 +175,13 @@ impl<'a> Draft<'a> {
     }
 
     /// Whether something was sealed with keys that are not known here.
-    pub(crate) fn lacks_keys(&self) -> bool {
+    pub fn lacks_keys(&self) -> bool {
         let mut stored = self.targets.values().filter_map(|target| target.stored.as_ref());
         stored.any(Stored::lacks_keys) || self.read.values().any(|records| records.lack_keys())
     }
 
     /// The steps that do it. None: there is nothing to do.
-    pub(crate) fn plan(self) -> Result<Plan, RegistryError> {
+    pub fn plan(self) -> Result<Plan, RegistryError> {
         let mut plan = Plan::default();
         let (mut looked_at, mut counters, mut in_vain) = (Vec::new(), BTreeSet::new(), None);
         looked_at.extend(self.read.values().map(|records| records.unchanged()));

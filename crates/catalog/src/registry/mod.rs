@@ -145,12 +145,12 @@ impl Registry {
         self.computed.clear();
     }
 
-    pub(crate) fn computed(&self) -> &ComputedCache {
+    pub fn computed(&self) -> &ComputedCache {
         &self.computed
     }
 
     /// Drafts a change of records as they are at one index.
-    pub(crate) fn draft<'a>(&'a self, view: &'a StateView, keyring: &'a Arc<Keyring>) -> Draft<'a> {
+    pub fn draft<'a>(&'a self, view: &'a StateView, keyring: &'a Arc<Keyring>) -> Draft<'a> {
         Draft::new(self, view, keyring)
     }
 

@@ -323,7 +323,7 @@ impl Records {
     /// Returns the namespace's one value of type `T`, and rebuilds it only after a record of these kinds changed.
     ///
     /// `build` must read no other kind.
-    pub(crate) fn index_of<T: Any + Send + Sync, E>(
+    pub fn index_of<T: Any + Send + Sync, E>(
         &self,
         kinds: &'static [&'static str],
         build: impl FnOnce() -> Result<T, E>,

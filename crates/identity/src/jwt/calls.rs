@@ -104,7 +104,7 @@ impl Site {
     }
 
     /// Checks a CA bundle that is about to be stored: every certificate in it must be usable. It may be empty.
-    pub(crate) fn check_ca_bundle(text: &str) -> Result<(), PemFault> {
+    pub fn check_ca_bundle(text: &str) -> Result<(), PemFault> {
         if text.trim().is_empty() {
             return Ok(());
         }
@@ -112,7 +112,7 @@ impl Site {
     }
 
     /// The same site in another revision of its configuration. Revisions do not share cached keys.
-    pub(crate) fn in_revision(self, revision: u64) -> Self {
+    pub fn in_revision(self, revision: u64) -> Self {
         Self { revision, ..self }
     }
 

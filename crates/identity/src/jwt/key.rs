@@ -66,7 +66,7 @@ impl PublicKey {
     }
 
     /// Checks keys that are about to be stored, and returns a warning for each entry that holds more than one.
-    pub(crate) fn check_pem_entries(entries: &[String]) -> Result<Vec<String>, Fault> {
+    pub fn check_pem_entries(entries: &[String]) -> Result<Vec<String>, Fault> {
         let mut warnings = Vec::new();
         for (index, entry) in entries.iter().enumerate() {
             let blocks: Vec<_> = pem::parse_blocks(entry, &PEM_LABELS)
@@ -84,7 +84,7 @@ impl PublicKey {
     }
 
     /// The key of a certificate in DER.
-    pub(crate) fn from_certificate(der: &[u8]) -> Result<Self, KeyError> {
+    pub fn from_certificate(der: &[u8]) -> Result<Self, KeyError> {
         let (_, certificate) = X509Certificate::from_der(der).map_err(|_| KeyError::NoPem)?;
         Self::from_info(certificate.public_key())
     }

@@ -1,6 +1,7 @@
 //! Copying a secret from another server. `V` is a value: the text that came, or one that is sent.
 
 use base64::{display::Base64Display, engine::general_purpose::STANDARD};
+use conclave_audit_retention::OnEnd;
 use conclave_types::plaintext::Plaintext;
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
@@ -101,18 +102,6 @@ pub enum StateThere {
     Recoverable,
     /// Its value is gone.
     Destroyed,
-}
-
-/// What the end of a version does to it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum OnEnd {
-    #[default]
-    Disable,
-    /// It can be undeleted without limit.
-    Delete,
-    /// It can be restored for seven days.
-    DeleteForAWeek,
 }
 
 /// What came of it. The secret is whole once nothing is missing or unsure.

@@ -23,8 +23,22 @@ pub struct MemberVersion {
 }
 
 impl ClusterVersions {
+    /// `members` has each member's name and the newest version that it supports.
+    pub fn new(rules_version: u32, members: impl IntoIterator<Item = (String, Option<u32>)>) -> Self {
+        let members = members
+            .into_iter()
+            .map(|(name, supported_rules_version)| MemberVersion {
+                name,
+                supported_rules_version,
+            });
+        Self {
+            rules_version,
+            members: members.collect(),
+        }
+    }
+
     /// A sentence that names the members which keep the version from being raised, if there are any.
-    pub(crate) fn waiting_for(&self) -> Option<String> {
+    pub fn waiting_for(&self) -> Option<String> {
         let supported = self
             .members
             .iter()

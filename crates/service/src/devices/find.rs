@@ -86,11 +86,7 @@ impl Devices {
 
     /// Records that somebody lists the devices, before they are shown, and waits until this node knows all that were there
     /// before. Needs `operate`. A few do it at once: the turn is to be kept until the answer is written.
-    pub(crate) async fn begin_listing(
-        &self,
-        caller: &Caller,
-        deadline: Instant,
-    ) -> Result<Turn, OperationError> {
+    pub async fn begin_listing(&self, caller: &Caller, deadline: Instant) -> Result<Turn, OperationError> {
         self.operations
             .look_at_records(caller, "all devices", deadline)
             .await?;

@@ -11,7 +11,7 @@ use conclave_proto::{
     tailnet_rights::{Access, EnrolsMachines, Scope, TailnetRights},
 };
 use conclave_types::{
-    grants::{Action, Grants, WrittenGrant},
+    grants::{Grants, WrittenGrant},
     name::{Folder, NamespacePath, StoreName, StorePath, Uuid},
     random::random_bytes,
 };

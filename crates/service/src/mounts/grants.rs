@@ -18,7 +18,7 @@ const BUILT_IN_STORES: [&str; 2] = [StoreName::SETEC, "yaml"];
 
 impl Mounts {
     /// These grants, with each `mount` rule bound to the store that is at its path.
-    pub(crate) async fn resolve_grants(
+    pub async fn resolve_grants(
         &self,
         grants: &Grants,
         deadline: Instant,

@@ -37,11 +37,7 @@ impl Operations {
     }
 
     /// As [`Self::wait_until_known`], for what is asked all day: while an upgrade goes on it is refused soon.
-    pub(crate) async fn wait_briefly_for_rules(
-        &self,
-        rules: u32,
-        deadline: Instant,
-    ) -> Result<(), OperationError> {
+    pub async fn wait_briefly_for_rules(&self, rules: u32, deadline: Instant) -> Result<(), OperationError> {
         wait_briefly(&self.cluster, rules, deadline).await
     }
 }

@@ -107,7 +107,7 @@ impl Admission {
 
 impl Permit {
     /// Whose request it is.
-    pub(crate) fn principal(&self) -> &Principal {
+    pub fn principal(&self) -> &Principal {
         &self.principal
     }
 }

@@ -12,7 +12,6 @@ use conclave_cluster::{
     model::{Action, AuditKey},
     state::StateView,
 };
-use conclave_config as config;
 use conclave_seal::Keyring;
 use conclave_types::grants::Action as Right;
 use std::{io, time::Duration};
@@ -101,7 +100,7 @@ impl Operations {
         let (present, present_days) = {
             let view = self.cluster.view();
             let keeping = view.audit_keeping()?.unwrap_or_default();
-            (view.meta().retention, config::keep_days(keeping.keep_ms))
+            (view.meta().retention, conclave_config::keep_days(keeping.keep_ms))
         };
         let wanted = AuditRetention {
             limit_bytes: limit_bytes.unwrap_or(present.limit_bytes),
@@ -114,12 +113,12 @@ impl Operations {
         }
         let mut changes = Vec::new();
         if wanted != present || keep_days.is_none() {
-            let at_limit = config::AtAuditLimit::from(wanted.at_limit);
+            let at_limit = conclave_audit_retention::AtAuditLimit::from(wanted.at_limit);
             let what = format!("audit limit {} {at_limit}", wanted.limit_bytes);
             changes.push((what, Operation::SetAuditRetention(wanted)));
         }
         if let Some(days) = keep_days {
-            let keep_ms = config::keep_ms(days);
+            let keep_ms = conclave_config::keep_ms(days);
             changes.push((format!("audit days {days}"), Operation::SetAuditAge { keep_ms }));
         }
         for (what, operation) in changes {

@@ -169,12 +169,12 @@ pub(super) async fn keep_writing(operations: Weak<Operations>) {
 
 impl Operations {
     /// Takes audit entries for an unauthenticated caller, if the budget can spare them.
-    pub(crate) fn take_anonymous_entries(&self, entries: u32) -> bool {
+    pub fn take_anonymous_entries(&self, entries: u32) -> bool {
         self.shared.anonymous_budget().take_spare(entries, Instant::now())
     }
 
     /// Counts a successful request of an unauthenticated caller in an aggregated audit entry.
-    pub(crate) fn count_anonymous(&self, caller: &Caller, action: Action, detail: &str) {
+    pub fn count_anonymous(&self, caller: &Caller, action: Action, detail: &str) {
         self.shared
             .share(Kind::Looks, caller, action, Subject::Other(detail));
     }

@@ -22,14 +22,14 @@ pub struct Turns {
 }
 
 /// One turn, until dropped.
-pub(crate) struct Turn {
+pub struct Turn {
     _of_all: OwnedSemaphorePermit,
     _of_caller: OwnedSemaphorePermit,
 }
 
 impl Turns {
     /// So many at once.
-    pub(crate) fn new(turns: usize) -> Self {
+    pub fn new(turns: usize) -> Self {
         Self {
             all: Arc::new(Semaphore::new(turns)),
             share: (turns / 2).max(1),
@@ -38,7 +38,7 @@ impl Turns {
     }
 
     /// Waits for a turn.
-    pub(crate) async fn take(&self, caller: &Principal, deadline: Instant) -> Result<Turn, OperationError> {
+    pub async fn take(&self, caller: &Principal, deadline: Instant) -> Result<Turn, OperationError> {
         // In this order: who waits for its own share keeps no turn from others, and stands in nobody's way.
         let own = self.share_of(caller);
         let of_caller = wait(own, deadline).await?;

@@ -75,7 +75,7 @@ impl Operator {
     }
 
     /// Each member's name, and the newest state machine version that it supports: `None` if it does not answer.
-    pub(crate) async fn supported_versions(
+    pub async fn supported_versions(
         &self,
         caller: &Caller,
     ) -> Result<Vec<(String, Option<u32>)>, OperationError> {

@@ -13,7 +13,7 @@ const NAMED_RULES_MAX: usize = 20;
 
 impl Operator {
     /// A warning that names the rules which match no secret. `None` if there are none, or if this node cannot confirm it.
-    pub(crate) async fn unmatched_grants_warning(&self, grants: &ConfiguredGrants) -> Option<String> {
+    pub async fn unmatched_grants_warning(&self, grants: &ConfiguredGrants) -> Option<String> {
         let deadline = Instant::now() + SEARCH_TIMEOUT;
         let search = async {
             if self.unmatched_rules(grants, deadline).await.ok()?.is_empty() {

@@ -49,17 +49,17 @@ use tokio::time::Instant;
 
 /// One node, for those who operate it.
 pub struct Operator {
-    pub(crate) operations: Arc<Operations>,
-    pub(crate) leases: Arc<Leases>,
-    pub(crate) devices: Arc<Devices>,
-    pub(crate) mounts: Arc<Mounts>,
-    pub(crate) cluster: Cluster,
-    pub(crate) sealer: Arc<Sealer>,
-    pub(crate) key_files: Arc<KeyFiles>,
-    pub(crate) revocations: Arc<Revocations>,
-    pub(crate) scaleway: Arc<ScalewaySection>,
+    pub operations: Arc<Operations>,
+    pub leases: Arc<Leases>,
+    pub devices: Arc<Devices>,
+    pub mounts: Arc<Mounts>,
+    pub cluster: Cluster,
+    pub sealer: Arc<Sealer>,
+    pub key_files: Arc<KeyFiles>,
+    pub revocations: Arc<Revocations>,
+    pub scaleway: Arc<ScalewaySection>,
     /// What a record may take, and each step that is no change of the cluster.
-    pub(crate) patience: Duration,
+    pub patience: Duration,
 }
 
 impl Operator {

@@ -100,7 +100,7 @@ impl Telling {
     }
 
     /// Makes the caller's `mount` rules follow their paths while the stream is open.
-    pub(crate) fn following_mounts(mut self, mounts: Arc<Mounts>) -> Self {
+    pub fn following_mounts(mut self, mounts: Arc<Mounts>) -> Self {
         self.mounts = Some(mounts);
         self
     }

@@ -99,7 +99,7 @@ impl GrantsTable {
     }
 
     /// Whether anybody may do anything, and whether anybody may operate the cluster. Of a table that was checked.
-    pub(crate) fn gives_rights(&self) -> (bool, bool) {
+    pub fn gives_rights(&self) -> (bool, bool) {
         let grants = self.resolve().unwrap_or_default();
         let gives = |right: fn(&Grants) -> bool| grants.values().any(|grants| right(grants));
         (
@@ -110,7 +110,7 @@ impl GrantsTable {
 
     /// Names that are not what they look like, by their lines in the text that the table was read from. Somebody may
     /// mean them. They are not repeated, for what is found is logged.
-    pub(crate) fn misleading_names(&self, text: &str) -> Vec<Fault> {
+    pub fn misleading_names(&self, text: &str) -> Vec<Fault> {
         let fault = |key: &String| {
             let (_, name) = key.split_once(':')?;
             let character = u32::from(misleading_character(name)?);
@@ -152,7 +152,7 @@ impl GrantsTable {
 
 impl UnusableTable {
     /// The 1-based line in the text that the table was read from, where it lies below these keys.
-    pub(crate) fn line_in_toml(&self, text: &str, below: &[&str]) -> Option<usize> {
+    pub fn line_in_toml(&self, text: &str, below: &[&str]) -> Option<usize> {
         line_in_toml(&self.key, text, below)
     }
 }
@@ -267,7 +267,7 @@ impl ConfiguredGrants {
     }
 
     /// Every principal with its grants.
-    pub(crate) fn all(&self) -> BTreeMap<Principal, Arc<Grants>> {
+    pub fn all(&self) -> BTreeMap<Principal, Arc<Grants>> {
         let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
         state.grants.clone()
     }

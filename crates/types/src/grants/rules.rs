@@ -284,19 +284,19 @@ impl Grants {
     }
 
     /// Whether this is an administrator: `operate`, and every action on every secret of the default mount.
-    pub(crate) fn is_administrator(&self) -> bool {
+    pub fn is_administrator(&self) -> bool {
         self.allows_cluster(Action::Operate) && self.allows_every_secret()
     }
 
     /// Whether these actions are allowed on every secret of a store.
-    pub(crate) fn allow_on_whole_store(&self, actions: &[Action], store: &StorePath) -> bool {
+    pub fn allow_on_whole_store(&self, actions: &[Action], store: &StorePath) -> bool {
         self.allow_on_whole(actions, |grant| {
             self.applies(grant, &store.namespace, &store.store)
         })
     }
 
     /// Whether these actions are allowed on every secret of whatever is mounted at a path, now or later.
-    pub(crate) fn allow_on_whole_mount(&self, actions: &[Action], mount: &MountPath) -> bool {
+    pub fn allow_on_whole_mount(&self, actions: &[Action], mount: &MountPath) -> bool {
         self.allow_on_whole(actions, |grant| match &grant.scope {
             RuleScope::Mount(named) => named == mount,
             RuleScope::Store(_) => false,
@@ -326,7 +326,7 @@ impl Grants {
     }
 
     /// The mount paths that the rules name, possibly with repetitions.
-    pub(crate) fn mount_paths(&self) -> impl Iterator<Item = &MountPath> {
+    pub fn mount_paths(&self) -> impl Iterator<Item = &MountPath> {
         self.rules.iter().filter_map(|grant| match &grant.scope {
             RuleScope::Mount(path) => Some(path),
             RuleScope::Store(_) | RuleScope::Everywhere => None,
@@ -334,24 +334,24 @@ impl Grants {
     }
 
     /// The same rules, with the stores that are at their mount paths.
-    pub(crate) fn with_mounts(&self, mounts: BTreeMap<MountPath, StorePath>) -> Self {
+    pub fn with_mounts(&self, mounts: BTreeMap<MountPath, StorePath>) -> Self {
         let rules = self.rules.clone();
         Self { rules, mounts }
     }
 
     /// The same rules, with the mount paths that were resolved for `other`.
-    pub(crate) fn with_mounts_of(&self, other: &Self) -> Self {
+    pub fn with_mounts_of(&self, other: &Self) -> Self {
         self.with_mounts(other.mounts.clone())
     }
 
     /// Whether both are copies of the same grants, apart from resolved mount paths.
-    pub(crate) fn shares_rules_with(&self, other: &Self) -> bool {
+    pub fn shares_rules_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.rules, &other.rules)
     }
 
     /// The 1-based position and the scope of each rule that has an action on secrets. The scope is `None` if the rule has no
     /// pattern, and so matches no secret.
-    pub(crate) fn secret_rules(&self) -> impl Iterator<Item = (usize, Option<&RuleScope>)> {
+    pub fn secret_rules(&self) -> impl Iterator<Item = (usize, Option<&RuleScope>)> {
         let numbered = (1_usize..).zip(self.rules.iter());
         numbered
             .filter(|(_, grant)| grant.actions.iter().any(|action| !action.is_about_the_cluster()))

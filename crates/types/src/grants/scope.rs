@@ -17,9 +17,9 @@ pub enum RuleScope {
 /// A mount as users name it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MountPath {
-    pub(crate) namespace: NamespacePath,
+    pub namespace: NamespacePath,
     /// Ends in a slash.
-    pub(crate) path: String,
+    pub path: String,
 }
 
 impl RuleScope {
@@ -44,7 +44,7 @@ impl RuleScope {
 
 impl MountPath {
     /// Slashes around `path` are optional.
-    pub(crate) fn new(namespace: NamespacePath, path: &str) -> Result<Self, GrantError> {
+    pub fn new(namespace: NamespacePath, path: &str) -> Result<Self, GrantError> {
         let path = path.trim_matches('/');
         if StoreName::new(path).is_err() || path.contains('*') || path.contains("//") {
             return Err(GrantError::Malformed(

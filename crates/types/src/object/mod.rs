@@ -77,13 +77,13 @@ impl Object {
 
     /// Like [`Self::parse_around`], but stops after `values_max` values. Many small values cost far more CPU time than one
     /// string of the same size.
-    pub(crate) fn parse_limited(levels: usize, values_max: usize, text: &[u8]) -> Result<Self, ObjectError> {
+    pub fn parse_limited(levels: usize, values_max: usize, text: &[u8]) -> Result<Self, ObjectError> {
         let text = std::str::from_utf8(text).map_err(|_| ObjectError::NotText)?;
         scan::object(text, DEPTH_MAX + levels, values_max).map(Self)
     }
 
     /// An object whose values are all strings.
-    pub(crate) fn of_strings(fields: &BTreeMap<&str, &str>) -> Self {
+    pub fn of_strings(fields: &BTreeMap<&str, &str>) -> Self {
         let field_bytes = fields
             .iter()
             .map(|(name, value)| string::quoted_bytes(name) + string::quoted_bytes(value) + 2);
@@ -102,7 +102,7 @@ impl Object {
     }
 
     /// This object with its top-level keys in ASCII lowercase. Fails if two keys then collide.
-    pub(crate) fn with_lowercase_keys(&self) -> Result<Self, ObjectError> {
+    pub fn with_lowercase_keys(&self) -> Result<Self, ObjectError> {
         // A key that is quoted again is never longer than it was, so the buffer does not grow.
         let mut text = Zeroizing::new(Vec::with_capacity(self.0.len()));
         text.push(b'{');
