@@ -45,6 +45,7 @@ impl ClientCertificate {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use conclave_types::grants::PrincipalError;
     use proptest::prelude::*;
     use rcgen::{CertificateParams, DnType, KeyPair, SanType};
 

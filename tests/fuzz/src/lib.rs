@@ -136,6 +136,13 @@ pub fn golden(text: &str) -> Vec<Vec<u8>> {
     text.lines().map(record).collect()
 }
 
+/// Parses an HTTP header written as `name:value`.
+pub fn header(line: &[u8]) -> Option<(HeaderName, HeaderValue)> {
+    let colon = line.iter().position(|byte| *byte == b':')?;
+    let name = HeaderName::from_bytes(&line[..colon]).ok()?;
+    Some((name, HeaderValue::from_bytes(&line[colon + 1..]).ok()?))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,11 +165,4 @@ mod tests {
         let folder = folder_of(&manifest, file!());
         assert!(folder.join("lib.rs").exists());
     }
-}
-
-/// Parses an HTTP header written as `name:value`.
-pub fn header(line: &[u8]) -> Option<(HeaderName, HeaderValue)> {
-    let colon = line.iter().position(|byte| *byte == b':')?;
-    let name = HeaderName::from_bytes(&line[..colon]).ok()?;
-    Some((name, HeaderValue::from_bytes(&line[colon + 1..]).ok()?))
 }

@@ -238,6 +238,7 @@ impl ProjectRights {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_types::grants::Action;
     use conclave_types::name::{SecretName, Tags};
 
     #[test]
