@@ -6,15 +6,15 @@ use super::{
     answers::CommandAnswers,
     cluster, disclose, fetch, leases, look,
     machine::{Machine, Stop},
-    malformed, precondition, put, recording, reseal,
-    rules::DESTROYED_IS_NOT_FOUND,
-    secrets,
+    precondition, put, recording,
+    refusal::{kind_of, malformed},
+    reseal, secrets,
     subject::Subject,
     unrecorded, versions,
 };
 use crate::{
     command::{AtAuditLimit, Command, Done, Operation, Outcome, Precondition, Refusal, SealedPart, Step},
-    model::{Action, OutcomeKind, Sealed, VersionState},
+    model::{Action, OutcomeKind, Sealed},
 };
 use conclave_raft::identity::RaftId;
 use std::io;
@@ -381,18 +381,5 @@ fn is_to_be_sealed_again(operation: &Operation, refusal: &Refusal) -> bool {
         (Operation::Put(_), Refusal::OtherSecret { .. }) => true,
         (Operation::Put(put), Refusal::NotFound) => put.create.is_none(),
         _ => false,
-    }
-}
-
-/// How a refusal is recorded.
-pub(super) fn kind_of(refusal: &Refusal, rules: u32) -> OutcomeKind {
-    match refusal {
-        Refusal::NotFound | Refusal::VersionNotFound => OutcomeKind::NotFound,
-        // What is destroyed never comes back: a caller is told that there is no such version.
-        Refusal::NotAvailable {
-            state: VersionState::Destroyed,
-            ..
-        } if rules >= DESTROYED_IS_NOT_FOUND => OutcomeKind::NotFound,
-        _ => OutcomeKind::Refused,
     }
 }

@@ -4,7 +4,12 @@
 //! Invariant: where a secret is noted as trimmed, no other version has a row. Then a put looks at the one whose place the
 //! new one takes, and not through all of them, behind what is left of those that went. By earlier rules none is noted.
 
-use super::{VERSIONS_MAX, lingering, machine::Machine, rules::FETCH, version_count};
+use super::{
+    lingering,
+    machine::Machine,
+    rules::FETCH,
+    version_count::{self, VERSIONS_MAX},
+};
 use crate::{
     model::{SecretId, SecretRecord, Version},
     state::Table,

@@ -3,7 +3,8 @@
 use super::{
     ended_leases::{end, will_end},
     machine::{Machine, Stop},
-    malformed_refusal, recording,
+    recording,
+    refusal::malformed_refusal,
 };
 use crate::{
     command::{Command, Done, Grant, Operation, Refusal},

@@ -10,6 +10,7 @@
 //! | `lingering`    | values kept for answers that must be given again                  |
 //! | `answers`      | how much is answered                                              |
 //! | `command`      | guards that stay, steps all or nothing, a record for each         |
+//! | `refusal`      | refusals, and how the audit log classifies them                   |
 //! | `precondition` | what must hold before a step                                      |
 //! | `resolve`      | which secret and which version are meant                          |
 //! | `put`          | a new version                                                     |
@@ -53,6 +54,7 @@ mod portions;
 mod precondition;
 mod put;
 mod recording;
+mod refusal;
 mod reseal;
 mod residents;
 mod resolve;
@@ -74,15 +76,15 @@ pub(crate) use buried_leases::{remove_unselected, survives};
 pub use cluster::{first_rules, first_rules_of_command};
 pub use command::{DESCRIPTION_BYTES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
 pub(crate) use portions::{MAPPED_PER_ENTRY_MAX, Portions};
-pub use put::VERSIONS_MAX;
 pub use recording::AUDIT_LIMIT_BYTES_MIN;
 pub(crate) use rules::LAST_PRUNED;
 pub use rules::{CHECKED_RETENTION, FETCH, NEWEST_RULES};
+pub use version_count::VERSIONS_MAX;
 pub use versions::CHANGED_VERSIONS_MAX;
 pub use window::{WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES};
 
 use crate::{
-    command::{Entry, EntryResponse, Outcome, Refusal},
+    command::{Entry, EntryResponse, Outcome},
     state::{MEMBERSHIP_KEY, META_KEY, Meta, Table, Transaction},
 };
 use answers::EntryAnswers;
@@ -92,6 +94,7 @@ use conclave_raft::{
     state_machine::{CommittedEntry, CommittedPayload},
 };
 use machine::Machine;
+use refusal::malformed;
 use std::io;
 
 /// Applies one entry and returns its response: an encoded [`EntryResponse`] for a proposal, nothing
@@ -220,15 +223,4 @@ fn apply_proposals(
     recording::prune(machine, recorded_bytes)?;
     tree::grow(machine)?;
     Ok(outcomes)
-}
-
-fn malformed(what: &str) -> Outcome {
-    Outcome::Refused {
-        step: 0,
-        refusal: malformed_refusal(what),
-    }
-}
-
-fn malformed_refusal(what: &str) -> Refusal {
-    Refusal::Malformed(what.to_owned())
 }

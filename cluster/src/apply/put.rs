@@ -7,7 +7,7 @@ use super::{
     rules::FETCH,
     secrets,
     subject::Subject,
-    version_count,
+    version_count::{self, VERSIONS_MAX},
 };
 use crate::{
     command::{Activation, Done, NumberChoice, Put, Refusal, SameValue},
@@ -15,9 +15,6 @@ use crate::{
     state::{Direction, StoredValue, VersionCount},
 };
 use std::ops::ControlFlow;
-
-/// The most versions of one secret that have a value, so that a look at it has an end.
-pub const VERSIONS_MAX: u32 = 16 * 1024;
 
 /// The most rows of destroyed versions beside them, so that no put has to look through more of them.
 const DESTROYED_MAX: u32 = 1024;

@@ -3,7 +3,8 @@
 
 use super::{
     machine::{Machine, Stop},
-    malformed_refusal, resolve,
+    refusal::malformed_refusal,
+    resolve,
 };
 use crate::{
     command::{Done, Refusal, SealedPart},

@@ -11,7 +11,8 @@
 use super::{
     action,
     machine::{Machine, Stop},
-    malformed_refusal, recording,
+    recording,
+    refusal::malformed_refusal,
     rules::{CHECKED_RETENTION, FETCH},
     subject::{self, Subject},
 };

@@ -3,7 +3,6 @@
 //! The invariant: where a count is stored, it is that of the rows. Few versions are counted anew each time.
 
 use super::{
-    VERSIONS_MAX,
     machine::Machine,
     rules::{COUNTED_VERSIONS, FETCH},
 };
@@ -12,6 +11,9 @@ use crate::{
     state::{Direction, Rows, Table, VersionCount},
 };
 use std::{io, ops::ControlFlow};
+
+/// The most versions of one secret that have a value, so that a look at it has an end.
+pub const VERSIONS_MAX: u32 = 16 * 1024;
 
 /// Up to so many versions are counted each time. A part of the rules: nodes with another number would store other
 /// rows.

@@ -1,9 +1,9 @@
 //! Activation, and the states of versions: enabled, disabled, deleted, destroyed.
 
 use super::{
-    command::kind_of,
     kept, lingering,
     machine::{Machine, Stop},
+    refusal::kind_of,
     resolve,
     rules::{CHECKED_RETENTION, FETCH},
     subject::Subject,

@@ -15,7 +15,7 @@ use super::{
     answers::CommandAnswers,
     cluster, command, leases, lingering, look,
     machine::{Machine, NewOutcomes, Stop},
-    malformed,
+    refusal::malformed,
 };
 use crate::{
     command::{Command, Done, Operation, Outcome, Proposal, Refusal, SecretView},

@@ -1,7 +1,6 @@
 //! A secret: an id that never changes, what is said of it, and which of its versions is active.
 
-use super::{EndAction, NumberRanges, Place, Sealed, SecretId, Version};
-use crate::command::{SecretView, VersionView};
+use super::{EndAction, NumberRanges, Place, Sealed, Version};
 use serde::{Deserialize, Serialize};
 
 /// Rules that a secret sets for its versions.
@@ -85,27 +84,6 @@ impl From<SecretRecord> for SecretDescription {
             made_ms: record.made_ms,
             active: record.active,
             deleted: record.deleted,
-        }
-    }
-}
-
-impl SecretRecord {
-    /// Its metadata and that of its versions.
-    pub fn view(self, secret: SecretId, versions: Vec<VersionView>) -> SecretView {
-        SecretView {
-            secret,
-            place: self.place,
-            name: self.name,
-            metadata: self.metadata,
-            settings: self.settings,
-            made_ms: self.made_ms,
-            changed_ms: self.changed_ms,
-            active: self.active,
-            revision: self.revision,
-            sealed_revision: self.sealed_revision,
-            restorable_until_ms: self.deleted.map(|deletion| deletion.until_ms),
-            used: self.used,
-            versions,
         }
     }
 }

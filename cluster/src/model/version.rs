@@ -1,7 +1,6 @@
 //! One version of a secret.
 
-use super::{Sealed, ValueDigest, Version};
-use crate::command::VersionView;
+use super::{Sealed, ValueDigest};
 use serde::{Deserialize, Serialize};
 
 /// What a version is able to do.
@@ -95,20 +94,6 @@ impl VersionRecord {
         match self.expires_ms {
             Some(expires_ms) if self.disclosures_left != Some(0) => expires_ms.max(self.changed_ms),
             _ => self.changed_ms,
-        }
-    }
-
-    /// Its metadata, as a look at the given state time answers.
-    pub fn view(self, version: Version, now_ms: u64) -> VersionView {
-        VersionView {
-            version,
-            state: self.state_at(now_ms),
-            made_ms: self.made_ms,
-            changed_ms: self.changed_ms,
-            expires_ms: self.expires_ms,
-            disclosures_left: self.disclosures_left,
-            on_end: self.on_end,
-            metadata: self.metadata,
         }
     }
 }

@@ -2,7 +2,7 @@
 //! others than the operating system's. Tasks, threads and randomness come with the
 //! [runtime](conclave_raft::runtime).
 
-use super::{ClusterOptions, StartError, start::raft_options};
+use super::{ClusterOptions, StartError, options::raft_options};
 use crate::time::{Clocks, SystemClocks};
 use conclave_raft::{node::NodeParts, storage::fatal::OnFatal};
 use std::{net::TcpListener, sync::Arc};

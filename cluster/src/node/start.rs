@@ -2,25 +2,21 @@
 
 use super::{
     ClusterOptions, ClusterParts, ClusterStatus, Inner, Leadership, StartError,
-    change_records::ChangeRecords, joins::Joins, leadership, peer_service::Service, status_publisher,
-    tasks::Tasks, upkeep,
+    change_records::ChangeRecords, joins::Joins, leadership, options::raft_options, peer_service::Service,
+    status_publisher, tasks::Tasks, upkeep,
 };
 use crate::{
     agreement::{DigestExchange, Fault, SCRUB_PAUSE, Scrub},
-    propose::{COMMAND_OVERHEAD_BYTES, EntryLane, ForwardLane, Proposer, relief},
+    propose::{COMMAND_OVERHEAD_BYTES, EntryLane, ForwardLane, Proposer},
     read::{Barriers, Confirmations},
     state::{self, Store},
     time::{ClockReport, ClockWatcher, LeaderClock},
 };
 use conclave_raft::{
     formation::{acquit, finish_founding, set_aside_if_reverted},
-    node::{RaftNode, RaftOptions},
+    node::RaftNode,
     runtime::{AsyncRuntime, Runtime},
-    storage::{
-        directory_lock::DirectoryLock, engine::LogDisk, fatal::OnFatal, segments::SegmentDisk,
-        snapshot_policy::SnapshotPolicyOptions, space::Reserves,
-    },
-    transport::tls::TlsFiles,
+    storage::{directory_lock::DirectoryLock, engine::LogDisk, segments::SegmentDisk},
 };
 use futures::{FutureExt, future::BoxFuture};
 use std::{
@@ -200,41 +196,6 @@ impl Inner {
         let mut tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         tasks.shutdown().await;
         self.barriers.stop().await;
-    }
-}
-
-pub(super) fn raft_options(options: &ClusterOptions, on_fatal: OnFatal) -> RaftOptions {
-    let after_log_bytes = options.snapshot_log_bytes;
-    let keep_log_bytes = options.snapshot_keep_log_bytes;
-    RaftOptions {
-        cluster_name: options.cluster_name.clone(),
-        node_name: options.node_name.clone(),
-        advertise: options.advertise.clone(),
-        nodes: options.nodes.clone(),
-        data_dir: options.data_dir.clone(),
-        tls: TlsFiles {
-            certificate: options.certificate.clone(),
-            private_key: options.private_key.clone(),
-            authority: options.authority.clone(),
-            revocations: options.revocations.clone(),
-            is_alone: options.nodes.len() == 1,
-        },
-        dev: options.dev,
-        election_timeout: options.election_timeout,
-        snapshots: SnapshotPolicyOptions {
-            after_log_bytes,
-            keep_log_bytes,
-            log_limit_bytes: after_log_bytes.saturating_add(keep_log_bytes).saturating_mul(4),
-            ..SnapshotPolicyOptions::default()
-        },
-        reserves: Reserves {
-            ordinary_bytes: options.reserve_bytes,
-            relieving_bytes: options.last_reserve_bytes,
-        },
-        classify: Arc::new(relief::classify),
-        free_space_file: None,
-        sync: options.sync,
-        on_fatal,
     }
 }
 

@@ -5,7 +5,7 @@
 //! moment at which it was read until its secret is written, and only such versions are remembered as time
 //! alone does not end.
 
-use super::{recent_rows::Moment, table::Table};
+use super::{moment::Moment, table::Table};
 use crate::model::{Place, SecretId, Version};
 use std::{
     collections::HashMap,

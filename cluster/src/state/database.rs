@@ -6,7 +6,11 @@
 //!
 //! Every error names the directory and the column family; RocksDB's own message names the file.
 
-use super::{rows::Row, table::Table};
+use super::{
+    key_range::{Direction, KeyRange},
+    rows::Row,
+    table::Table,
+};
 use crate::metric_definitions::STATE_ROWS_READ;
 use conclave_raft::{
     codec,
@@ -18,7 +22,6 @@ use rocksdb::{
 };
 use serde::de::DeserializeOwned;
 use std::{
-    cmp,
     collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
@@ -75,47 +78,6 @@ pub struct Database {
     // Dropped after `rocks`, so that files go only once nobody reads them.
     files: Files,
     figures: DatabaseFigures,
-}
-
-/// Which keys of a table.
-#[derive(Clone, Debug, Default)]
-pub struct KeyRange {
-    /// The first, included.
-    pub start: Vec<u8>,
-    /// The end, excluded; `None` for the table's end.
-    pub end: Option<Vec<u8>>,
-}
-
-/// The order in which keys are visited.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Direction {
-    Ascending,
-    Descending,
-}
-
-impl Direction {
-    /// Which of two keys is visited first.
-    pub fn compare(self, one: &[u8], other: &[u8]) -> cmp::Ordering {
-        match self {
-            Self::Ascending => one.cmp(other),
-            Self::Descending => other.cmp(one),
-        }
-    }
-}
-
-impl KeyRange {
-    /// Every key that begins with `prefix`.
-    pub fn prefix(prefix: &[u8]) -> Self {
-        Self {
-            start: prefix.to_vec(),
-            end: super::rows::after_prefix(prefix),
-        }
-    }
-
-    /// Every key from `start` on.
-    pub fn from(start: Vec<u8>) -> Self {
-        Self { start, end: None }
-    }
 }
 
 impl Database {

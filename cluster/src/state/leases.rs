@@ -3,7 +3,7 @@
 //! That is judged by time and by what is above a lease, never by whether rows are left of it: those go later.
 
 use super::{
-    database::{Direction, KeyRange},
+    key_range::{Direction, KeyRange},
     rows::{Rows, lease_handle_key},
     table::Table,
     view::StateView,

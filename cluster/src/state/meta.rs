@@ -1,6 +1,6 @@
 //! What the state knows of itself: one small row, rewritten by every entry.
 
-use super::database::KeyRange;
+use super::key_range::KeyRange;
 use crate::{
     command::{AtAuditLimit, AuditRetention},
     model::AuditKey,

@@ -4,6 +4,7 @@
 //! |-------------------|-----------------------------------------------------------------|
 //! | `table`           | which column families there are                                 |
 //! | `rows`            | keys, and rows that are no records of the model                 |
+//! | `key_range`       | ranges of keys, and the direction of a scan                     |
 //! | `meta`            | what the state knows of itself                                  |
 //! | `digest`          | the multiset hash by which replicas prove that they agree       |
 //! | `transaction`     | reads and writes of apply, until one batch carries them         |
@@ -24,8 +25,10 @@ mod database;
 mod digest;
 mod filling;
 mod generation;
+mod key_range;
 mod leases;
 mod meta;
+mod moment;
 mod outlines;
 mod recent;
 mod recent_lingering;
@@ -46,12 +49,13 @@ pub use outlines::Outline;
 pub use store::Store;
 pub use view::StateView;
 
-pub(crate) use database::{Cursor, Direction, KeyRange};
+pub(crate) use database::Cursor;
 pub(crate) use digest::Digest;
 #[cfg(test)]
 pub(crate) use digest::Term;
 pub(crate) use filling::Filling;
 pub(crate) use generation::copy;
+pub(crate) use key_range::{Direction, KeyRange};
 pub(crate) use leases::{all_above, living_lease};
 pub(crate) use meta::{
     AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditTreeMeta, FOUNDINGS_KEY, JOINED_KEY, Joined, LEASES_KEY,

@@ -2,8 +2,9 @@
 //! one cursor for each table; and what was read holds until its secret is written, or until a time that it names.
 
 use super::{
-    database::{Cursor, Direction, KeyRange},
-    recent_rows::Moment,
+    database::Cursor,
+    key_range::{Direction, KeyRange},
+    moment::Moment,
     rows::{self, Rows},
     table::Table,
     view::StateView,

@@ -1,7 +1,8 @@
 //! Where lingering values are written down, so that no entry searches in RocksDB for those that are due.
 
 use super::{
-    database::{Database, Direction, KeyRange},
+    database::Database,
+    key_range::{Direction, KeyRange},
     table::Table,
 };
 use rocksdb::ReadOptions;

@@ -6,10 +6,9 @@
 //! such before anybody can read at the moment after, and what a reader found is noted only while nobody
 //! has begun to write over it.
 
-use super::{active_versions::ActiveVersions, digest::Term, rows::Row, table::Table};
+use super::{active_versions::ActiveVersions, digest::Term, moment::Moment, rows::Row, table::Table};
 use crate::model::SecretId;
 use arrayvec::ArrayVec;
-use conclave_raft::state_machine::LogPosition;
 use lru::{DefaultHasher, LruCache};
 use std::{
     hash::BuildHasher,
@@ -54,22 +53,6 @@ pub struct RecentRows {
     written: AtomicU64,
     hasher: DefaultHasher,
     parts: [Mutex<[Part; REMEMBERED.len()]>; PARTS],
-}
-
-/// A state: how many entries of the log are in it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Moment(u64);
-
-impl Moment {
-    /// With everything applied up to this position.
-    pub fn after(applied: Option<LogPosition>) -> Self {
-        Self(applied.map_or(0, |position| position.index + 1))
-    }
-
-    /// How many entries those are.
-    pub fn entries(self) -> u64 {
-        self.0
-    }
 }
 
 impl RecentRows {

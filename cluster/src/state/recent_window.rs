@@ -2,8 +2,9 @@
 //! every proposal is new, and every entry asks for both: told here, neither is a search in RocksDB.
 
 use super::{
-    database::{Database, Direction, KeyRange},
+    database::Database,
     digest::Term,
+    key_range::{Direction, KeyRange},
     rows::{WindowRow, index_at_start},
     table::Table,
 };

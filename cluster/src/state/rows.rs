@@ -3,8 +3,8 @@
 //! Keys are fixed-width and big-endian, so that they sort as they are meant to be read.
 
 use super::{
-    database::{Direction, KeyRange},
     digest::Term,
+    key_range::{Direction, KeyRange},
     table::Table,
 };
 use crate::model::{LeaseId, Place, ProposalId, Sealed, SecretId, Token, Version};
@@ -199,24 +199,9 @@ pub fn index_at_start(key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(key.get(..8)?.try_into().ok()?))
 }
 
-/// The first key after every key that begins with `prefix`; `None` if there is none.
-pub fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
-    let last = prefix.iter().rposition(|&byte| byte != 0xff)?;
-    let mut after = prefix[..=last].to_vec();
-    after[last] += 1;
-    Some(after)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn after_a_prefix() {
-        assert_eq!(after_prefix(&[1, 2]), Some(vec![1, 3]));
-        assert_eq!(after_prefix(&[1, 0xff]), Some(vec![2]));
-        assert_eq!(after_prefix(&[0xff, 0xff]), None);
-    }
 
     #[test]
     fn version_keys_sort_by_number() {

@@ -5,11 +5,12 @@
 //! that the figure at an index does not depend on how entries were cut into runs.
 
 use super::{
-    database::{Database, Direction, KeyRange},
+    database::Database,
     digest::{DIGEST_INTERVAL, DIGESTS_KEPT, Digest, Term},
+    key_range::{Direction, KeyRange},
+    moment::Moment,
     recent::Recent,
     recent_lingering::RecentLingering,
-    recent_rows::Moment,
     recent_window::RememberedRow,
     rows::{Row, Rows, WindowRow, window_key},
     table::Table,

@@ -1,7 +1,7 @@
 //! When time alone would end something, so that an idle leader knows to propose a tick.
 
 use super::{
-    database::{Direction, KeyRange},
+    key_range::{Direction, KeyRange},
     meta::{LEASES_KEY, LeaseMeta},
     rows::{self, Rows, WindowRow},
     table::Table,

@@ -1,14 +1,16 @@
 //! The state at one applied index, for readers.
 
 use super::{
-    database::{Cursor, Database, Direction, KeyRange, count_row_read},
+    database::{Cursor, Database, count_row_read},
     digest::Digest,
     generation,
+    key_range::{Direction, KeyRange},
     meta::{
         AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditKeeping, AuditTreeMeta, FOUNDINGS_KEY, FoundedOn, JOINED_KEY,
         Joined, MEMBERSHIP_KEY, META_KEY, Meta, RENAMED_LOGS_KEY, RenamedLog,
     },
-    recent_rows::{Moment, RecentRows},
+    moment::Moment,
+    recent_rows::RecentRows,
     residents::{self, PlaceRow},
     rows::{self, Row, Rows, StoredValue},
     table::Table,

@@ -1,0 +1,177 @@
+//! The arguments, results and errors of [`super::RaftNode`]'s methods.
+
+use crate::{
+    identity::{ClusterId, NodeRecord, RaftId},
+    state_machine::LogPosition,
+};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a proposal became.
+#[derive(Clone, Debug)]
+pub struct Applied {
+    /// The index of the entry that carried it.
+    pub position: LogPosition,
+    /// The state machine's response.
+    pub response: Bytes,
+}
+
+/// Why a proposal was not applied, or why that is not known.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum ProposeError {
+    /// This node does not lead (in the given term). Nothing was appended.
+    #[error("this node does not lead; the leader is {leader:?}")]
+    NotLeader { leader: Option<RaftId> },
+    /// A limit refused before anything was appended: this node's disk, or those of so many voters
+    /// that no majority is left, are below their reserve.
+    #[error("no space: the disk of this node, or those of a majority, are below their reserve")]
+    NoSpace,
+    /// A limit refused before anything was appended: the payload is too large for an entry.
+    #[error("the proposal has {size_bytes} bytes, more than {limit_bytes}")]
+    TooLarge { size_bytes: usize, limit_bytes: usize },
+    /// A limit refused before anything was appended: too many proposals wait here.
+    #[error("too many proposals are waiting")]
+    Busy,
+    /// The entry was appended, but leadership was lost or the node stopped before it was known to
+    /// be committed. It may or may not be applied later.
+    #[error("the outcome is unknown: {0}")]
+    Unknown(String),
+}
+
+/// Why a call to another node failed.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum CallError {
+    /// The node could not be reached, or the connection broke. The request may have been handled.
+    #[error("node {to} is unreachable: {reason}")]
+    Unreachable { to: String, reason: String },
+    /// No answer in time. The request may have been handled.
+    #[error("node {to} did not answer in time")]
+    TimedOut { to: String },
+    /// Too many calls to that node are waiting. The request was not sent.
+    #[error("too many calls to node {to} are waiting")]
+    Busy { to: String },
+}
+
+/// This node's part in the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Role {
+    /// The data directory is empty: no Raft id yet, no vote.
+    #[default]
+    Unformed,
+    /// Receives the log, does not vote.
+    Learner,
+    /// Votes and follows.
+    Follower,
+    /// Stands for election.
+    Candidate,
+    /// Leads.
+    Leader,
+}
+
+/// A member as the effective membership has it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Member {
+    /// Its name and address.
+    pub record: NodeRecord,
+    /// Whether it votes; otherwise it is a learner.
+    pub voter: bool,
+    /// On the leader: the last index known to be durable there.
+    pub matched_index: Option<u64>,
+    /// On the leader: milliseconds since it last acknowledged anything.
+    pub last_acknowledged_ms: Option<u64>,
+}
+
+/// What the leader knows of a member's disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemberDisk {
+    /// Whether it was last heard to be below its reserve, if it was heard at all.
+    pub below_reserve: Option<bool>,
+    /// Bytes of the leader's log that are not durable there, as far as is known. What was purged from the
+    /// log, and would be sent as a snapshot, is not counted.
+    pub behind_bytes: Option<u64>,
+}
+
+/// A snapshot of what this node knows of the log. Published on every change.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RaftStatus {
+    /// The cluster, once formed or joined.
+    pub cluster_id: Option<ClusterId>,
+    /// This data directory's Raft id, once it has one.
+    pub raft_id: Option<RaftId>,
+    /// What a node with an empty directory waits for before it is part of a cluster.
+    pub waits_for: Option<String>,
+    /// This node's part.
+    pub role: Role,
+    /// The present term.
+    pub term: u64,
+    /// Who leads, as far as this node knows.
+    pub leader: Option<RaftId>,
+    /// Index of the last entry in the log.
+    pub last_log_index: Option<u64>,
+    /// Index of the last entry known to be committed.
+    pub committed_index: Option<u64>,
+    /// Index of the last entry applied to the state.
+    pub applied_index: Option<u64>,
+    /// Index of the last entry contained in the latest snapshot.
+    pub snapshot_index: Option<u64>,
+    /// Index of the last entry that was purged from the log.
+    pub purged_index: Option<u64>,
+    /// Every member of the effective membership.
+    pub members: BTreeMap<RaftId, Member>,
+    /// Whether that membership is committed: it is effective before, and may be rolled back then.
+    pub members_committed: bool,
+    /// The sets of voters, each of which decides by a majority of its own: one, or two while a change
+    /// of the membership is between its two steps.
+    pub voter_sets: Vec<BTreeSet<RaftId>>,
+    /// Whether free space is below the reserve (proposals and appends with entries are refused).
+    pub out_of_space: bool,
+    /// Set once when the node has halted, with the reason. Nothing works after that.
+    pub halted: Option<String>,
+    /// Whether it halted because its disk is older than what it acknowledged. The directory is
+    /// marked: started again, the node sets its data aside and joins as a new incarnation.
+    pub reverted: bool,
+}
+
+impl RaftStatus {
+    /// Whether a change of the membership is between its two steps: the old voters and the new ones
+    /// both decide, each by a majority of their own.
+    pub fn joint(&self) -> bool {
+        self.voter_sets.len() > 1
+    }
+}
+
+/// Why a change of membership was refused.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum MembershipError {
+    /// Only the leader changes the membership.
+    #[error("this node does not lead; the leader is {leader:?}")]
+    NotLeader { leader: Option<RaftId> },
+    /// The id is not a member.
+    #[error("no member has the id {0}")]
+    UnknownMember(RaftId),
+    /// What remains could not form a quorum of nodes that answer.
+    #[error("refused: {0}")]
+    WouldLoseQuorum(String),
+    /// The learner is too far behind to vote.
+    #[error("the learner has not caught up: {behind_entries} entries behind")]
+    NotCaughtUp { behind_entries: u64 },
+    /// The leader's disk is below its second reserve: nothing is appended, a membership neither.
+    #[error("no space is left on the leader's disk, not even for a change of the membership")]
+    NoSpace,
+    /// Another change is under way, or the change did not finish in time.
+    #[error("{0}")]
+    Unfinished(String),
+}
+
+/// A step of a change of membership.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum MembershipChange {
+    /// Adds a learner; returns when the membership entry is committed, not when it caught up.
+    AddLearner { raft_id: RaftId, record: NodeRecord },
+    /// Makes a learner that has caught up a voter.
+    Promote { raft_id: RaftId },
+    /// Removes a voter or learner entirely.
+    Remove { raft_id: RaftId },
+    /// Gives `predecessor`'s place to the learner `successor`, in one change of membership.
+    Replace { predecessor: RaftId, successor: RaftId },
+}
