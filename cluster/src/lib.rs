@@ -17,12 +17,14 @@
 //! | `agreement` | replicas prove that they agree: digests exchanged, scrub, verify  |
 //! | `audit`     | records in order, filtered and in pages                           |
 //! | `backup`    | a state as a file that is read without a cluster                  |
+//! | `bootstrap` | the state machine version at which a new cluster starts           |
 //! | `founding`  | a new cluster of one node, on a backup or on what a node has      |
 
 mod agreement;
 pub mod apply;
 pub mod audit;
 pub mod backup;
+mod bootstrap;
 pub mod command;
 pub mod founding;
 pub mod metric_definitions;

@@ -1,5 +1,6 @@
 //! Compares this node's wall clock with the voters', sets the leader's clock, and takes a node whose
-//! clock is wrong out of office.
+//! clock is wrong out of office. No command enters the log until that clock is set, so this is also where a new cluster
+//! is [bootstrapped](crate::bootstrap).
 
 use super::{
     clocks::{Clocks, whole_ms},
@@ -7,6 +8,8 @@ use super::{
     leader::LeaderClock,
 };
 use crate::{
+    bootstrap,
+    command::Stamp,
     metric_definitions,
     node::{
         Leadership,
@@ -33,6 +36,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A far one may take so many round trips: it may have to be connected to first.
 const ANSWER_ROUND_TRIPS: u32 = 8;
+
+/// The pause before a new cluster's leader asks again, while a founder has not answered.
+const FOUNDERS_PAUSE: Duration = Duration::from_millis(20);
 
 /// How long a hand-over may take before it is tried again.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -110,8 +116,8 @@ impl ClockWatcher {
                 leadership.mark_changed();
                 continue;
             }
-            // That comparison may have ended before all had said which rules they know. A new cluster serves meanwhile, and
-            // its audit's tree takes in only so much of what was recorded before it began.
+            // That comparison may have ended before all had said which rules they know. A cluster restored from old data
+            // serves meanwhile, and its audit's tree takes in only so much of what was recorded before it began.
             let may_raise_rules = self.store.view().meta().rules_version < self.rules_known;
             if was_waited_for && !self.is_waited_for(&seen) && may_raise_rules {
                 continue;
@@ -132,11 +138,22 @@ impl ClockWatcher {
     }
 
     async fn compare_once(&self, seen: &Leadership) {
-        let status = self.raft.status().borrow().clone();
-        let Some(me) = status.raft_id else { return };
-        let voters = status.members.values().filter(|member| member.voter).count();
-        let (readings, agreement) = self.ask_voters(me, &status, voters, seen).await;
-        let rules_known_by_all = readings.rules_known_by_all(status.members.keys());
+        let founders_deadline = Instant::now() + bootstrap::FOUNDERS_TIMEOUT;
+        let (voters, readings, agreement, rules_known_by_all) = loop {
+            let status = self.raft.status().borrow().clone();
+            let Some(me) = status.raft_id else { return };
+            let voters = status.members.values().filter(|member| member.voter).count();
+            let stops_at_quorum = self.is_waited_for(seen) && !self.bootstraps(seen);
+            let (readings, agreement) = self.ask_voters(me, &status, voters, stops_at_quorum).await;
+            let known = readings.rules_known_by_all(status.members.keys());
+            if known.is_some() || !self.bootstraps(seen) || Instant::now() >= founders_deadline {
+                break (voters, readings, agreement, known);
+            }
+            tokio::time::sleep(FOUNDERS_PAUSE).await;
+        };
+        if self.bootstraps(seen) {
+            self.bootstrap(seen.term, agreement, rules_known_by_all).await;
+        }
         let (skew_ms, refuses_lead) = match agreement {
             Agreement::Agreed {
                 median_ms,
@@ -157,14 +174,38 @@ impl ClockWatcher {
         }
     }
 
-    /// Asks every member; stops early once a majority of the voters agrees, while entries wait for a
-    /// first stamp.
+    /// Whether this node leads a new cluster whose commands still wait for a first stamp.
+    fn bootstraps(&self, seen: &Leadership) -> bool {
+        self.is_waited_for(seen) && bootstrap::is_pending(self.store.view().meta(), self.rules_known)
+    }
+
+    async fn bootstrap(&self, term: u64, agreement: Agreement, rules_known_by_all: Option<u32>) {
+        let Some(newest) = rules_known_by_all else {
+            return tracing::warn!(
+                "a member of this new cluster does not answer; features that need a newer state machine version \
+                 are unavailable until it does"
+            );
+        };
+        let meta = *self.store.view().meta();
+        let time_ms = match agreement {
+            Agreement::Agreed {
+                median_ms,
+                within_bound: true,
+            } => self.clocks.wall_ms().saturating_add_signed(median_ms),
+            // This node hands leadership over, and its successor bootstraps.
+            Agreement::Agreed { .. } => return,
+            Agreement::NoMajority => meta.time_ms,
+        };
+        bootstrap::raise_version(&self.raft, Stamp { term, time_ms }, meta.rules_version, newest).await;
+    }
+
+    /// Asks every member. With `stops_at_quorum` it returns as soon as a quorum of the voters agrees on the time.
     async fn ask_voters(
         &self,
         me: RaftId,
         status: &RaftStatus,
         voters: usize,
-        seen: &Leadership,
+        stops_at_quorum: bool,
     ) -> (Readings, Agreement) {
         let bound_ms = i64::try_from(whole_ms(self.bound)).unwrap_or(i64::MAX);
         let mut readings = Readings::default();
@@ -179,8 +220,7 @@ impl ClockWatcher {
             .map(|(&member, record)| async move { (member, record.voter, self.ask(member).await) })
             .collect();
         let mut agreement = compare(&readings.distances, voters, bound_ms);
-        let waited_for = self.is_waited_for(seen);
-        while !(waited_for
+        while !(stops_at_quorum
             && matches!(
                 agreement,
                 Agreement::Agreed {

@@ -7,7 +7,7 @@ use super::{
 };
 use conclave_cluster::{
     apply::NEWEST_RULES,
-    command::Outcome,
+    command::{Outcome, Precondition},
     node::{Cluster, ClusterOptions, ClusterParts},
     time::Clocks,
 };
@@ -78,19 +78,29 @@ async fn form_and_replicate() {
     join_all(nodes.iter().map(Cluster::crash)).await;
 }
 
-/// In a second a client can make more records than the audit's tree takes in when it begins.
+/// The last founder answers later than a quorum does, and the clients propose before there is a leader.
 #[test]
-fn a_new_cluster_has_the_newest_rules_as_soon_as_it_serves() {
+fn the_first_commands_of_a_new_cluster_apply_under_the_newest_rules() {
     for seed in 1..=5 {
         let mut runtime = Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
         runtime.block_on(Runtime::seeded(seed, async {
             let (_prepared, _disks, nodes) = start_three().await;
-            nodes[0].propose(put(place(1), b"value"), soon()).await.unwrap();
-            // The simulated clock advances only while nothing is left to do.
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            let rules = nodes.iter().map(Cluster::rules_in_force).max();
-            assert_eq!(rules, Some(NEWEST_RULES), "seed {seed}");
+            let first_commands = (1..).zip(&nodes).map(|(number, node)| async move {
+                let mut command = put(place(number), b"value");
+                // Versions before 7 reject this precondition.
+                command.steps[0].preconditions.push(Precondition::StillThere {
+                    place: place(number),
+                    secret: None,
+                });
+                let answer = node.propose(command, soon()).await.unwrap();
+                assert!(matches!(answer.outcome, Outcome::Done(_)), "seed {seed}: {answer:?}");
+                // Each version took an entry before it.
+                assert!(answer.index >= u64::from(NEWEST_RULES), "seed {seed}: {answer:?}");
+                assert!(node.wait_applied(answer.index, soon()).await);
+                assert_eq!(node.rules_in_force(), NEWEST_RULES, "seed {seed}");
+            });
+            join_all(first_commands).await;
             join_all(nodes.iter().map(Cluster::crash)).await;
         }));
     }

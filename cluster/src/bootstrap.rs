@@ -1,0 +1,81 @@
+//! Brings a new cluster to the newest state machine version that all its founders support.
+//!
+//! An empty state is at version 1, and apply raises the version one step at a time, so that every build replays a log
+//! alike. The first leader therefore appends those steps itself, before it lets any other command into the log.
+
+use crate::{
+    command::{Command, Entry, Operation, Proposal, Stamp, Step},
+    model::ProposalId,
+    state::Meta,
+};
+use conclave_raft::{codec, node::RaftNode, runtime::Runtime};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How long a new cluster holds back commands for a founder that has not reported its version. The wait must end:
+/// a founder that lost its disk never answers, and replacing it takes commands.
+pub(crate) const FOUNDERS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long one step may take to be applied.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Whether the cluster has served no client yet, and is below the version that this node supports.
+pub(crate) fn is_pending(meta: &Meta, supported_version: u32) -> bool {
+    meta.rules_version < supported_version && meta.audit.records == 0 && meta.audit.pruned_through.is_none()
+}
+
+/// Raises the version from `from` to `to`. After a failure the leader's periodic maintenance takes the remaining steps.
+///
+/// Each step is an entry of its own, because the commands of one entry must not depend on each other. If `from` is
+/// stale, apply rejects the steps that were taken already and accepts the rest.
+pub(crate) async fn raise_version(raft: &RaftNode, stamp: Stamp, from: u32, to: u32) {
+    for version in from.saturating_add(1)..=to {
+        let entry = Entry {
+            stamp,
+            proposals: vec![raise_proposal(raft, version)],
+        };
+        let proposed = raft.propose(stamp.term, codec::encode(&entry).into());
+        if !matches!(timeout(STEP_TIMEOUT, proposed).await, Ok(Ok(_))) {
+            tracing::debug!(version, "a new cluster's state machine version was not raised");
+            return;
+        }
+    }
+}
+
+fn raise_proposal(raft: &RaftNode, version: u32) -> Proposal {
+    let command = Command {
+        guards: vec![],
+        steps: vec![Step {
+            preconditions: vec![],
+            operation: Operation::RaiseRules { version },
+            audit: None,
+        }],
+    };
+    let status = raft.status();
+    let status = status.borrow();
+    Proposal {
+        id: ProposalId(Runtime::random_16_bytes()),
+        made_at_index: status.applied_index.unwrap_or(0),
+        node: status.raft_id.unwrap_or_default(),
+        command: codec::encode(&command).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::NEWEST_RULES;
+
+    /// Otherwise a failover during a rolling upgrade would wait for the node that is being upgraded.
+    #[test]
+    fn only_a_cluster_without_audit_entries_waits_for_its_founders() {
+        let mut meta = Meta::default();
+        assert!(is_pending(&meta, NEWEST_RULES));
+        meta.rules_version = NEWEST_RULES;
+        assert!(!is_pending(&meta, NEWEST_RULES));
+        meta.rules_version = NEWEST_RULES - 1;
+        assert!(is_pending(&meta, NEWEST_RULES));
+        meta.audit.records = 1;
+        assert!(!is_pending(&meta, NEWEST_RULES));
+    }
+}
