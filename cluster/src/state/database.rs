@@ -31,7 +31,15 @@ use std::{
 /// The value of [`STATE_ROWS_READ`]. Rows are read before a metrics recorder is installed, so it is exported at each scrape.
 static ROWS_READ: AtomicU64 = AtomicU64::new(0);
 
+#[cfg(test)]
+thread_local! {
+    /// This thread's share of [`ROWS_READ`], which other tests of the same process do not change.
+    pub(crate) static ROWS_READ_BY_THREAD: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
 pub(super) fn count_row_read() {
+    #[cfg(test)]
+    ROWS_READ_BY_THREAD.set(ROWS_READ_BY_THREAD.get() + 1);
     ROWS_READ.fetch_add(1, Ordering::Relaxed);
 }
 

@@ -50,6 +50,8 @@ pub use store::Store;
 pub use view::StateView;
 
 pub(crate) use database::Cursor;
+#[cfg(test)]
+pub(crate) use database::ROWS_READ_BY_THREAD;
 pub(crate) use digest::Digest;
 #[cfg(test)]
 pub(crate) use digest::Term;

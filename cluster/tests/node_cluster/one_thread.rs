@@ -94,7 +94,10 @@ fn the_first_commands_of_a_new_cluster_apply_under_the_newest_rules() {
                     secret: None,
                 });
                 let answer = node.propose(command, soon()).await.unwrap();
-                assert!(matches!(answer.outcome, Outcome::Done(_)), "seed {seed}: {answer:?}");
+                assert!(
+                    matches!(answer.outcome, Outcome::Done(_)),
+                    "seed {seed}: {answer:?}"
+                );
                 // Each version took an entry before it.
                 assert!(answer.index >= u64::from(NEWEST_RULES), "seed {seed}: {answer:?}");
                 assert!(node.wait_applied(answer.index, soon()).await);

@@ -5,7 +5,7 @@ use crate::{
     test_cluster::{TestCluster, soon},
 };
 use futures::future::join_all;
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,16 +55,22 @@ async fn a_poll_sees_every_change_that_its_node_answered() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_confirmation_serves_every_poll_within_the_bound() {
-    let cluster = TestCluster::start(3).await;
+    let longer_than_the_test = Duration::from_secs(3600);
+    let cluster = TestCluster::start_with(3, |options| options.staleness_bound = longer_than_the_test).await;
+    // The leader's time runs from its first stamp on.
+    cluster
+        .node(0)
+        .propose(put(place(1), b"value"), soon())
+        .await
+        .unwrap();
     for (_, node) in cluster.running() {
-        let first = node.poll_barrier(soon()).await.unwrap();
-        assert!(first.age_ms <= 2_000);
-        let began = Instant::now();
+        // Each confirmation carries the leader's time.
+        let mut confirmations = BTreeSet::new();
         for _ in 0..1_000 {
-            assert!(node.poll_barrier(soon()).await.unwrap().age_ms <= 2_000);
+            confirmations.insert(node.poll_barrier(soon()).await.unwrap().time_ms);
         }
-        // A thousand rounds through a quorum would take far longer.
-        assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+        // One for the first poll, and the one that the node asks for when it starts.
+        assert!(confirmations.len() <= 2, "{confirmations:?}");
     }
 }
 

@@ -66,13 +66,6 @@ fn the_times_of_nodes_follow_their_distance() {
     }
 }
 
-/// Seed 585 once left a member that nobody was: a node that was accepting the cluster heard from another that
-/// it was formed, took it for one to join, and asked for a second id.
-#[test]
-fn a_node_that_hears_of_its_own_cluster_asks_for_no_other_id() {
-    run_one(585, Plant::Nothing).expect("the seed holds");
-}
-
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     // Without snapshots: `simulation` says why.

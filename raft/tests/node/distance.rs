@@ -8,6 +8,9 @@ use tokio::time::{Instant, timeout};
 /// Dozens of heartbeats, whatever the distance, and several elections.
 const MANY_HEARTBEATS: Duration = Duration::from_secs(6);
 
+/// Two survivors can split the vote, but rarely several times in a row.
+const ELECTIONS_MAX: u64 = 8;
+
 /// Three nodes whose times follow their distance.
 async fn formed_at(distance: impl Fn(&TestCluster)) -> TestCluster {
     let mut cluster = TestCluster::with_links(3).await;
@@ -47,8 +50,8 @@ fn round_trip(milliseconds: u64) -> Quality {
     }
 }
 
-/// Whether nobody stands for election for a while, and how long a proposal then takes.
-async fn calm_and_quick(cluster: &TestCluster) -> Duration {
+/// Asserts that the leader keeps its term for a while, and then commits a proposal and hears from every member.
+async fn assert_calm(cluster: &TestCluster) {
     propose(cluster, "a").await;
     let leader = cluster.leader().await;
     let term = cluster.status(&leader).term;
@@ -58,36 +61,39 @@ async fn calm_and_quick(cluster: &TestCluster) -> Duration {
         timeout(MANY_HEARTBEATS, unrest).await.is_err(),
         "the leader of term {term} was deposed"
     );
-    let began = Instant::now();
-    propose(cluster, "b").await;
-    let took = began.elapsed();
-    let status = cluster.status(&leader);
-    let answers = |ago_ms: Option<u64>| ago_ms.is_some_and(|ago_ms| ago_ms < 2000);
-    let mut members = status.members.values();
-    assert!(
-        members.all(|member| answers(member.last_acknowledged_ms)),
-        "{status:?}"
-    );
-    took
+    let index = cluster.propose("b").await.position.index;
+    let all_acknowledged = |status: &RaftStatus| {
+        let mut members = status.members.values();
+        members.all(|member| member.matched_index >= Some(index))
+    };
+    cluster
+        .wait(&leader, "an acknowledgement from every member", all_acknowledged)
+        .await;
 }
 
-/// How long it takes until another leads after the leader was killed.
-async fn pause_after_a_kill(cluster: &mut TestCluster) -> Duration {
+/// A failover lasts some election timeouts for each election. This bounds both factors, and not their product, which
+/// depends on the machine's load.
+async fn assert_quick_failover(cluster: &mut TestCluster, election_timeout_max: Duration) {
+    let deadline = soon();
+    for node in cluster.nodes.values() {
+        while node.raft.election_timeout() > election_timeout_max {
+            assert!(Instant::now() < deadline, "{:?}", node.raft.round_trips());
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
     let leader = cluster.leader().await;
-    let began = Instant::now();
+    let term = cluster.status(&leader).term;
     cluster.kill(&leader).await;
     propose(cluster, "c").await;
-    began.elapsed()
+    let elections = cluster.status(&cluster.leader().await).term - term;
+    assert!((1..=ELECTIONS_MAX).contains(&elections), "{elections} elections");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn near_nodes_replace_their_leader_within_a_moment() {
     let mut cluster = formed_at(|_| {}).await;
-    let took = calm_and_quick(&cluster).await;
-    let pause = pause_after_a_kill(&mut cluster).await;
-    println!("0 ms: a proposal takes {took:?}, a killed leader {pause:?}");
-    // Half a second, and up to 0.65 s on a machine that has five times as much to do as it can.
-    assert!(pause < Duration::from_millis(1300), "{pause:?}");
+    assert_calm(&cluster).await;
+    assert_quick_failover(&mut cluster, Duration::from_millis(150)).await;
     cluster.stop().await;
 }
 
@@ -103,15 +109,9 @@ async fn nodes_150_ms_apart_are_calm() {
 
 async fn far_nodes_are_calm(milliseconds: u64) {
     let mut cluster = formed_at(|cluster| cluster.change_links(round_trip(milliseconds))).await;
-    let took = calm_and_quick(&cluster).await;
-    let pause = pause_after_a_kill(&mut cluster).await;
-    println!("{milliseconds} ms: a proposal takes {took:?}, a killed leader {pause:?}");
-    let distance = Duration::from_millis(milliseconds);
-    assert!(
-        took < distance * 4 + Duration::from_millis(200),
-        "a proposal takes {took:?}"
-    );
-    assert!(pause < distance * 60, "another leads after {pause:?}");
+    assert_calm(&cluster).await;
+    // Six round trips, which the links make somewhat longer than they are set to.
+    assert_quick_failover(&mut cluster, Duration::from_millis(milliseconds) * 10).await;
     cluster.stop().await;
 }
 
@@ -123,14 +123,14 @@ async fn one_far_node_is_heard_and_disturbs_nobody() {
         }
     };
     let cluster = formed_at(far).await;
-    calm_and_quick(&cluster).await;
+    assert_calm(&cluster).await;
     // Nor does it when it leads.
     let leader = cluster.leader().await;
     let to = Some(cluster.raft_id("n3"));
     let node = &cluster.node(&leader).raft;
     let led = node.transfer_leadership(to, Instant::now() + PATIENCE).await;
     led.expect("it is let lead");
-    calm_and_quick(&cluster).await;
+    assert_calm(&cluster).await;
     assert_eq!(cluster.leader().await, "n3");
     cluster.stop().await;
 }
@@ -147,7 +147,7 @@ async fn nodes_that_come_to_be_far_apart_calm_down() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
-    calm_and_quick(&cluster).await;
+    assert_calm(&cluster).await;
     cluster.stop().await;
 }
 
@@ -204,7 +204,7 @@ async fn a_far_learner_slows_down_nobody_and_is_heard_and_let_vote() {
         assert!(Instant::now() < deadline, "{refused}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    calm_and_quick(&cluster).await;
+    assert_calm(&cluster).await;
     assert!(node.election_timeout() >= far);
     cluster.stop().await;
 }

@@ -18,6 +18,9 @@ use tokio::time::{Instant, timeout};
 /// Long enough for several elections with the tests' time-out of 250 ms.
 const SEVERAL_ELECTIONS: Duration = Duration::from_secs(4);
 
+/// How often a scenario is repeated if a race kept it from reaching the state under test.
+const ATTEMPTS: usize = 10;
+
 /// An entry is on nodes 1 and 2 only; 2 is wiped and 1 killed: 2 and 3 must not elect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_never_helps_to_lose_what_it_acknowledged() {
@@ -453,21 +456,60 @@ async fn nodes_killed_between_accepting_and_initialising_go_on() {
 /// Its acceptance counted, and nothing else of it remains: it comes back as another incarnation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_wiped_between_accepting_and_initialising_joins() {
-    let (mut cluster, id) = standing_between_accepting_and_initialising().await;
-    cluster.admit();
-    // The answer is on its way to the proposer; nothing shows when it is there.
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    cluster.wipe("n2").await;
-    cluster.start("n2").await;
-    correct_the_third(&mut cluster).await;
-    let joined = cluster
-        .wait("n2", "a new id", |status| status.raft_id.is_some())
-        .await;
-    assert_eq!(joined.cluster_id, Some(id));
-    assert!(joined.raft_id >= Some(RaftId(100)), "{joined:?}");
-    let applied = cluster.propose("formed").await;
-    cluster.applied_everywhere(applied.position.index).await;
-    cluster.stop().await;
+    for _ in 0..ATTEMPTS {
+        let (mut cluster, id) = standing_between_accepting_and_initialising().await;
+        cluster.admit();
+        cluster.kill("n3").await;
+        cluster.wipe("n2").await;
+        cluster.start("n2").await;
+        cluster.start("n3").await;
+        let joined = cluster
+            .wait("n2", "an id", |status| status.raft_id.is_some())
+            .await;
+        assert_eq!(joined.cluster_id, Some(id));
+        let applied = cluster.propose("formed").await;
+        cluster.applied_everywhere(applied.position.index).await;
+        cluster.stop().await;
+        // If the wipe overtook the response, the proposer asks again and the empty node rightly accepts.
+        if joined.raft_id != Some(RaftId(2)) {
+            assert!(joined.raft_id >= Some(RaftId(100)), "{joined:?}");
+            return;
+        }
+    }
+    panic!("the wiped node took its old id every time");
+}
+
+/// The third node asks the others whether a cluster exists, accepts one while its inquiry is delayed, and then hears
+/// that this cluster is formed. Joining it would leave a member that no node is.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_hears_of_its_own_cluster_asks_for_no_other_id() {
+    for _ in 0..ATTEMPTS {
+        let mut cluster = TestCluster::configure(3);
+        cluster.admit();
+        let gate = cluster.hold_dials("n3");
+        cluster.start("n3").await;
+        gate.wait_for_held(2).await;
+        cluster.start("n1").await;
+        cluster.start("n2").await;
+        for name in ["n1", "n2"] {
+            cluster
+                .wait(name, "a formed cluster", |status| status.applied_index.is_some())
+                .await;
+        }
+        // The inquiry has a timeout, which can pass first on a busy machine.
+        let inquiry_was_pending = gate.open() == 0;
+        // A node starts to replicate only after it has stopped looking for a cluster.
+        let applied = cluster.propose("formed").await;
+        cluster.applied_everywhere(applied.position.index).await;
+        let members = cluster.status(&cluster.leader().await).members;
+        let raft_ids: Vec<_> = members.into_keys().collect();
+        assert_eq!(raft_ids, [RaftId(1), RaftId(2), RaftId(3)]);
+        cluster.stop().await;
+        if inquiry_was_pending {
+            return;
+        }
+    }
+    panic!("the inquiry timed out every time before the cluster was formed");
 }
 
 /// The proposal is gone, and another node is bound to it: nothing is proposed again until an operator

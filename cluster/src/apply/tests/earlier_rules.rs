@@ -36,10 +36,9 @@ fn a_log_of_earlier_rules_gives_the_same_state() {
 
 /// Makes such a log before rules are added: `CONCLAVE_WRITE_LOG` names the file.
 #[test]
+#[ignore = "generates a fixture; needs CONCLAVE_WRITE_LOG"]
 fn a_log_is_written_where_that_is_asked_for() {
-    let Some(path) = env::var_os("CONCLAVE_WRITE_LOG") else {
-        return;
-    };
+    let path = env::var_os("CONCLAVE_WRITE_LOG").expect("CONCLAVE_WRITE_LOG names the file to write");
     let mut runner = TestRunner::deterministic();
     let pauses = prop_oneof![4 => 0_u64..50, 1 => Just(61_000)];
     let entries = (pauses, prop::collection::vec(commands(), 1..6));

@@ -9,7 +9,7 @@ use crate::{
         VersionChange, Which,
     },
     model::{Action, AuditKey, AuditRecord, OutcomeKind, Place, Token},
-    state::{Rows, Table, keys},
+    state::{ROWS_READ_BY_THREAD, Rows, Table, keys},
 };
 use conclave_raft::codec;
 use proptest::prelude::*;
@@ -379,13 +379,16 @@ fn matches(filter: &AuditFilter, record: &AuditRecord) -> bool {
 }
 
 #[test]
-fn a_million_records_answer_within_a_second() {
+fn a_filtered_page_reads_a_small_part_of_the_audit_log() {
+    const ENTRIES: u64 = 200;
+    const COMMANDS_PER_ENTRY: u64 = 250;
+    const RECORDS: u64 = ENTRIES * COMMANDS_PER_ENTRY;
     let mut bench = Bench::with_newest_rules();
     let mut rare = steps(vec![Operation::Look(Look::Other)]);
     rare.steps[0].audit.as_mut().unwrap().principal = Token([77; 16]);
-    for index in 0..1_000 {
+    for index in 0..ENTRIES {
         bench.time_ms += 1_000;
-        let mut proposals: Vec<_> = (0..1_000_u32)
+        let mut proposals: Vec<_> = (0..COMMANDS_PER_ENTRY)
             .map(|n| {
                 let mut command = steps(vec![disclose(at((n % 200) as u8), Which::Active)]);
                 command.steps[0].audit.as_mut().unwrap().principal = Token([(n % 7) as u8; 16]);
@@ -397,7 +400,7 @@ fn a_million_records_answer_within_a_second() {
         }
         bench.apply(proposals);
     }
-    assert!(bench.store.view().meta().audit.records >= 1_000_000);
+    assert!(bench.store.view().meta().audit.records >= RECORDS);
     let end_ms = bench.time_ms;
     let filters = [
         AuditFilter::default(),
@@ -432,17 +435,17 @@ fn a_million_records_answer_within_a_second() {
     ];
     for filter in filters {
         for descending in [false, true] {
-            let started = std::time::Instant::now();
+            let rows_before = ROWS_READ_BY_THREAD.get();
             let page = bench
                 .store
                 .view()
                 .audit(&filter, None, 1_000, descending)
                 .unwrap();
-            let took = started.elapsed();
+            let rows = ROWS_READ_BY_THREAD.get() - rows_before;
+            let records = page.records.len() as u64;
             assert!(
-                took.as_millis() < 1_000,
-                "{took:?} for {} records of {filter:?}",
-                page.records.len()
+                (records..RECORDS / 10).contains(&rows),
+                "{rows} rows read for {records} records of {filter:?}"
             );
         }
     }

@@ -2,12 +2,14 @@
 //! remembers every proposal. Each node can be stopped as if killed, and started again on its disk.
 
 mod certificates;
+mod dial_gate;
 mod journal;
 mod link;
 #[path = "../../../../tests/support/loopback.rs"]
 mod loopback;
 
 pub use certificates::{AnyServer, Authority};
+use dial_gate::{DialGate, GatedNetwork};
 pub use journal::Journal;
 pub use link::{Link, Quality};
 use loopback::own_address;
@@ -59,6 +61,7 @@ pub struct TestCluster {
     pub election_timeout: Option<Duration>,
     /// The ways between nodes (from, to) that are not direct.
     links: BTreeMap<(String, String), Link>,
+    dial_gates: BTreeMap<String, Arc<DialGate>>,
 }
 
 /// A running node.
@@ -159,6 +162,7 @@ impl TestCluster {
             snapshots: SnapshotPolicyOptions::default(),
             election_timeout: Some(Duration::from_millis(250)),
             links: BTreeMap::new(),
+            dial_gates: BTreeMap::new(),
         }
     }
 
@@ -184,6 +188,11 @@ impl TestCluster {
     /// Changes the ways between all nodes.
     pub fn change_links(&self, quality: Quality) {
         self.links.values().for_each(|link| link.change_to(quality));
+    }
+
+    /// Holds back the outgoing connections of a node that is started after this call.
+    pub fn hold_dials(&mut self, name: &str) -> Arc<DialGate> {
+        self.dial_gates.entry(name.to_owned()).or_default().clone()
     }
 
     /// Where a node reaches another.
@@ -240,7 +249,11 @@ impl TestCluster {
     async fn start_once(&self, options: RaftOptions) -> Result<TestNode, String> {
         let address = self.address(&options.node_name);
         let listener = TcpListener::bind(address).map_err(|error| error.to_string())?;
-        let parts = NodeParts::system(&options, listener).map_err(|error| error.to_string())?;
+        let mut parts = NodeParts::system(&options, listener).map_err(|error| error.to_string())?;
+        if let Some(gate) = self.dial_gates.get(&options.node_name).cloned() {
+            let network = parts.network;
+            parts.network = Arc::new(GatedNetwork { network, gate });
+        }
         set_aside_if_reverted(&options.data_dir, &*parts.disk).map_err(|error| error.to_string())?;
         let journal = Arc::new(Journal::open(&options.data_dir.join("state")).unwrap());
         let door = Arc::new(Door {
