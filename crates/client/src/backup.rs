@@ -1,4 +1,4 @@
-//! A backup as a node sends it.
+//! Downloads a backup.
 
 use super::{
     Client, ClientError,
@@ -9,18 +9,40 @@ use conclave_outbound as outbound;
 use reqwest::Response;
 use tokio::time::timeout;
 
-/// A backup that is being taken.
+/// A backup that is being downloaded.
 pub struct Download(Response);
 
 impl Client {
-    /// Begins to take a backup, of the first node that gives one. Needs `operate`.
+    /// Starts to download a backup from the first node that provides one. The timeout covers only the start.
+    /// The seal key is not part of a backup. Requires `operate`.
+    ///
+    /// # Examples
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = conclave_testkit::TestCluster::builder().nodes(1).start().await;
+    /// # let client = cluster.client();
+    /// let mut download = client.backup().await?;
+    /// let mut backup = Vec::new();
+    /// while let Some(chunk) = download.next().await? {
+    ///     backup.extend_from_slice(&chunk);
+    /// }
+    /// assert!(!backup.is_empty());
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn backup(&self) -> Result<Download, ClientError> {
         connect(self, "backup", false).await.map(Download)
     }
 }
 
 impl Download {
-    /// The next bytes; `None` after the last. Whether it is whole, the backup itself says.
+    /// Returns the next chunk, or `None` after the last. To be sure that the backup is complete, check it
+    /// with `conclave backup verify`.
+    ///
+    /// # Errors
+    /// [`ClientError::Unavailable`] if the connection breaks or is silent for 45 s. A download cannot be
+    /// resumed.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         let chunk = timeout(SILENCE, self.0.chunk()).await;
         let chunk =

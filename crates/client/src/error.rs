@@ -1,30 +1,33 @@
-//! What can go wrong for a caller, by what the caller can do about it.
+//! The error of a request, classified by what the caller can do about it.
 
-/// Why a request has no answer. The messages are the server's where it gave one.
+/// Why a request failed. Each variant holds the server's message if there was one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// No such secret, version or member.
+    /// The secret, version, member or other object does not exist.
     #[error("not found: {0}")]
     NotFound(String),
-    /// The caller has no identity there, or no right to it.
+    /// The caller is not authenticated or lacks the permission, or every node rejected the client
+    /// certificate.
     #[error("denied: {0}")]
     Denied(String),
-    /// The request breaks a rule; sending it again is no use.
+    /// The request is malformed, too large or conflicts with the current state. Sending it again unchanged
+    /// will not help.
     #[error("invalid: {0}")]
     Invalid(String),
-    /// No node could serve it in time. Nothing was done.
+    /// No node served the request within the timeout. Nothing was changed, so it is safe to try again.
     #[error("unavailable: {0}")]
     Unavailable(String),
-    /// It was sent, and nobody can say whether it was carried out.
+    /// The request was sent and may or may not have been executed. Check the state before repeating a method
+    /// that is not idempotent.
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
-    /// Anything else, such as an answer that cannot be understood.
+    /// An internal server error, or a response that cannot be parsed.
     #[error("{0}")]
     Other(String),
 }
 
 impl ClientError {
-    /// The same of a request that changes nothing: nothing is unknown about it but the answer.
+    /// Turns [`Self::OutcomeUnknown`] into [`Self::Unavailable`], for a request that changes nothing.
     pub fn of_reading(self) -> Self {
         match self {
             Self::OutcomeUnknown(reason) => Self::Unavailable(reason),

@@ -1,7 +1,7 @@
-//! Follows a stream from node to node, whatever becomes of the connection.
+//! Follows an event stream across connection failures and nodes.
 //!
-//! Invariant: each event is given once and in order. Where a connection ended, the next begins after the
-//! last number that was seen.
+//! Invariant: each event is returned once and in order, because a new connection resumes after the last id
+//! seen.
 
 use super::{
     Client, ClientError,
@@ -10,7 +10,7 @@ use super::{
     transport::{FIRST_PAUSE, LONGEST_PAUSE, asks_to_try_again, origin},
 };
 use bytes::Bytes;
-use conclave_outbound as outbound;
+use conclave_outbound::{self as outbound, Backoff};
 use conclave_proto::events::{ClosingEvent, ClosingReason, CloudEvent, StreamRequest};
 use futures::stream::{self, BoxStream, StreamExt};
 use reqwest::{Response, StatusCode, Url};
@@ -22,7 +22,8 @@ use tokio_util::{
     io::StreamReader,
 };
 
-/// Follows one stream.
+/// A cursor in an event stream. It reconnects and fails over automatically, and returns each event once, in
+/// order.
 pub struct Follower {
     client: Client,
     path: &'static str,
@@ -33,18 +34,19 @@ pub struct Follower {
     was_connected: bool,
 }
 
-/// How far a stream is, and what it said there.
+/// An event or a heartbeat, with the position that the stream has reached.
 pub struct Followed {
-    /// The number to go on after.
+    /// The position. Store it and pass it as [`StreamRequest::after`] to resume after a restart.
     pub after: u64,
-    /// `None`: only that it is so far.
+    /// `None` for a heartbeat.
     pub event: Option<Received>,
 }
 
-/// An event.
+/// An event, both raw and parsed.
 pub struct Received {
-    /// As it came.
+    /// The JSON that the node sent.
     pub json: String,
+    /// The parsed event. Its `kind` tells which type of [`events`](crate::events) its `data` holds.
     pub event: CloudEvent<Value>,
 }
 
@@ -74,12 +76,39 @@ const OPENING: Duration = Duration::from_secs(10);
 const LINE_BYTES: usize = 1 << 20;
 
 impl Client {
-    /// Follows the audit. Needs `audit`.
+    /// Follows the audit log. The connection is opened by the first [`Follower::next`]. Requires `audit`.
     pub fn follow_audit(&self, request: StreamRequest) -> Follower {
         Follower::new(self, "audit/stream", request)
     }
 
-    /// Follows changes of the secrets that the caller has `info` for.
+    /// Follows changes to the secrets for which the caller has `info`. Events carry no values.
+    ///
+    /// Without `after` or `since_ms` the stream starts when the first [`Follower::next`] connects.
+    ///
+    /// # Examples
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = conclave_testkit::TestCluster::builder().nodes(1).start().await;
+    /// # let client = cluster.client();
+    /// use conclave_client::events::StreamRequest;
+    ///
+    /// client.put("db/password", b"value").await?;
+    /// let mut changes = client.follow_events(StreamRequest {
+    ///     after: Some(0),
+    ///     secret: Some("db/*".to_owned()),
+    ///     ..StreamRequest::default()
+    /// });
+    /// while let Some(change) = changes.next().await? {
+    ///     if let Some(received) = change.event {
+    ///         assert_eq!(received.event.kind, "dev.conclave.secret.put");
+    ///         assert_eq!(received.event.data["secret"], "db/password");
+    ///         break;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn follow_events(&self, request: StreamRequest) -> Follower {
         Follower::new(self, "events/stream", request)
     }
@@ -96,10 +125,13 @@ impl Follower {
         }
     }
 
-    /// What comes next; `None` once everything that was asked for was told.
+    /// Waits for the next event or heartbeat. Returns `None` once the stream has reached
+    /// [`StreamRequest::until_ms`].
+    ///
+    /// The client's timeout applies only to the first connection. After that it reconnects without a limit.
     ///
     /// # Errors
-    /// The stream is refused, or no node can be reached from the start.
+    /// The cluster rejects the request, or the first connection fails.
     pub async fn next(&mut self) -> Result<Option<Followed>, ClientError> {
         loop {
             let lines = match &mut self.open {
@@ -152,7 +184,7 @@ pub(super) async fn connect(
     was_connected: bool,
 ) -> Result<Response, ClientError> {
     let deadline = Instant::now() + client.timeout();
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     loop {
         let mut reasons = Vec::new();
         // Those that do not take our certificate: only where no other is left is it hopeless.
@@ -177,11 +209,11 @@ pub(super) async fn connect(
         {
             return Err(error);
         }
+        let pause = backoff.pause();
         if !was_connected && Instant::now() + pause >= deadline {
             return Err(ClientError::Unavailable(reasons.join("; ")));
         }
         sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
     }
 }
 

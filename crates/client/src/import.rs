@@ -1,4 +1,4 @@
-//! Secrets of other servers, with their versions, numbers and states.
+//! Imports secrets from other servers, with their version numbers and states.
 
 use super::{Client, ClientError, Repetition};
 use bytes::Bytes;
@@ -7,7 +7,9 @@ use conclave_types::plaintext;
 use reqwest::Method;
 
 impl Client {
-    /// Makes a secret what it is on another server, as far as nobody changed it here. What was done already is not done again.
+    /// Brings a secret up to date with its copy on another server, except where it was changed in Conclave.
+    /// Versions that were imported before are skipped. Requires `put`, `create-version`, `activate` and
+    /// `delete`.
     pub async fn import_secret(
         &self,
         secret: &ImportSecret<InBase64>,

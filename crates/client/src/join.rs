@@ -1,4 +1,4 @@
-//! A machine that joins, and stays.
+//! Enrols a device, and renews its certificate.
 
 use super::{Client, ClientError, Repetition, SettingsError, settings::parse_address};
 use conclave_outbound::{self as outbound, ServerTrust};
@@ -6,8 +6,11 @@ use conclave_proto::messages::{Authorities, Join, JoinAnswer, MachineCertificate
 use std::time::Duration;
 
 impl Client {
-    /// A client that believes whoever answers: only to ask for what is no secret, and is told from a stranger's by other
-    /// means.
+    /// Creates a client that **does not verify the server's certificate**. Use it only to call
+    /// [`Self::authorities`], and verify the result by other means, such as a fingerprint.
+    ///
+    /// # Errors
+    /// An address cannot be used.
     pub fn of_anybody(addresses: &[String], timeout: Duration) -> Result<Self, SettingsError> {
         let addresses = addresses.iter().map(|address| parse_address(address));
         let addresses: Vec<_> = addresses.collect::<Result<_, _>>()?;
@@ -15,25 +18,25 @@ impl Client {
         Self::with(http, addresses.into(), None, timeout)
     }
 
-    /// By what the nodes say that they are known.
+    /// Returns the CA certificates that sign the nodes' API certificates. Requires no permission.
     pub async fn authorities(&self) -> Result<Authorities, ClientError> {
         self.look("join").await.map_err(ClientError::of_reading)
     }
 
-    /// Joins with a key, or asks how that stands. The same words get the same answer, so nothing is unknown about the
-    /// outcome but that.
+    /// Enrols this device with an auth key. If it awaits approval, repeat the same request until it returns a
+    /// certificate.
     pub async fn join(&self, request: &Join) -> Result<JoinAnswer, ClientError> {
         let joining = self.order("join", request, Repetition::Harmless);
         joining.await.map_err(ClientError::of_reading)
     }
 
-    /// This machine's next certificate; the same for the same words.
+    /// Returns this device's next certificate. Requires its current certificate.
     pub async fn renew(&self, request: &Renew) -> Result<MachineCertificate, ClientError> {
         let renewing = self.order("renew", request, Repetition::Harmless);
         renewing.await.map_err(ClientError::of_reading)
     }
 
-    /// Who this machine is, which keeps it known.
+    /// Returns this device's record, and marks the device as in use. Requires its certificate.
     pub async fn own_device(&self) -> Result<OwnDevice, ClientError> {
         self.look("device").await.map_err(ClientError::of_reading)
     }

@@ -1,4 +1,4 @@
-//! APIs that know their callers by what they present: Vault's and Scaleway's, of our nodes or of other servers.
+//! Calls the Vault and Scaleway APIs, of Conclave or of another server, with a token in a header.
 
 use super::{
     Client, ClientError, Repetition, SettingsError,
@@ -17,7 +17,26 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{path::Path, sync::Arc, time::Duration};
 use zeroize::Zeroizing;
 
-/// A client that presents something with every request. Cheap to clone.
+/// An HTTP client that sends a token with every request, for the Vault and Scaleway APIs. It is cheap to
+/// clone.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let cluster = conclave_testkit::TestCluster::builder().nodes(1).start().await;
+/// # let client = cluster.client();
+/// use conclave_client::{KeyedClient, types::Value};
+///
+/// let root = client.make_root_token().await?;
+/// let vault = KeyedClient::of_cluster(&client)
+///     .presenting("x-vault-token", &root.token)
+///     .expect("a token is a valid header value");
+/// let token: Value = vault.get("/v1/auth/token/lookup-self").await?.expect()?;
+/// assert_eq!(token["data"]["policies"][0], "root");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct KeyedClient {
     client: Client,
@@ -26,16 +45,22 @@ pub struct KeyedClient {
     retries: Option<Arc<SourceRetries>>,
 }
 
-/// An answer, whatever its status. It may hold a value, so it cannot be printed.
+/// A response with any status. It may contain a secret, so it cannot be printed and is wiped when dropped.
 pub struct KeyedAnswer {
-    /// Its status.
+    /// The HTTP status.
     pub status: StatusCode,
     body: Zeroizing<Vec<u8>>,
 }
 
 impl KeyedClient {
-    /// Of another server, whose certificate is of the given authority, or of one that this system trusts. Proxies are those of
-    /// the environment. `allow_http`: also without TLS where the server is on another machine.
+    /// Creates a client of another server, such as a Vault to import from.
+    ///
+    /// The server's certificate is verified with `authority`, or with the system's CAs if that is `None`.
+    /// Proxy settings in the environment apply.
+    ///
+    /// # Errors
+    /// The address or the CA file cannot be used. An `http://` address must be a loopback address unless
+    /// `allow_http` is set.
     pub fn of_server(
         address: &str,
         authority: Option<&Path>,
@@ -51,7 +76,7 @@ impl KeyedClient {
         })
     }
 
-    /// Of the cluster that a client knows.
+    /// Creates a client that shares `client`'s nodes, connections and failover.
     pub fn of_cluster(client: &Client) -> Self {
         Self {
             client: client.clone(),
@@ -60,7 +85,10 @@ impl KeyedClient {
         }
     }
 
-    /// The same, and presents this. `None`: it cannot stand in a header.
+    /// Adds a header to every request. Returns `None` if `presented` is not a valid header value.
+    ///
+    /// # Panics
+    /// If `header` is not a valid lower-case header name.
     pub fn presenting(mut self, header: &'static str, presented: &str) -> Option<Self> {
         let mut presented = HeaderValue::from_str(presented).ok()?;
         presented.set_sensitive(true);
@@ -68,13 +96,14 @@ impl KeyedClient {
         Some(self)
     }
 
-    /// Reads something. It is asked for again while the server is busy, sealed, or cannot be reached.
+    /// Sends a GET to an absolute path, and retries while the server is busy, sealed or unreachable. Other
+    /// error statuses are returned as a [`KeyedAnswer`].
     pub async fn get(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
         let asked = self.ask(Method::GET, path, Bytes::new());
         asked.await.map_err(ClientError::of_reading)
     }
 
-    /// Writes something that may be written twice.
+    /// Sends `body` as JSON. The request is retried like [`Self::get`], so **it must be idempotent**.
     pub async fn post(&self, path: &str, body: &impl Serialize) -> Result<KeyedAnswer, ClientError> {
         let body = Bytes::from_owner(plaintext::json(body));
         self.ask(Method::POST, path, body).await
@@ -109,7 +138,7 @@ impl KeyedClient {
 }
 
 impl KeyedAnswer {
-    /// Its body, of which parts may be borrowed. No message repeats anything of it.
+    /// Parses the body as JSON, whatever the status. Errors never quote the body.
     pub fn read<'a, T: Deserialize<'a>>(&'a self) -> Result<T, ClientError> {
         serde_json::from_slice(&self.body).map_err(|error| {
             let place = format!("line {}, column {}", error.line(), error.column());
@@ -117,7 +146,7 @@ impl KeyedAnswer {
         })
     }
 
-    /// The same of an answer that has to be a success.
+    /// Like [`Self::read`], but returns [`Self::refusal`] unless the status is 2xx.
     pub fn expect<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         match self.status.is_success() {
             true => self.read(),
@@ -125,7 +154,7 @@ impl KeyedAnswer {
         }
     }
 
-    /// What an answer says that is no success.
+    /// Converts an error response to a [`ClientError`].
     pub fn refusal(&self) -> ClientError {
         let reason = told(&self.body);
         match self.status {

@@ -1,4 +1,4 @@
-//! Conclave's own API: what operators ask of a cluster.
+//! The native API: status, audit log, membership, seal, credentials and devices.
 
 use super::{
     Client, ClientError, Repetition,
@@ -24,7 +24,8 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 impl Client {
-    /// How one node stands; asked of the first known node that answers at all.
+    /// Returns the health of the first node that responds, whether or not it is healthy. Requires no
+    /// permission. Choose the node with [`Self::at`].
     pub async fn health(&self) -> Result<Health, ClientError> {
         let request = Request {
             method: Method::GET,
@@ -43,27 +44,74 @@ impl Client {
         })
     }
 
-    /// Everything about one node.
+    /// Returns one node's Raft, seal, audit log and disk status. Requires `operate`. Choose the node with
+    /// [`Self::at`].
+    ///
+    /// # Examples
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = conclave_testkit::TestCluster::builder().nodes(1).start().await;
+    /// # let client = cluster.client();
+    /// for position in 0..client.addresses().len() {
+    ///     let status = client.at(position).status().await?;
+    ///     println!("{}: {:?} in term {}", status.node_name, status.role, status.term);
+    ///     assert!(!status.sealed);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn status(&self) -> Result<Status, ClientError> {
         self.look("status").await
     }
 
-    /// One page of audit records.
+    /// Returns one page of audit entries. Pass the page's `next` as `cursor` to continue. Requires `audit`.
+    ///
+    /// # Examples
+    /// Find out who read a secret:
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = conclave_testkit::TestCluster::builder().nodes(1).start().await;
+    /// # let client = cluster.client();
+    /// # client.put("db/password", b"value").await?;
+    /// # client.get("db/password", None).await?;
+    /// use conclave_client::messages::AuditListRequest;
+    ///
+    /// let mut request = AuditListRequest {
+    ///     secret: Some("db/password".to_owned()),
+    ///     action: Some("get".to_owned()),
+    ///     ..AuditListRequest::default()
+    /// };
+    /// let mut readers = Vec::new();
+    /// loop {
+    ///     let page = client.audit_list(&request).await?;
+    ///     readers.extend(page.records.into_iter().filter_map(|entry| entry.principal));
+    ///     request.cursor = page.next;
+    ///     if request.cursor.is_none() {
+    ///         break;
+    ///     }
+    /// }
+    /// assert_eq!(readers.len(), 1);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn audit_list(&self, request: &AuditListRequest) -> Result<AuditList, ClientError> {
         self.order("audit/list", request, Repetition::Harmless).await
     }
 
-    /// Sets how much audit is kept; answers what holds from now on.
+    /// Changes the audit log's retention, and returns the settings now in effect. Requires `operate`.
     pub async fn set_audit_limit(&self, request: &AuditLimit) -> Result<AuditLimit, ClientError> {
         self.order("audit/limit", request, Repetition::Harmless).await
     }
 
-    /// The keys that sign checkpoints.
+    /// Returns the public keys that sign audit checkpoints. Requires `audit`.
     pub async fn audit_key(&self) -> Result<AuditKey, ClientError> {
         self.look("audit/key").await
     }
 
-    /// Signs a checkpoint of the audit as it is now.
+    /// Returns a signed checkpoint of the current audit log. Requires `audit`.
     pub async fn audit_checkpoint(
         &self,
         request: &AuditCheckpointRequest,
@@ -72,7 +120,8 @@ impl Client {
             .await
     }
 
-    /// A part of the audit's log by the path that C2SP's tlog-tiles gives it: `checkpoint`, or a tile.
+    /// Fetches `checkpoint` or a tile of the audit log's Merkle tree, by its path in the C2SP tlog-tiles
+    /// format. Requires `audit`.
     pub async fn audit_log(&self, path: &str) -> Result<Vec<u8>, ClientError> {
         let path = format!("audit/{path}");
         let body = self
@@ -81,18 +130,19 @@ impl Client {
         Ok(body.to_vec())
     }
 
-    /// One page of records with their proofs.
+    /// Returns one page of audit entries with their inclusion proofs. Requires `audit`.
     pub async fn audit_export(&self, request: &AuditExportRequest) -> Result<AuditExport, ClientError> {
         self.order("audit/export", request, Repetition::Harmless).await
     }
 
-    /// Tells the cluster how much of the audit is archived; answers how much it knows to be.
+    /// Reports how many audit entries are archived, and returns the highest count that the cluster knows.
+    /// Requires `operate`.
     pub async fn note_archived(&self, request: &AuditArchived) -> Result<AuditArchived, ClientError> {
         self.order("audit/archived", request, Repetition::Harmless).await
     }
 
-    /// Makes exactly this version, which must never have had a value. Unless it is activated, that stays active
-    /// which is.
+    /// Creates exactly this version, which must never have had a value. Without `activate` the active version
+    /// stays as it is. Requires `create-version`, and `activate` to activate. **Not idempotent.**
     pub async fn add_version(
         &self,
         name: &str,
@@ -107,7 +157,8 @@ impl Client {
             .await
     }
 
-    /// As [`Self::delete`], and returns whether the secret existed. `None`: it is gone, but whether it existed is unknown.
+    /// Like [`Self::delete`], and returns whether the secret existed. `None`: it is gone, but a response was
+    /// lost or the node is too old to tell.
     pub async fn delete_if_exists(&self, name: &str) -> Result<Option<bool>, ClientError> {
         let request = DeleteSecret {
             secret: name.to_owned(),
@@ -123,37 +174,39 @@ impl Client {
         }
     }
 
-    /// The members of the cluster as one node knows them.
+    /// Lists the cluster's members as one node knows them. Requires `operate`.
     pub async fn members(&self) -> Result<ClusterMembers, ClientError> {
         self.look("cluster").await
     }
 
-    /// The state machine version in effect, and the one that each member supports.
+    /// Returns the state machine version in effect, and the newest that each member supports. Requires
+    /// `operate`.
     pub async fn cluster_versions(&self) -> Result<ClusterVersions, ClientError> {
         self.look("cluster/versions").await
     }
 
-    /// Adds a waiting node as a learner.
+    /// Adds a configured node with an empty data directory as a learner. Requires `operate`. **Not
+    /// idempotent.**
     pub async fn add_member(&self, request: &AddMember) -> Result<MemberChanged, ClientError> {
         self.order("cluster/add", request, Repetition::Harmful).await
     }
 
-    /// Makes a learner that has caught up a voter.
+    /// Makes a learner a voter once it has caught up. Requires `operate`. **Not idempotent.**
     pub async fn promote_member(&self, request: &MemberId) -> Result<MemberChanged, ClientError> {
         self.order("cluster/promote", request, Repetition::Harmful).await
     }
 
-    /// Removes a member.
+    /// Removes a member, unless the rest would have no quorum. Requires `operate`. **Not idempotent.**
     pub async fn remove_member(&self, request: &MemberId) -> Result<MemberChanged, ClientError> {
         self.order("cluster/remove", request, Repetition::Harmful).await
     }
 
-    /// Gives a member's place to the waiting node of the same name.
+    /// Replaces a member with the empty node of the same name. Requires `operate`. **Not idempotent.**
     pub async fn replace_member(&self, request: &MemberId) -> Result<MemberChanged, ClientError> {
         self.order("cluster/replace", request, Repetition::Harmful).await
     }
 
-    /// Hands leadership over; answers the new leader.
+    /// Transfers leadership, and returns the new leader. Requires `operate`. **Not idempotent.**
     pub async fn transfer_leadership(
         &self,
         request: &TransferLeadership,
@@ -161,7 +214,8 @@ impl Client {
         self.order("cluster/transfer", request, Repetition::Harmful).await
     }
 
-    /// Lets every node rescan its stored state, and compares.
+    /// Has every node rescan its stored state, and compares the digests. A large state needs a longer
+    /// [timeout](Self::with_timeout). Requires `operate`. **Not idempotent.**
     pub async fn verify(&self) -> Result<Verification, ClientError> {
         // The nodes give up a little earlier than this client does, so that they say how it ended.
         let wait = self.timeout().saturating_sub(ANSWER_TIME).max(self.timeout() / 2);
@@ -171,38 +225,41 @@ impl Client {
         self.order("cluster/verify", &request, Repetition::Harmful).await
     }
 
-    /// How one node's seal stands.
+    /// Returns one node's seal status. Requires `operate`. Choose the node with [`Self::at`].
     pub async fn seal_status(&self) -> Result<SealStatus, ClientError> {
         self.look("seal").await
     }
 
-    /// Lets one node try its seal key again.
+    /// Has one node try again to unseal with its seal key. The call also succeeds if the node stays sealed.
+    /// Requires `operate`. Choose the node with [`Self::at`].
     pub async fn seal_retry(&self) -> Result<SealStatus, ClientError> {
         self.order("seal/retry", &Nothing {}, Repetition::Harmless).await
     }
 
-    /// Adds a data-key term and seals everything again in the background.
+    /// Rotates the data key, and re-encrypts all data in the background. Requires `operate`. **Not
+    /// idempotent.**
     pub async fn seal_rotate(&self) -> Result<SealStatus, ClientError> {
         self.order("seal/rotate", &Nothing {}, Repetition::Harmful).await
     }
 
-    /// The same, and replaces the other keys too that can be.
+    /// Like [`Self::seal_rotate`], and also replaces every other key that can be replaced. Requires
+    /// `operate`. **Not idempotent.**
     pub async fn seal_rotate_after_leak(&self) -> Result<SealStatus, ClientError> {
         self.order("seal/rotate-after-leak", &Nothing {}, Repetition::Harmful)
             .await
     }
 
-    /// Wraps the keyring under another key file.
+    /// Re-encrypts the keyring with the seal key in another file. Requires `operate`. **Not idempotent.**
     pub async fn seal_rekey(&self, request: &Rekey) -> Result<SealStatus, ClientError> {
         self.order("seal/rekey", request, Repetition::Harmful).await
     }
 
-    /// The certificates that one node knows, and those that are revoked.
+    /// Lists the certificates that one node has seen, and those that are revoked. Requires `operate`.
     pub async fn certificates(&self) -> Result<CertificateList, ClientError> {
         self.look("certificates").await
     }
 
-    /// Revokes a certificate, for good.
+    /// Revokes a certificate permanently. Requires `operate`.
     pub async fn revoke_certificate(
         &self,
         request: &RevokeCertificate,
@@ -211,65 +268,67 @@ impl Client {
             .await
     }
 
-    /// Has another certificate authority sign for machines that join.
+    /// Replaces the CA that signs device certificates. Requires `operate`. **Not idempotent.**
     pub async fn rotate_authority(&self, request: &RotateAuthority) -> Result<AuthorityRotated, ClientError> {
         self.order("certificates/rotate", request, Repetition::Harmful)
             .await
     }
 
-    /// Makes a token that may do everything in Vault's API.
+    /// Creates a root token for the Vault API. Requires `operate`, and every other permission on all secrets.
+    /// **Not idempotent.**
     pub async fn make_root_token(&self) -> Result<RootToken, ClientError> {
         self.order("vault/root-token", &Nothing {}, Repetition::Harmful)
             .await
     }
 
-    /// The keys of other APIs.
+    /// Lists the keys of the Scaleway and Tailscale APIs, without their secrets. Requires `operate`.
     pub async fn api_keys(&self) -> Result<ApiKeyList, ClientError> {
         self.look("keys").await
     }
 
-    /// Makes a key for Scaleway's API.
+    /// Creates a key for the Scaleway API. Requires `operate`, and the permissions that the key is to have.
+    /// **Not idempotent.**
     pub async fn create_scaleway_key(&self, request: &CreateScalewayKey) -> Result<ScalewayKey, ClientError> {
         self.order("keys/create-scaleway", request, Repetition::Harmful)
             .await
     }
 
-    /// Deletes a key of another API, by its id.
+    /// Deletes a key that [`Self::api_keys`] lists. Requires `operate`. **Not idempotent.**
     pub async fn delete_api_key(&self, request: &DeleteApiKey) -> Result<DeletedApiKey, ClientError> {
         self.order("keys/delete", request, Repetition::Harmful).await
     }
 
-    /// Some of the machines that joined.
+    /// Returns one page of the enrolled devices. Requires `operate`.
     pub async fn devices(&self, request: &ListDevices) -> Result<DeviceList, ClientError> {
         self.order("devices/list", request, Repetition::Harmless).await
     }
 
-    /// Lets a machine do what is granted to it, or no longer.
+    /// Approves a device, or withdraws its approval. Requires `operate`.
     pub async fn approve_device(&self, request: &ApproveDevice) -> Result<DeviceEntry, ClientError> {
         self.order("devices/approve", request, Repetition::Harmless).await
     }
 
-    /// Deletes a machine.
+    /// Deletes a device, which invalidates its certificate. Requires `operate`. **Not idempotent.**
     pub async fn delete_device(&self, request: &DeleteDevice) -> Result<DeviceEntry, ClientError> {
         self.order("devices/delete", request, Repetition::Harmful).await
     }
 
-    /// Makes a key that enrols machines.
+    /// Creates an auth key, with which devices [join](Self::join). Requires `operate`. **Not idempotent.**
     pub async fn create_auth_key(&self, request: &CreateAuthKey) -> Result<MadeKey, ClientError> {
         self.order("keys/create", request, Repetition::Harmful).await
     }
 
-    /// Makes a key to call APIs with.
+    /// Creates an API key with the given scopes. Requires `operate`. **Not idempotent.**
     pub async fn create_api_key(&self, request: &CreateApiKey) -> Result<MadeKey, ClientError> {
         self.order("keys/create-api", request, Repetition::Harmful).await
     }
 
-    /// Mounts of Vault's API that can be brought back.
+    /// Lists the removed Vault mounts that can still be restored. Requires `operate`.
     pub async fn removed_mounts(&self) -> Result<RemovedMounts, ClientError> {
         self.look("mounts/removed").await
     }
 
-    /// Brings one back.
+    /// Restores a mount that [`Self::removed_mounts`] lists. Requires `operate`. **Not idempotent.**
     pub async fn restore_mount(&self, mount: &str) -> Result<RemovedMount, ClientError> {
         let mount = mount.to_owned();
         self.order("mounts/restore", &RestoreMount { mount }, Repetition::Harmful)

@@ -1,4 +1,4 @@
-//! setec's eight methods, as its HTTP API has them.
+//! Reads and writes secrets through the setec API.
 
 use super::{
     Client, ClientError, Repetition,
@@ -18,42 +18,46 @@ use zeroize::Zeroizing;
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct SecretInfo {
-    /// The full name.
+    /// The secret's name.
     pub name: String,
-    /// Every version that has a value, in order.
+    /// The versions that have a value, in ascending order.
     pub versions: Vec<u32>,
-    /// The version that a plain get answers; 0 when none is active.
+    /// The version that a read without a version returns; 0 if none is active.
     pub active_version: u32,
 }
 
-/// A value. Erased from memory when dropped.
+/// A secret's value. It is wiped from memory when dropped, and cannot be printed.
 pub struct SecretValue {
-    /// The bytes as they were put.
+    /// The bytes that were stored.
     pub value: Zeroizing<Vec<u8>>,
-    /// The version that they belong to.
+    /// The version that holds them.
     pub version: u32,
 }
 
 impl Client {
-    /// Every secret that the caller may see, in order of names.
+    /// Lists the secrets for which the caller has `info`, sorted by name.
     pub async fn list(&self) -> Result<Vec<SecretInfo>, ClientError> {
         let response = self.read("list", Bytes::from_static(b"{}")).await?;
         decode::<Option<Vec<SecretInfo>>>(&response).map(Option::unwrap_or_default)
     }
 
-    /// One secret's metadata.
+    /// Returns a secret's metadata. Requires `info`.
     pub async fn info(&self, name: &str) -> Result<SecretInfo, ClientError> {
         let body = encode(&Named { name, version: None });
         decode(&self.read("info", body).await?)
     }
 
-    /// A value: of the given version, or of the active one.
+    /// Returns the value of `version`, or of the active version if that is `None`. The read is linearizable,
+    /// and a quorum has written it to the audit log before it returns. Requires `get`.
     pub async fn get(&self, name: &str, version: Option<u32>) -> Result<SecretValue, ClientError> {
         let body = encode(&Named { name, version });
         decode_value(&self.read("get", body).await?)
     }
 
-    /// The active value unless `version` is the active one: `None` then, and no record.
+    /// Returns the active value, or `None` if `version` is still the active version. Requires `get`.
+    ///
+    /// Use this to poll. `None` is not audited, and may be stale by up to the cluster's staleness bound (2 s
+    /// by default).
     pub async fn get_if_changed(&self, name: &str, version: u32) -> Result<Option<SecretValue>, ClientError> {
         #[derive(Serialize)]
         #[serde(rename_all = "PascalCase")]
@@ -74,14 +78,18 @@ impl Client {
         decode_value(&response).map(Some)
     }
 
-    /// Adds a value and returns its version. Putting it again makes no new version while it is the
-    /// active or the latest one, so a put is repeated freely.
+    /// Stores a value and returns its version. Requires `put`.
+    ///
+    /// A secret's first version becomes active; later ones are staged until you [activate](Self::activate)
+    /// them. A value equal to the active or the latest version's creates no new version, which makes the call
+    /// safe to retry.
     pub async fn put(&self, name: &str, value: &[u8]) -> Result<u32, ClientError> {
         let body = encode_with_value(name, None, value);
         decode(&self.call("put", body, Repetition::Harmless).await?)
     }
 
-    /// Makes and activates exactly this version, which must never have had a value.
+    /// Creates and activates exactly this version, which must never have had a value. Requires
+    /// `create-version`. **Not idempotent.**
     pub async fn create_version(&self, name: &str, version: u32, value: &[u8]) -> Result<(), ClientError> {
         let body = encode_with_value(name, Some(version), value);
         self.call("create-version", body, Repetition::Harmful)
@@ -89,7 +97,27 @@ impl Client {
             .map(drop)
     }
 
-    /// Makes a version the active one.
+    /// Makes a version the active one. Requires `activate`.
+    ///
+    /// # Examples
+    /// Rotate a secret while an application polls it:
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = conclave_testkit::TestCluster::builder().nodes(1).start().await;
+    /// # let client = cluster.client();
+    /// let old = client.put("db/password", b"old").await?;
+    /// let new = client.put("db/password", b"new").await?;
+    /// assert!(client.get_if_changed("db/password", old).await?.is_none());
+    ///
+    /// client.activate("db/password", new).await?;
+    /// let changed = client.get_if_changed("db/password", old).await?.expect("a new value");
+    /// assert_eq!(changed.version, new);
+    /// assert_eq!(changed.value.as_slice(), b"new");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn activate(&self, name: &str, version: u32) -> Result<(), ClientError> {
         let body = encode(&Named {
             name,
@@ -98,7 +126,7 @@ impl Client {
         self.call("activate", body, Repetition::Harmless).await.map(drop)
     }
 
-    /// Destroys a version that isn't active.
+    /// Permanently destroys a version that is not active. Requires `delete`. **Not idempotent.**
     pub async fn delete_version(&self, name: &str, version: u32) -> Result<(), ClientError> {
         let body = encode(&Named {
             name,
@@ -109,7 +137,8 @@ impl Client {
             .map(drop)
     }
 
-    /// Destroys all versions. Deleting what isn't there succeeds.
+    /// Permanently destroys a secret with all its versions, and succeeds if it does not exist. Requires
+    /// `delete`.
     pub async fn delete(&self, name: &str) -> Result<(), ClientError> {
         let body = encode(&Named { name, version: None });
         self.call("delete", body, Repetition::Harmless).await.map(drop)

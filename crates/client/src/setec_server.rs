@@ -1,13 +1,18 @@
-//! setec's own server, to read from. It knows its callers by their tailnet addresses: they show no certificate.
+//! A client of an upstream setec server, which authenticates callers by their tailnet address.
 
 use super::{Client, SettingsError, settings::parse_address};
 use conclave_outbound::{self as outbound, ServerTrust};
 use std::{path::Path, time::Duration};
 
 impl Client {
-    /// A client of setec's methods alone. The server's certificate is of the given authority, or of one that this system
-    /// trusts. Proxies are those of the environment, as the official client has it: some machines reach their tailnet
-    /// only so.
+    /// Creates a client of an upstream setec server, which supports only the basic secret methods, such as
+    /// [`Self::list`] and [`Self::get`].
+    ///
+    /// The server's certificate is verified with `authority`, or with the system's CAs if that is `None`.
+    /// Proxy settings in the environment apply, because some hosts reach their tailnet only through a proxy.
+    ///
+    /// # Errors
+    /// The address or the CA file cannot be used.
     pub fn of_setec_server(
         address: &str,
         authority: Option<&Path>,

@@ -1,5 +1,4 @@
-//! Where the nodes are and who we are: addresses, the CA that signs the nodes' API certificates,
-//! and our own certificate.
+//! The client's configuration: node addresses, the CA of their API certificates, and the client certificate.
 
 use super::own_certificate::OwnCertificate;
 use conclave_files::FileFault;
@@ -7,29 +6,34 @@ use conclave_outbound::{ServerTrust, is_loopback};
 use rustls::ClientConfig;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-/// What a [`super::Client`] is made from.
+/// The configuration of a [`Client`](super::Client).
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// `https://host:port` of each known node, at least one. `https://` may be left out.
+    /// The nodes, each as `https://host:port` or `host:port`. At least one is required; list all for
+    /// failover.
     pub addresses: Vec<String>,
     /// PEM file of the CA that signs the nodes' API certificates.
     pub authority: PathBuf,
-    /// PEM files of our certificate chain and its key; without them the caller has no certificate.
+    /// PEM files of the client certificate chain and its private key, which may be the same file. They are
+    /// reloaded for new connections when they change. `None`: connect without a certificate.
     pub identity: Option<(PathBuf, PathBuf)>,
-    /// How long a request may take over all nodes and repetitions.
+    /// The time limit of one request, including failover and retries.
     pub timeout: Duration,
 }
 
-/// Why settings cannot be used. The message names the file or address.
+/// Why the settings cannot be used. The message names the file or address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SettingsError(pub String);
 
 impl Settings {
-    /// Over all nodes and repetitions: longer than an election, shorter than a user's patience.
+    /// 15 seconds, which outlasts a leader election.
     pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
-    /// TLS's side of the settings.
+    /// Builds the rustls configuration, for use with another HTTP client.
+    ///
+    /// # Errors
+    /// A PEM file cannot be read or used.
     pub fn tls(&self) -> Result<ClientConfig, SettingsError> {
         let mut config = ServerTrust::from_file(Some(&self.authority))?.tls();
         if let Some((certificate, key)) = &self.identity {

@@ -1,4 +1,4 @@
-//! One request over several nodes: which is asked, when the next is tried, when we give up.
+//! Sends a request to the nodes in turn, with failover, retries and a deadline.
 
 use super::{
     ClientError, Settings, SettingsError,
@@ -24,7 +24,9 @@ use std::{
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// A client of one cluster. Cheap to clone; clones share connections.
+/// A client of one cluster. It is cheap to clone, and clones share connections.
+///
+/// The [crate documentation](crate) describes failover, retries and errors.
 #[derive(Clone)]
 pub struct Client {
     pub(super) http: reqwest::Client,
@@ -38,14 +40,13 @@ pub struct Client {
     timeout: Duration,
 }
 
-/// Whether a request may be sent again when it may have been carried out already.
+/// Whether the client retries a request that may have been executed already. Each method chooses this itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Repetition {
-    /// Twice is the same as once: reads (a repeated one is recorded twice, which is true), and
-    /// writes that name the state they lead to. setec's put is one of these: a value equal to the
-    /// active or the latest version's makes no new version.
+    /// The request is idempotent and is retried: a read, or a write that names the resulting state.
     Harmless,
-    /// A second time would fail or do more; sent again only when certainly not carried out.
+    /// A second execution would fail or have a further effect, so the request is retried only if it certainly
+    /// was not executed.
     Harmful,
 }
 
@@ -90,10 +91,10 @@ enum Attempt {
 }
 
 impl Client {
-    /// Makes a client. Nothing is connected yet.
+    /// Creates a client. It connects on the first request.
     ///
     /// # Errors
-    /// When an address or a PEM file cannot be used; the message names it.
+    /// An address or a PEM file cannot be used; the message names it.
     pub fn new(settings: &Settings) -> Result<Self, SettingsError> {
         let tls = settings.tls()?;
         let http = outbound::to_nodes(tls.clone());
@@ -118,15 +119,16 @@ impl Client {
         })
     }
 
-    /// The nodes that this client knows.
+    /// The base URLs of the nodes, in the configured order.
     pub fn addresses(&self) -> impl ExactSizeIterator<Item = &Url> {
         self.addresses.iter()
     }
 
-    /// The same client, for only the node at this position in [`Self::addresses`].
+    /// Returns a client that calls only the node at `position` in [`Self::addresses`]. Use it for methods
+    /// that concern one node, such as [`Self::status`].
     ///
     /// # Panics
-    /// When there is no such position.
+    /// If `position` is out of range.
     pub fn at(&self, position: usize) -> Self {
         Self {
             addresses: [self.addresses[position].clone()].into(),
@@ -135,12 +137,12 @@ impl Client {
         }
     }
 
-    /// How long a request may take over all nodes and repetitions.
+    /// The time limit of one request, including failover and retries.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// The same client with another limit on a request's time.
+    /// Returns a client with another time limit, which shares this one's connections.
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             timeout,
