@@ -1,3 +1,5 @@
 //! Code that was written against a released version still compiles.
 
+mod client_calls;
+mod client_types;
 mod released_paths;

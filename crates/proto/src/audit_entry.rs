@@ -2,6 +2,7 @@
 
 use conclave_types::name::StorePath;
 use serde::{Deserialize, Serialize};
+use std::ops::Deref;
 
 /// One audit record. What is sealed is `None` where it does not apply, and where this node cannot
 /// open it (then `error` says why). Where `error` stands beside it, it is not to be believed.
@@ -100,6 +101,13 @@ pub struct AskedPath {
 pub trait DecryptedEntry {
     /// See [`AuditEntry::with_access`].
     fn with_access(&self, mount_of: impl Fn(&StorePath) -> Option<String>) -> AuditEntry;
+}
+
+/// Lets callers pass `&&entry` or `&Arc<_>`, as they can to a parameter of a concrete reference type.
+impl<T: Deref<Target: DecryptedEntry>> DecryptedEntry for T {
+    fn with_access(&self, mount_of: impl Fn(&StorePath) -> Option<String>) -> AuditEntry {
+        (**self).with_access(mount_of)
+    }
 }
 
 impl AuditEntry {
