@@ -19,6 +19,8 @@
 //! | `backup`    | a state as a file that is read without a cluster                  |
 //! | `bootstrap` | the state machine version at which a new cluster starts           |
 //! | `founding`  | a new cluster of one node, on a backup or on what a node has      |
+//!
+//! May depend on `conclave-raft` and `conclave-audit-retention`, and on no cipher for data.
 
 mod agreement;
 pub mod apply;
