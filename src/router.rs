@@ -6,11 +6,12 @@
 //! | `/api/secrets`                  | `conclave-api-crud`      |
 //! | `/api/v2`                       | `conclave-api-tailscale` |
 //! | `/conclave/v1/`                 | `conclave-api-native`    |
-//! | `/v1/`                          | `conclave-vault`         |
+//! | `/v1/`                          | `conclave-vault-sys`     |
 //! | `/secret-manager/`, `/metadata` | `conclave-api-scaleway`  |
 //!
 //! An unknown path gets a plain-text 404, unless it is below a prefix whose API has its own error format.
 
+use crate::backends::BACKENDS;
 use axum::{Router, extract::State, routing::any};
 use conclave_api::{
     Answer, Edge,
@@ -24,16 +25,21 @@ use conclave_api_setec as setec;
 use conclave_api_tailscale as tailscale;
 use conclave_server::Asked;
 use conclave_service::operations::Dialect;
-use conclave_vault as vault;
+use conclave_vault::backend::Backends;
 use hyper::{Method, StatusCode};
 use std::sync::Arc;
 
 /// Routes requests to all APIs.
 pub fn router(edge: Arc<Edge>) -> Router {
+    router_with(edge, BACKENDS)
+}
+
+/// Like [`router`], with these secrets engines and auth methods.
+pub(crate) fn router_with(edge: Arc<Edge>, backends: Backends) -> Router {
     let vault = Nested {
-        entering: entering(Dialect::Vault.as_str(), None, vault::refuse),
-        is_by_any_name: vault::asks_for_health,
-        router: vault::router(edge.clone()),
+        entering: entering(Dialect::Vault.as_str(), None, conclave_vault::refuse),
+        is_by_any_name: conclave_vault::system::asks_for_health,
+        router: conclave_vault::system::router(edge.clone(), backends),
     };
     let at_root = Entered {
         entering: Entering {

@@ -19,7 +19,8 @@ mod signals;
 
 pub use runtime_file::RuntimeFile;
 
-use conclave_api::{self as api, Edge, Exposition, Guesses, NotReloaded};
+use crate::{backends::BACKENDS, router::router_with};
+use conclave_api::{Edge, Exposition, Guesses, NotReloaded};
 use conclave_cluster::{
     command::AuditRetention,
     node::{Cluster, ClusterOptions, Rejoin, StartError},
@@ -42,11 +43,11 @@ use conclave_service::{
     stream::Streams,
 };
 use conclave_types::grants::ConfiguredGrants;
+use conclave_vault::backend::Backends;
 use reload::Reloader;
 use signals::{Signals, Wanted};
 use std::{
-    fs, io,
-    os::unix::fs::{DirBuilderExt, PermissionsExt},
+    io,
     path::PathBuf,
     sync::{
         Arc, Weak,
@@ -141,7 +142,7 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
         tracing::info!(target: LOG_TARGET, "looking through the stored data");
         Cluster::rescan(config.data_dir.clone()).await?;
     }
-    let node = Node::start(&raft, source, config).await?;
+    let node = Node::start(&raft, source, config, BACKENDS).await?;
     let result = node.run(&mut signals).await;
     node.stop().await;
     result
@@ -158,7 +159,13 @@ struct Node {
 }
 
 impl Node {
-    async fn start(raft: &Handle, source: ConfigSource, config: Config) -> Result<Self, RunError> {
+    async fn start(
+        raft: &Handle,
+        source: ConfigSource,
+        config: Config,
+        backends: Backends,
+    ) -> Result<Self, RunError> {
+        backends.register();
         let start = |what: String| move |error: io::Error| RunError::Start(format!("{what}: {error}"));
         make_data_dir(&config).map_err(start(config.data_dir.display().to_string()))?;
         let prometheus = metrics::install().map_err(|error| RunError::Start(error.to_string()))?;
@@ -261,15 +268,7 @@ impl Node {
             operations.clone(),
             leases.clone(),
         );
-        let keeps_people = operations.clone();
-        mounts.forget_also(Box::new(move |caller, home, accessor| {
-            Box::pin(api::vault::forget_mount(
-                keeps_people.clone(),
-                caller,
-                home,
-                accessor,
-            ))
-        }));
+        mounts.forget_also(conclave_vault::identity::alias_clean_up(operations.clone()));
         let mounts = Arc::new(mounts);
         let keeper: Weak<Mounts> = Arc::downgrade(&mounts);
         sealer.forget_with(keeper);
@@ -319,7 +318,7 @@ impl Node {
         let reloader = Arc::new(Reloader::new(source, config.clone(), edge.clone(), tls.clone()));
 
         let listeners = tokio_util::task::TaskTracker::new();
-        let router = api::router(edge.clone());
+        let router = router_with(edge.clone(), backends);
         listeners.spawn(listener.serve(router, entrance(&config), stop.clone()));
         listeners.spawn(metrics_listener::serve(
             metrics_socket,

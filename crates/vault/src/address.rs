@@ -1,7 +1,13 @@
 //! Where a request goes: its namespace, which header and path name together, and what is mounted there. The table of routes
 //! knows the path by what answers at the mount, wherever that lies: `team/kv/data/a` as `/kv2/data/a`.
 
-use super::{audit_path, errors::Refusal, paths, policy::Operation};
+use super::{
+    audit_path,
+    backend::{Backend, Backends},
+    errors::Refusal,
+    paths,
+    policy::Operation,
+};
 use axum::{
     Extension, Router,
     body::Body,
@@ -17,6 +23,7 @@ use conclave_service::{
     operations::OperationError,
 };
 use conclave_types::name::{NamespacePath, StorePath};
+use futures::future::BoxFuture;
 use hyper::{
     HeaderMap, Method, StatusCode, Uri,
     http::{Extensions, request::Parts, uri::PathAndQuery},
@@ -40,6 +47,10 @@ pub(crate) struct Address {
     pub(crate) mounted: Arc<Mounted>,
     /// The path within the namespace, as policies see it: `kv/data/a`.
     pub(crate) path: Arc<str>,
+    /// What serves the mount.
+    pub(crate) backend: &'static Backend,
+    /// All that this node can serve.
+    pub(crate) backends: Backends,
 }
 
 impl Address {
@@ -49,6 +60,8 @@ impl Address {
             namespace: way.namespace.clone(),
             mounted: way.mounted.clone()?,
             path: way.path.clone(),
+            backend: way.backend,
+            backends: way.backends,
         })
     }
 
@@ -91,6 +104,10 @@ pub(super) struct Way {
     pub(super) path: Arc<str>,
     /// `None`: nothing answers there.
     pub(super) mounted: Option<Arc<Mounted>>,
+    /// What serves the mount.
+    pub(super) backend: &'static Backend,
+    /// All that this node can serve.
+    pub(super) backends: Backends,
     /// That it still leads there.
     pub(super) by: Vec<Precondition>,
     /// It was seen that it does not.
@@ -104,17 +121,30 @@ impl Way {
         way.expect("a request is addressed before it comes to the table of routes")
     }
 
-    async fn find(edge: &Edge, headers: &HeaderMap, encoded: &str) -> Result<Self, Refusal> {
+    async fn find(
+        edge: &Edge,
+        backends: Backends,
+        headers: &HeaderMap,
+        encoded: &str,
+    ) -> Result<Self, Refusal> {
         let within = headers.get(NAMESPACE).map(|value| value.as_bytes());
         let within = str::from_utf8(within.unwrap_or_default()).map_err(|_| Refusal::NoSuchNamespace)?;
-        Self::leading(edge, within, &paths::decoded(encoded)?).await
+        Self::leading(edge, backends, within, &paths::decoded(encoded)?).await
     }
 
     /// That to a path within a namespace.
-    pub(super) async fn leading(edge: &Edge, within: &str, path: &str) -> Result<Self, Refusal> {
+    pub(super) async fn leading(
+        edge: &Edge,
+        backends: Backends,
+        within: &str,
+        path: &str,
+    ) -> Result<Self, Refusal> {
         let found = edge.mounts.find(within, path, edge.deadline()).await?;
         let found = found.ok_or(Refusal::NoSuchNamespace)?;
+        let engine = found.mounted.as_ref().map(|mounted| mounted.mount.engine);
         Ok(Self {
+            backend: backends.of(engine.unwrap_or(Engine::Unsupported)),
+            backends,
             by: conditions(edge, found.by),
             namespace: found.namespace,
             above: found.above,
@@ -148,11 +178,6 @@ impl Way {
                 Err(OperationError::JudgedAnew)
             }
         }
-    }
-
-    /// What answers there, as the table has it.
-    pub(super) fn engine(&self) -> Option<&'static str> {
-        self.mounted.as_ref().map(|mounted| prefix(mounted.mount.engine))
     }
 
     /// The path within the mount. `None`: nothing is mounted there.
@@ -199,10 +224,10 @@ impl Way {
 
     /// The path by which the table knows it.
     fn route(&self) -> String {
-        match (self.engine(), self.rest()) {
-            (Some(engine), Some(rest)) => format!("/{engine}/{}", paths::encoded(rest)),
+        match self.rest() {
+            Some(rest) => format!("/{}/{}", self.backend.route_prefix, paths::encoded(rest)),
             // No route is called so.
-            _ => "/".to_owned(),
+            None => "/".to_owned(),
         }
     }
 }
@@ -217,25 +242,6 @@ fn conditions(edge: &Edge, by: Vec<Precondition>) -> Vec<Precondition> {
 }
 
 const NAMESPACE: &str = "x-vault-namespace";
-
-/// Under which the table has what an engine answers.
-pub(super) fn prefix(engine: Engine) -> &'static str {
-    match engine {
-        Engine::KvV1 => "kv1",
-        Engine::KvV2 => "kv2",
-        Engine::Cubbyhole => "cubbyhole",
-        Engine::Identity => "identity",
-        Engine::System => "sys",
-        Engine::Token => "token",
-        Engine::Userpass => "userpass",
-        Engine::Approle => "approle",
-        Engine::Jwt | Engine::Oidc => "jwt",
-        Engine::Kubernetes => "kubernetes",
-        Engine::Cert => "cert",
-        // The table has no routes there.
-        Engine::Unsupported => "unsupported",
-    }
-}
 
 /// As many names as a record has room for: it is kept for long, and each request has one.
 fn some(policies: &[String]) -> Vec<String> {
@@ -252,9 +258,24 @@ pub(super) async fn nowhere(Extension(way): Extension<Arc<Way>>) -> Refusal {
     way.leads_nowhere()
 }
 
+/// Resolves each request's namespace and mount, and passes the request to the table of routes.
+pub struct Dispatcher {
+    pub edge: Arc<Edge>,
+    pub backends: Backends,
+    /// The result of [`table`](crate::routes::table), with any middleware that needs the resolved path.
+    pub table: Router,
+}
+
+impl Dispatcher {
+    /// Responds to a request. The future is boxed so that it is compiled in this crate only.
+    pub fn respond(&self, request: Request) -> BoxFuture<'_, Response> {
+        Box::pin(answer(&self.edge, self.backends, &self.table, request))
+    }
+}
+
 /// Has a request answered where it goes. Where that is somewhere else by the time that it is to be done, nothing was done:
 /// then what has no body begins anew, and others are told to.
-pub(super) async fn answer(edge: &Edge, table: Router, request: Request) -> Response {
+async fn answer(edge: &Edge, backends: Backends, table: &Router, request: Request) -> Response {
     if let Some(elsewhere) = paths::elsewhere(request.uri()) {
         return elsewhere.into_response();
     }
@@ -262,10 +283,12 @@ pub(super) async fn answer(edge: &Edge, table: Router, request: Request) -> Resp
     let (parts, body) = request.into_parts();
     let again = has_no_body.then(|| parts.clone());
     let request = Request::from_parts(parts, body);
-    match (answer_once(edge, table.clone(), request).await, again) {
+    match (answer_once(edge, backends, table.clone(), request).await, again) {
         (Answered::Elsewhere(_), Some(parts)) => {
             let request = Request::from_parts(parts, Body::empty());
-            answer_once(edge, table, request).await.into_response()
+            answer_once(edge, backends, table.clone(), request)
+                .await
+                .into_response()
         }
         (answered, _) => answered.into_response(),
     }
@@ -285,9 +308,9 @@ impl IntoResponse for Answered {
     }
 }
 
-async fn answer_once(edge: &Edge, mut table: Router, mut request: Request) -> Answered {
+async fn answer_once(edge: &Edge, backends: Backends, mut table: Router, mut request: Request) -> Answered {
     let addressed = async {
-        let mut way = Way::find(edge, request.headers(), request.uri().path()).await?;
+        let mut way = Way::find(edge, backends, request.headers(), request.uri().path()).await?;
         if matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH) {
             way.trim_trailing_slash();
         }

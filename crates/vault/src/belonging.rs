@@ -1,7 +1,7 @@
 //! In which namespace a token or a lease lies: what names one ends in that namespace's id, unless it is the root. So requests
 //! about them are done there, whichever namespace they ask, and rights are judged there, as OpenBao does it.
 
-use super::{address::Way, body::Body, errors::Refusal, fields::Fields, judge::Held, system::leases};
+use super::{address::Way, body::Body, errors::Refusal, fields::Fields, judge::Held, lease_id};
 use conclave_api::Edge;
 use conclave_service::{
     leases::{Names, Token},
@@ -79,7 +79,7 @@ pub(super) async fn way(
             match named.filter(|named| !named.is_empty()).or(in_path) {
                 None if &*asked.path == "auth/token/lookup" => own(),
                 None => None,
-                Some(named) => match id_in_token(named).or_else(|| leases::namespace_in_id(named)) {
+                Some(named) => match id_in_token(named).or_else(|| lease_id::namespace_in_id(named)) {
                     None => None,
                     Some(id) => edge.mounts.namespace_by_id(id, deadline).await?,
                 },
@@ -89,7 +89,7 @@ pub(super) async fn way(
     match namespace.filter(|namespace| namespace.home != asked.namespace.home) {
         None => Ok(asked),
         Some(namespace) => {
-            let way = Way::leading(edge, namespace.path.as_str(), &asked.path).await?;
+            let way = Way::leading(edge, asked.backends, namespace.path.as_str(), &asked.path).await?;
             let way = Arc::new(way);
             parts.extensions.insert(way.clone());
             Ok(way)
@@ -118,10 +118,10 @@ fn about(path: &str) -> Option<About<'_>> {
             _ => None,
         };
     }
-    let (done, in_path) = leases::asked(path.strip_prefix("sys/")?);
+    let (done, in_path) = lease_id::asked(path.strip_prefix("sys/")?);
     let is_about_one = matches!((done, in_path), ("renew" | "revoke", _) | ("lookup", None));
     is_about_one.then_some(About::Named {
-        field: leases::ID,
+        field: lease_id::ID,
         in_path,
     })
 }

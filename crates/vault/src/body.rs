@@ -3,9 +3,8 @@
 
 use super::{
     errors::Refusal,
-    fields::{self, FieldSource},
+    fields::{self, FieldSource, Kind},
     form,
-    routes::Field,
 };
 use axum::extract::{FromRequest, Request};
 use conclave_api::Edge;
@@ -25,6 +24,9 @@ pub(super) struct Body {
     parsed: Result<Option<Arc<Object>>, ObjectError>,
 }
 
+/// The name and type of each body field that a route declares.
+pub(super) type FieldTypes = Arc<[(&'static str, Kind)]>;
+
 /// How a request's body is read. The router stores it in the request's extensions.
 #[derive(Clone, Default)]
 pub(super) struct BodyFormat {
@@ -32,7 +34,7 @@ pub(super) struct BodyFormat {
     /// Whether field names are matched case-insensitively.
     pub(super) ignores_case: bool,
     /// The fields that the route declares.
-    pub(super) declared: Option<Arc<[Field]>>,
+    pub(super) declared: Option<FieldTypes>,
     /// Whether the `Content-Type` is that of a form.
     may_be_form: bool,
     /// The query of a `DELETE`, which supplies the parameters if there is no body.

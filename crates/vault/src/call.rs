@@ -4,6 +4,7 @@ use super::{address::Address, errors::Refusal, holder::Holder, judge::Bearer};
 use axum::extract::FromRequestParts;
 use conclave_api::Edge;
 use conclave_catalog::registry::Draft;
+use conclave_server::Arrival;
 use conclave_service::operations::{Caller, OperationError};
 use conclave_types::name::NamespacePath;
 use hyper::http::request::Parts;
@@ -16,6 +17,8 @@ pub(crate) struct Call {
     pub(crate) caller: Caller,
     pub(crate) address: Address,
     pub(crate) bearer: Bearer,
+    /// The connection, and when the request arrived.
+    pub(crate) arrival: Arc<Arrival>,
     query: Option<String>,
 }
 
@@ -30,6 +33,7 @@ impl FromRequestParts<Arc<Edge>> for Call {
             caller,
             address,
             bearer,
+            arrival: Arrival::of(&parts.extensions).clone(),
             query: parts.uri.query().map(str::to_owned),
             edge: edge.clone(),
         })

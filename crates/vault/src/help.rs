@@ -1,10 +1,9 @@
 //! What each path is for: `?help=1`, for whoever may do anything there.
 
-pub(super) use super::fields::{Field, Kind, field};
-
 use super::{
-    address::{self, Way},
+    address::Way,
     errors::Refusal,
+    fields::{Field, Kind},
     openapi,
     policy::Operation,
     routes::At,
@@ -64,7 +63,7 @@ impl Help {
         let nowhere = || way.leads_nowhere();
         let mounted = way.mounted.as_ref().ok_or_else(nowhere)?;
         let (text, paths) = if way.rest() == Some("") {
-            let paths = self.of_engine(address::prefix(mounted.mount.engine));
+            let paths = self.of_engine(way.backend.route_prefix);
             (mount(&way.path, &paths), paths)
         } else {
             // With a slash at its end it is the same path.
@@ -123,24 +122,22 @@ fn path(asked: &str, path: &Described) -> String {
         text.push_str("\n## PARAMETERS\n");
     }
     for field in &path.fields {
-        let (name, kind, class) = (field.name, field.kind.name(), field.class.name());
+        let (name, kind, class) = (field.name, type_name(field.kind), field.class.name());
         let _ = write!(text, "\n    {name} ({kind})\n        {} [{class}]\n", field.about);
     }
     text
 }
 
-impl Kind {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Text => "text",
-            Self::Texts => "list of texts",
-            Self::Integer => "whole number",
-            Self::Flag => "true or false",
-            Self::Duration => "duration",
-            Self::Pairs | Self::KeyValues => "object of texts",
-            Self::Object => "object",
-            Self::Versions => "list of versions",
-            Self::Any => "anything",
-        }
+fn type_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Text => "text",
+        Kind::Texts => "list of texts",
+        Kind::Integer => "whole number",
+        Kind::Flag => "true or false",
+        Kind::Duration => "duration",
+        Kind::Pairs | Kind::KeyValues => "object of texts",
+        Kind::Object => "object",
+        Kind::Versions => "list of versions",
+        Kind::Any => "anything",
     }
 }

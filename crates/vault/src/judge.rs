@@ -6,13 +6,13 @@
 
 use super::{
     address::Way,
-    body::{Body, BodyFormat},
+    body::{Body, BodyFormat, FieldTypes},
     errors::Refusal,
     fields::FieldSource,
-    kv, paths, policies,
+    paths, policies,
     policy::{Acl, Operation, Parameters, Request, TypedBody},
     query,
-    routes::{Field, Terms},
+    routes::Terms,
     wrapping,
 };
 use axum::extract::{FromRequestParts, OptionalFromRequestParts};
@@ -25,7 +25,7 @@ use conclave_cluster::{
 use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
 use conclave_service::{
     leases::{self, Lease, Token},
-    mounts::{Engine, Namespace},
+    mounts::Namespace,
     operations::{Caller, OperationError},
 };
 use conclave_types::{
@@ -234,7 +234,7 @@ enum RequestParameters {
     Query(String),
     Body {
         object: Arc<Object>,
-        declared: Arc<[Field]>,
+        declared: FieldTypes,
     },
 }
 
@@ -297,8 +297,8 @@ impl Question {
     /// The path without its trailing slash, if the handler may ignore that slash: `DELETE sys/mounts/kv/` removes
     /// `sys/mounts/kv`. In the name of a secret the slash is significant.
     fn path_without_slash(&self) -> Option<&str> {
-        let engine = self.way.mounted.as_ref()?.mount.engine;
-        let names_secret = matches!(engine, Engine::KvV1 | Engine::KvV2 | Engine::Cubbyhole);
+        self.way.mounted.as_ref()?;
+        let names_secret = self.way.backend.trailing_slash_is_significant;
         let is_single = matches!(self.asked.operation, Operation::Read | Operation::Delete);
         self.path.strip_suffix('/').filter(|_| is_single && !names_secret)
     }
@@ -314,7 +314,7 @@ impl Question {
 /// The secret that lies where a request goes.
 fn secret_at(way: &Way) -> Option<FullName> {
     let mounted = way.mounted.as_ref()?;
-    let name = kv::secret_in(mounted.mount.engine, way.rest()?)?;
+    let name = (way.backend.secret_name)(way.rest()?)?;
     Some(mounted.store().secret(SecretName::new(name).ok()?))
 }
 

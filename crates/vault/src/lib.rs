@@ -37,6 +37,7 @@
 
 mod address;
 mod audit_path;
+mod backend;
 mod belonging;
 mod body;
 mod call;
@@ -54,6 +55,7 @@ mod identity;
 mod judge;
 mod keyed;
 mod kv;
+mod lease_id;
 mod listing;
 mod logins;
 mod openapi;
@@ -65,46 +67,7 @@ mod routes;
 mod system;
 mod times;
 mod tokens;
+mod version;
 mod wrapping;
 
 pub use errors::refuse;
-pub(crate) use identity::forget_mount;
-pub use system::standing::asks_for_health;
-
-use axum::{Router, extract::Request, middleware::from_fn};
-use body::Body;
-use conclave_api::Edge;
-use std::sync::Arc;
-use system::{browsers, quotas, standing};
-use tower::ServiceExt;
-
-/// Its routes. What tells how a node stands is answered whatever else the node knows.
-pub fn router(edge: Arc<Edge>) -> Router {
-    let routes = [
-        kv::routes(),
-        system::routes(),
-        tokens::routes(),
-        logins::userpass::routes(),
-        logins::approle::routes(),
-        logins::jwt::routes(),
-        logins::kubernetes::routes(),
-        logins::cert::routes(),
-        logins::lockout::routes(),
-        policies::routes(),
-        capabilities::routes(),
-        identity::routes(),
-        wrapping::routes(),
-        cubbyhole::routes(),
-    ];
-    let table = routes::table(routes.into_iter().flatten()).with_state(edge.clone());
-    let table = quotas::limited(table, edge.clone());
-    let standing = standing::router().with_state(edge.clone());
-    let answer = async move |request: Request| {
-        if standing::is_asked(request.uri()) {
-            let answer = standing.oneshot(request).await;
-            return answer.unwrap_or_else(|never| match never {});
-        }
-        address::answer(&edge, table, request).await
-    };
-    Router::new().fallback(answer).layer(from_fn(browsers::readable))
-}

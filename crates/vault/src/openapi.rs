@@ -1,21 +1,20 @@
 //! `sys/internal/specs/openapi`: what can be done at each mount that the caller reaches, for programs.
 
 use super::{
-    address::{self, Address},
+    address::Address,
     errors::Refusal,
     fields::{Field, Kind, Location, field},
     help::{Described, Help},
     judge::Bearer,
     policy::Operation,
     query,
-    system::standing,
+    version::VERSION,
 };
 use axum::{
     Extension,
     extract::{RawQuery, State},
 };
 use conclave_api::{Answer, Edge};
-use conclave_service::mounts::Engine;
 use hyper::StatusCode;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -50,19 +49,11 @@ pub(super) async fn read(
     let mounts = edge.mounts.all(&address.namespace, edge.deadline()).await?;
     let mut paths = Map::new();
     for mounted in mounts.iter().filter(|mounted| bearer.reaches(&mounted.path)) {
-        let described = help.of_engine(address::prefix(mounted.mount.engine));
-        let parameter = parameter(&mounted.path).filter(|_| is_generic && !is_alone(mounted.mount.engine));
+        let described = help.of_engine(address.backends.of(mounted.mount.engine).route_prefix);
+        let parameter = parameter(&mounted.path).filter(|_| is_generic && !mounted.is_from_the_start());
         paths.extend(self::paths(&described, &mounted.path, parameter.as_deref()));
     }
     Ok(Answer::json(StatusCode::OK, &document(paths)))
-}
-
-/// Whether there is just one in each namespace.
-fn is_alone(engine: Engine) -> bool {
-    matches!(
-        engine,
-        Engine::System | Engine::Identity | Engine::Cubbyhole | Engine::Token
-    )
 }
 
 /// What a mount's path is called where it stands for any.
@@ -78,7 +69,7 @@ pub(super) fn document(paths: Map<String, Value>) -> Value {
         "info": {
             "title": "Vault's API, as Conclave serves it",
             "description": "All paths are prefixed with `/v1/`.",
-            "version": standing::VERSION,
+            "version": VERSION,
         },
         "paths": paths,
         "components": { "schemas": {} },
@@ -178,26 +169,24 @@ fn operation(path: &Described, parameters: Option<Vec<Value>>, has_body: bool) -
 }
 
 fn schema(field: &Field) -> Value {
-    let mut schema = field.kind.schema();
+    let mut schema = type_schema(field.kind);
     schema["description"] = field.about.into();
     schema["x-conclave-class"] = field.class.name().into();
     schema
 }
 
-impl Kind {
-    fn schema(self) -> Value {
-        match self {
-            Self::Text => json!({ "type": "string" }),
-            Self::Texts => json!({ "type": "array", "items": { "type": "string" } }),
-            Self::Integer => json!({ "type": "integer" }),
-            Self::Flag => json!({ "type": "boolean" }),
-            Self::Duration => json!({ "type": "string", "format": "duration" }),
-            Self::Pairs | Self::KeyValues => {
-                json!({ "type": "object", "additionalProperties": { "type": "string" } })
-            }
-            Self::Object => json!({ "type": "object" }),
-            Self::Versions => json!({ "type": "array", "items": { "type": "integer" } }),
-            Self::Any => json!({}),
+fn type_schema(kind: Kind) -> Value {
+    match kind {
+        Kind::Text => json!({ "type": "string" }),
+        Kind::Texts => json!({ "type": "array", "items": { "type": "string" } }),
+        Kind::Integer => json!({ "type": "integer" }),
+        Kind::Flag => json!({ "type": "boolean" }),
+        Kind::Duration => json!({ "type": "string", "format": "duration" }),
+        Kind::Pairs | Kind::KeyValues => {
+            json!({ "type": "object", "additionalProperties": { "type": "string" } })
         }
+        Kind::Object => json!({ "type": "object" }),
+        Kind::Versions => json!({ "type": "array", "items": { "type": "integer" } }),
+        Kind::Any => json!({}),
     }
 }

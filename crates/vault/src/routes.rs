@@ -1,11 +1,12 @@
 //! The table by which paths are routed, authorised, recorded and explained: what can be done at each, and as what the audit
 //! knows it.
 
-pub(super) use super::help::{Field, Kind, field};
+pub(super) use super::fields::{Field, Kind, field};
 
 use super::{
     address::{self, Way},
-    body::{Body, BodyFormat, BodyLimit},
+    backend::Backends,
+    body::{Body, BodyFormat, BodyLimit, FieldTypes},
     errors::{Refusal, invalid},
     fields::{Fields, Location},
     help::Help,
@@ -13,9 +14,7 @@ use super::{
     judge::{self, Asked},
     openapi,
     policy::Operation,
-    query,
-    system::quotas,
-    wrapping,
+    query, wrapping,
 };
 use axum::{
     Extension, Router,
@@ -47,6 +46,8 @@ pub(super) struct At {
     terms: Terms,
     /// It concerns the whole cluster: whoever may do everything in a namespace may not do it.
     is_only_in_root: bool,
+    /// The body is the caller's own JSON, which may have any number of values.
+    has_data_body: bool,
     /// Nothing can be done there: whoever comes is told what the path should have been.
     pub(super) leads_nowhere: bool,
 }
@@ -74,6 +75,12 @@ pub(super) struct Terms {
 /// Looks, by all that was committed before, whether there is what a request's path names.
 pub(super) type IsThere =
     for<'a> fn(&'a Edge, &'a Way, Instant) -> BoxFuture<'a, Result<bool, OperationError>>;
+
+/// A check that runs once a caller without a token has been admitted, when the body may be read. Middleware puts an
+/// `Arc<dyn LoginCheck>` into the request's extensions.
+pub(super) trait LoginCheck: Send + Sync {
+    fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), Refusal>>;
+}
 
 /// Who may ask at all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,17 +158,18 @@ impl Terms {
     }
 }
 
-/// The router of such paths, and of what leads to none.
-pub(super) fn table(paths: impl IntoIterator<Item = (&'static str, At)>) -> Router<Arc<Edge>> {
-    let paths: Vec<_> = paths.into_iter().collect();
+/// The router of all backends' paths, and of what leads to none.
+pub(super) fn table(backends: Backends, edge: Arc<Edge>) -> Router {
+    let paths = backends.routes();
     let help = Arc::new(Help::of(&paths));
     let routed = |route, at: At| {
-        let (help, declared) = (help.clone(), Arc::from(at.fields.as_slice()));
+        let in_body = at.fields.iter().filter(|field| field.location == Location::Body);
+        let declared = in_body.map(|field| (field.name, field.kind)).collect();
         Routed(Arc::new(Route {
             route,
             at,
             declared,
-            help,
+            help: help.clone(),
         }))
     };
     let add = |router: Router<_>, (route, at)| {
@@ -174,7 +182,7 @@ pub(super) fn table(paths: impl IntoIterator<Item = (&'static str, At)>) -> Rout
     };
     let nowhere = At::anything("Nothing.", Action::Info, address::nowhere).on(Terms::UNRECORDED);
     let router = paths.into_iter().fold(Router::new(), add);
-    router.fallback(routed(None, nowhere))
+    router.fallback(routed(None, nowhere)).with_state(edge)
 }
 
 /// A path, as the router has it.
@@ -182,18 +190,10 @@ struct Route {
     /// `None`: no path of the table.
     route: Option<&'static str>,
     at: At,
-    /// The fields of `at`, shared with each request.
-    declared: Arc<[Field]>,
+    /// The body fields of `at`, shared with each request.
+    declared: FieldTypes,
     help: Arc<Help>,
 }
-
-/// Routes whose body is the caller's own JSON, which may have any number of values.
-const DATA_ROUTES: [&str; 4] = [
-    "/kv1/{*path}",
-    "/kv2/data/{*path}",
-    "/cubbyhole/{*path}",
-    "/sys/wrapping/wrap",
-];
 
 /// What is done at a path by one operation.
 #[derive(Clone)]
@@ -261,6 +261,7 @@ impl At {
             delete: None,
             terms: Terms::ORDINARY,
             is_only_in_root: false,
+            has_data_body: false,
             leads_nowhere: false,
         }
     }
@@ -299,6 +300,14 @@ impl At {
     pub(super) fn only_in_root(self) -> Self {
         Self {
             is_only_in_root: true,
+            ..self
+        }
+    }
+
+    /// The same path, for a body that is the caller's own JSON. Only its size is limited, not its number of values.
+    pub(super) fn with_data_body(self) -> Self {
+        Self {
+            has_data_body: true,
             ..self
         }
     }
@@ -374,7 +383,9 @@ impl Route {
         match at.terms.callers {
             _ if is_for_anybody => {
                 holder::let_anybody_in(&edge, &mut parts, asked).await?;
-                quotas::take_by_role(&edge, &mut parts).await?;
+                if let Some(check) = parts.extensions.remove::<Arc<dyn LoginCheck>>() {
+                    check.check(&mut parts).await?;
+                }
             }
             Callers::ShareHolders(theirs) if theirs.contains(&operation) => {
                 holder::let_share_holder_in(&edge, &mut parts, asked).await?;
@@ -413,7 +424,7 @@ impl Route {
             matches!(terms.callers, Callers::ShareHolders(theirs) if theirs.contains(&operation));
         let limit = if is_for_anybody || is_for_key_holders {
             BodyLimit::Unauthenticated
-        } else if self.route.is_some_and(|route| DATA_ROUTES.contains(&route)) {
+        } else if self.at.has_data_body {
             BodyLimit::Data
         } else {
             BodyLimit::Parameters

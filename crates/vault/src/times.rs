@@ -1,7 +1,8 @@
 //! Times and durations, read and written as Go does it, for Go's clients read them back.
 
+pub(super) use crate::policy::field_types::duration;
+
 use conclave_api::state_time::timestamp;
-use jiff::SignedDuration;
 use std::{fmt::Write, time::Duration};
 
 /// A state time in milliseconds, as RFC 3339 has it, without zeros at the end of the second.
@@ -13,22 +14,6 @@ pub(super) fn time(time_ms: u64) -> String {
 pub(super) fn time_or_nothing(time_ms: Option<u64>) -> String {
     time_ms.map(time).unwrap_or_default()
 }
-
-/// Reads a duration, and whether it is negative: seconds, days as in `30d`, or like `1h30m`.
-pub(super) fn duration(text: &str) -> Option<(bool, Duration)> {
-    if text.is_empty() {
-        return Some((false, Duration::ZERO));
-    }
-    let whole = |text: &str, seconds: i64| text.parse::<i64>().ok()?.checked_mul(seconds);
-    let days = text.strip_suffix('d').and_then(|days| whole(days, DAY_S));
-    let duration = match whole(text, 1).or(days) {
-        Some(seconds) => SignedDuration::from_secs(seconds),
-        None => text.parse().ok()?,
-    };
-    Some((duration.is_negative(), duration.unsigned_abs()))
-}
-
-const DAY_S: i64 = 86_400;
 
 /// Writes a duration as Go does: `0s`, `1m30s`, `720h0m0s`, `1.5s`, `250ms`.
 pub(super) fn written(duration: Duration) -> String {

@@ -36,7 +36,7 @@ mod uuid;
 mod vouching;
 
 pub use find::Found;
-pub use mount::{Config, Engine, Mount, Mounted, Moved};
+pub use mount::{CleanUp, Config, Engine, EngineType, Mount, Mounted, Moved};
 pub use namespace::{Metadata, Namespace};
 pub use offline::stored_namespaces;
 pub use removed::{RESTORABLE, Restorable};

@@ -1,16 +1,21 @@
 //! What a path leads to.
 
 use super::{Namespace, table, uuid};
-use crate::operations::OperationError;
+use crate::operations::{Caller, OperationError, Operations};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::LeaseId;
 use conclave_types::{
     name::{NamespacePath, StoreName, StorePath},
     plaintext,
 };
+use futures::future::BoxFuture;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use serde_json::Value;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ptr,
+    sync::{Arc, PoisonError, RwLock},
+};
 use zeroize::Zeroizing;
 
 /// A mount, where it lies.
@@ -33,6 +38,7 @@ pub struct Mount {
     /// The name of its store, and by which others speak of it. No other mount ever has the same.
     pub accessor: String,
     /// What answers there.
+    #[serde(with = "stored_engine")]
     pub engine: Engine,
     /// What all leases hang on that end with it.
     #[serde(default)]
@@ -84,7 +90,7 @@ impl<'de> Deserialize<'de> for Mount {
         }
         let record = Value::deserialize(deserializer)?;
         let common = Common::deserialize(&record).map_err(D::Error::custom)?;
-        if Engine::deserialize(&common.engine).is_ok() {
+        if stored_engine::deserialize(&common.engine).is_ok() {
             return Self::deserialize(&record).map_err(D::Error::custom);
         }
         Ok(Self {
@@ -108,7 +114,7 @@ pub struct Moved {
 
 /// What answers at a mount.
 ///
-/// A new engine may be mounted only once a state machine version is in effect that all nodes which know it support.
+/// A new engine or auth method gets no variant here: it is an [`EngineType`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Engine {
@@ -139,6 +145,116 @@ pub enum Engine {
     /// An engine or auth method that only a later version of Conclave knows. The mount keeps its path and serves nothing.
     #[serde(skip)]
     Unsupported,
+    /// An engine or auth method that a crate above this one defines.
+    #[serde(skip)]
+    Registered(&'static EngineType),
+}
+
+/// A mount type that [`Engine`] does not name.
+#[derive(Debug)]
+pub struct EngineType {
+    /// Its name in Vault's API, in stored mounts and in accessors: up to 32 lowercase letters, digits and hyphens.
+    pub name: &'static str,
+    /// Whether it is an auth method.
+    pub is_login: bool,
+    /// The state machine version that must be in effect before it can be mounted. Add a version together with the type:
+    /// then every node knows the type by the time that it is first mounted.
+    pub min_rules_version: u32,
+    /// Runs before the secrets of a removed mount, and the records in the folder named by its accessor, are destroyed.
+    /// It removes whatever else the mount stored. It is retried after a failure, so it must be idempotent.
+    pub clean_up: Option<CleanUp>,
+}
+
+/// Cleans up after a removed mount, given where its namespace is stored.
+pub type CleanUp = for<'a> fn(
+    &'a Operations,
+    &'a Caller,
+    &'a NamespacePath,
+    &'a Mount,
+) -> BoxFuture<'a, Result<(), OperationError>>;
+
+/// The registered types. The list is global because records are decoded without any context, and because it depends
+/// only on the program, not on a node or its configuration.
+static REGISTERED: RwLock<Vec<&'static EngineType>> = RwLock::new(Vec::new());
+
+impl EngineType {
+    const NAME_BYTES_MAX: usize = 32;
+    /// The names that Vault's API or stored mounts use for the variants of [`Engine`].
+    const RESERVED_NAMES: [&'static str; 16] = [
+        "approle",
+        "cert",
+        "cubbyhole",
+        "generic",
+        "identity",
+        "jwt",
+        "kubernetes",
+        "kv",
+        "kv-v1",
+        "kv-v2",
+        "oidc",
+        "plugin",
+        "system",
+        "token",
+        "unsupported",
+        "userpass",
+    ];
+
+    /// Makes this process decode stored mounts of this type. Without that they are [unsupported](Engine::Unsupported).
+    /// Decoded mounts are cached, so call it before the first one is read. Calling it again has no effect.
+    ///
+    /// # Panics
+    /// If the name is invalid or belongs to another type.
+    pub fn register(&'static self) {
+        let name = self.name;
+        let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+        let is_valid = (1..=Self::NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed);
+        assert!(
+            is_valid && !Self::RESERVED_NAMES.contains(&name),
+            "{name:?} cannot name a mount type"
+        );
+        let mut registered = REGISTERED.write().unwrap_or_else(PoisonError::into_inner);
+        match registered.iter().copied().find(|other| other.name == name) {
+            Some(other) => assert!(ptr::eq(other, self), "two mount types are named {name:?}"),
+            None => registered.push(self),
+        }
+    }
+
+    fn named(name: &str) -> Option<&'static Self> {
+        let registered = REGISTERED.read().unwrap_or_else(PoisonError::into_inner);
+        registered
+            .iter()
+            .copied()
+            .find(|registered| registered.name == name)
+    }
+}
+
+impl PartialEq for EngineType {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for EngineType {}
+
+/// The stored form of [`Mount::engine`]: the name of a variant, or of a registered type.
+mod stored_engine {
+    use super::{Engine, EngineType};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::IntoDeserializer};
+
+    pub(super) fn serialize<S: Serializer>(engine: &Engine, serializer: S) -> Result<S::Ok, S::Error> {
+        match engine {
+            Engine::Registered(engine_type) => serializer.serialize_str(engine_type.name),
+            built_in => built_in.serialize(serializer),
+        }
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Engine, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        match EngineType::named(&name) {
+            Some(engine_type) => Ok(Engine::Registered(engine_type)),
+            None => Engine::deserialize(IntoDeserializer::<'de, D::Error>::into_deserializer(name)),
+        }
+    }
 }
 
 /// What holds for all of a mount. Where nothing is said, what holds for the cluster does.
@@ -183,6 +299,7 @@ impl Engine {
             | Self::Oidc
             | Self::Kubernetes
             | Self::Cert => true,
+            Self::Registered(engine_type) => engine_type.is_login,
             Self::KvV1 | Self::KvV2 | Self::Cubbyhole | Self::Identity | Self::System | Self::Unsupported => {
                 false
             }
@@ -204,6 +321,19 @@ impl Engine {
             Self::Kubernetes => "kubernetes",
             Self::Cert => "cert",
             Self::Unsupported => "unsupported",
+            Self::Registered(engine_type) => engine_type.name,
+        }
+    }
+
+    /// The last byte of the UUID of the built-in mount of this engine.
+    fn built_in_number(self) -> u8 {
+        match self {
+            Self::KvV2 => 1,
+            Self::Cubbyhole => 2,
+            Self::Identity => 3,
+            Self::System => 4,
+            Self::Token => 5,
+            _ => 0,
         }
     }
 
@@ -237,7 +367,7 @@ impl Mount {
     pub(super) fn from_the_start(engine: Engine, namespace: &Namespace) -> Self {
         let in_its_namespace = &namespace.uuid[..namespace.uuid.len() - 2];
         Self {
-            uuid: format!("{in_its_namespace}{:02x}", engine as u8),
+            uuid: format!("{in_its_namespace}{:02x}", engine.built_in_number()),
             accessor: accessor(engine, &namespace.uuid),
             engine,
             anchor: None,
@@ -356,6 +486,53 @@ mod tests {
             );
             assert!(mount.check_supported().is_err());
             assert_eq!(serde_json::from_slice::<Value>(&mount.write()).unwrap(), record);
+        }
+    }
+
+    #[test]
+    fn a_mount_of_a_registered_type_is_stored_under_its_name() {
+        static LDAP: EngineType = EngineType {
+            name: "ldap",
+            is_login: true,
+            min_rules_version: 0,
+            clean_up: None,
+        };
+        let mount = Mount::new(Engine::Registered(&LDAP));
+        assert!(mount.accessor.starts_with("auth_ldap_"));
+        let before = Mount::read(&mount.write()).unwrap();
+        assert_eq!((before.engine, before.type_name()), (Engine::Unsupported, "ldap"));
+        LDAP.register();
+        LDAP.register();
+        assert!(Mount::read(&mount.write()) == Some(mount));
+    }
+
+    #[test]
+    #[should_panic(expected = "cannot name a mount type")]
+    fn a_built_in_name_cannot_be_registered() {
+        static CERT: EngineType = EngineType {
+            name: "cert",
+            is_login: true,
+            min_rules_version: 0,
+            clean_up: None,
+        };
+        CERT.register();
+    }
+
+    #[test]
+    fn built_in_mounts_keep_their_uuids_and_stored_names() {
+        for (engine, uuid_end, stored) in [
+            (Engine::KvV2, "01", "kv_v2"),
+            (Engine::Cubbyhole, "02", "cubbyhole"),
+            (Engine::Identity, "03", "identity"),
+            (Engine::System, "04", "system"),
+            (Engine::Token, "05", "token"),
+        ] {
+            let mount = Mount::from_the_start(engine, &Namespace::root());
+            assert!(mount.uuid.ends_with(uuid_end), "{}", mount.uuid);
+            assert_eq!(
+                serde_json::from_slice::<Value>(&mount.write()).unwrap()["engine"],
+                stored
+            );
         }
     }
 

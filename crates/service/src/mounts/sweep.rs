@@ -152,6 +152,11 @@ impl Mounts {
     ) -> Result<(), OperationError> {
         // Only a node that knows the engine knows everything that it stored.
         mount.check_supported()?;
+        if let Engine::Registered(engine_type) = mount.engine
+            && let Some(clean_up) = engine_type.clean_up
+        {
+            clean_up(&self.operations, caller, home, mount).await?;
+        }
         self.empty(caller, &mount.store_in(home)).await?;
         if mount.engine == Engine::Cert {
             self.forget_certificates(caller, home, &mount.accessor, SWEPT)

@@ -2,6 +2,7 @@
 
 use super::{
     address::Address,
+    backend::Backend,
     body::Body,
     envelope,
     errors::{Refusal, invalid},
@@ -15,7 +16,8 @@ use axum::extract::{RawQuery, State};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::{Action, LeaseId, LeaseRecord};
 use conclave_service::{
-    leases::{Kept, Within, objects},
+    leases::{Kept, Within},
+    mounts::Engine,
     operations::{Caller, OperationError},
 };
 use conclave_types::object::{Object, ObjectError};
@@ -23,8 +25,13 @@ use hyper::HeaderMap;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Its paths.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
+/// The cubbyhole engine.
+pub static BACKEND: Backend = Backend {
+    trailing_slash_is_significant: true,
+    ..Backend::new(Engine::Cubbyhole, "cubbyhole", routes)
+};
+
+fn routes() -> Vec<(&'static str, At)> {
     use Action::{Grant, List, Redeem, Revoke};
     let all = || {
         At::new("What lies in the cubbyhole of the token that is presented.")
@@ -42,7 +49,8 @@ pub(crate) fn routes() -> Vec<(&'static str, At)> {
                 .scan(List, scan)
                 .write(Grant, write)
                 .delete(Revoke, delete)
-                .fields(&SNAPSHOT_FIELDS),
+                .fields(&SNAPSHOT_FIELDS)
+                .with_data_body(),
         ),
     ]
 }

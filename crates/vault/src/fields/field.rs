@@ -3,7 +3,8 @@
 //! A route lists its fields once. The router validates requests against that list, and `?help=1` and the
 //! OpenAPI document are generated from it.
 
-use super::{Fields, Refusal};
+use super::{Fields, Kind};
+use crate::errors::Refusal;
 
 /// One field of a request.
 #[derive(Clone, Copy)]
@@ -19,28 +20,6 @@ pub(crate) struct Field {
 
 /// Returns a warning if the request's value for the field deserves one.
 pub(crate) type Warning = fn(&Fields, &Field) -> Option<String>;
-
-/// The type of a field's value.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
-    Text,
-    /// A list of strings, or one comma-separated string.
-    Texts,
-    Integer,
-    Flag,
-    /// `90s`, `12h`, `30d`, or a number of seconds.
-    Duration,
-    /// An object whose values are strings.
-    Pairs,
-    /// Like `Pairs`, or `key=value` strings, which is how Vault's CLI sends a map.
-    KeyValues,
-    /// Any JSON object.
-    Object,
-    /// A list of version numbers.
-    Versions,
-    /// Any JSON value. The handler validates it.
-    Any,
-}
 
 /// What Conclave does with a field's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -17,13 +17,14 @@ mod field;
 mod several;
 mod table;
 
-pub(super) use field::{Class, Field, Kind, Location, SNAPSHOT_FIELDS, field};
+pub(super) use crate::policy::field_types::{Kind, flag, integer, plain};
+pub(super) use field::{Class, Field, Location, SNAPSHOT_FIELDS, field};
 pub(super) use several::Pairs;
 pub(super) use table::{Setting, Table, setting};
 
 use super::errors::Refusal;
 use conclave_cluster::model::Version;
-use conclave_types::object::{self, Object, ObjectError};
+use conclave_types::object::{Object, ObjectError};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -168,35 +169,9 @@ impl Fields {
     }
 }
 
-/// What a text or a number says; `None` for a list or an object.
-pub(super) fn plain(text: &str) -> Option<Zeroizing<String>> {
-    match object::text_of(text) {
-        Some(text) => Some(text),
-        None => (!text.starts_with(['{', '['])).then(|| Zeroizing::new(text.to_owned())),
-    }
-}
-
 /// The version of this number, if there ever is one.
 pub(super) fn version(number: i64) -> Option<Version> {
     u32::try_from(number).ok().and_then(Version::new)
-}
-
-/// Yes or no as Go reads them, and nothing is no.
-pub(super) fn flag(text: &str) -> Option<bool> {
-    match text {
-        "true" | "TRUE" | "True" | "t" | "T" | "1" => Some(true),
-        "false" | "FALSE" | "False" | "f" | "F" | "0" | "" => Some(false),
-        _ => None,
-    }
-}
-
-/// The whole number that a JSON value stands for.
-pub(super) fn integer(text: &str) -> Option<i64> {
-    match text {
-        "null" | "false" | "\"\"" => Some(0),
-        "true" => Some(1),
-        text => text.trim_matches('"').parse().ok(),
-    }
 }
 
 #[cfg(test)]
@@ -253,7 +228,7 @@ pub(super) mod tests {
             (Kind::Object, "{\"a\":[]}", "[1]"),
         ];
         for (kind, right, wrong) in kinds {
-            let known = [super::super::help::field("x", kind, "")];
+            let known = [field("x", kind, "")];
             for (value, is_right) in [(right, true), ("null", true), (wrong, false)] {
                 let checked = fields(&format!("{{\"x\":{value}}}")).check(&known);
                 assert_eq!(checked.is_ok(), is_right, "{kind:?} {value}");

@@ -39,23 +39,23 @@ enum WhenEmpty {
 /// An enforced row that stores a field in a member of the record: `setting!(name, Codec, Record.member, about)`.
 macro_rules! setting {
     ($name:expr, $codec:ty, $record:ident $(. $member:ident)+, $about:expr $(,)?) => {
-        $crate::api::vault::fields::Setting::<$record>::new(
-            $crate::api::vault::fields::field(
+        $crate::fields::Setting::<$record>::new(
+            $crate::fields::field(
                 $name,
-                <$codec as $crate::api::vault::fields::codec::Codec>::KIND,
+                <$codec as $crate::fields::codec::Codec>::KIND,
                 $about,
             ),
             |record, fields, name| {
-                if let Some(value) = <$codec as $crate::api::vault::fields::codec::Codec>::parse(fields, name)? {
+                if let Some(value) = <$codec as $crate::fields::codec::Codec>::parse(fields, name)? {
                     record$(.$member)+ = value;
                 }
                 Ok(())
             },
-            |record| <$codec as $crate::api::vault::fields::codec::Codec>::render(&record$(.$member)+),
+            |record| <$codec as $crate::fields::codec::Codec>::render(&record$(.$member)+),
         )
     };
 }
-pub(in crate::api::vault) use setting;
+pub(crate) use setting;
 
 impl<R> Setting<R> {
     /// A row with its own conversions. Prefer [`setting!`].

@@ -2,7 +2,10 @@
 
 use super::entity::{By, Entity, FOLDER, drafted, replace};
 use conclave_catalog::registry::Draft;
-use conclave_service::operations::{Caller, OperationError, Operations};
+use conclave_service::{
+    mounts::Forget,
+    operations::{Caller, OperationError, Operations},
+};
 use conclave_types::name::NamespacePath;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -12,8 +15,13 @@ const AT_ONCE: usize = 64;
 /// How long it may take to find them: they are looked for among all.
 const PATIENCE: Duration = Duration::from_secs(600);
 
+/// The clean-up that removes a destroyed auth mount's entity aliases, for `Mounts::forget_also`.
+pub fn alias_clean_up(operations: Arc<Operations>) -> Box<Forget> {
+    Box::new(move |caller, home, accessor| Box::pin(forget_mount(operations.clone(), caller, home, accessor)))
+}
+
 /// Takes away how a mount called the entities of its namespace. They stay: others may call them too.
-pub(crate) async fn forget_mount(
+async fn forget_mount(
     operations: Arc<Operations>,
     caller: Caller,
     home: NamespacePath,

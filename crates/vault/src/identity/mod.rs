@@ -34,15 +34,18 @@ mod merge;
 mod said;
 mod shown;
 
-pub(in crate::api::vault) use entity::{audit_alias, count as count_entities};
-pub(crate) use forget::forget_mount;
-pub(in crate::api::vault) use holder::{Known, policies_of};
-pub(in crate::api::vault) use login::{Met, entity};
+pub(crate) use entity::{audit_alias, count as count_entities};
+pub use forget::alias_clean_up;
+pub(crate) use holder::{Known, policies_of};
+pub(crate) use login::{Met, entity};
 
-use super::routes::At;
+use crate::{backend::Backend, routes::At};
+use conclave_service::mounts::Engine;
 
-/// Its paths.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
+/// The identity engine.
+pub static BACKEND: Backend = Backend::new(Engine::Identity, "identity", routes);
+
+fn routes() -> Vec<(&'static str, At)> {
     let routes = [
         entities::routes(),
         merge::routes(),

@@ -27,30 +27,40 @@ mod v1;
 mod versions;
 
 use super::{
+    backend::Backend,
     fields::{Field, Kind, SNAPSHOT_FIELDS, field},
     routes::{At, Terms},
 };
 use conclave_cluster::model::Action;
 use conclave_service::mounts::Engine;
 
-/// The paths of both versions.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
-    let mut routes = first_version();
-    routes.extend(second_version());
-    routes
+/// Version 1 of the KV engine.
+pub static V1: Backend = Backend {
+    secret_name: v1_secret_name,
+    trailing_slash_is_significant: true,
+    ..Backend::new(Engine::KvV1, "kv1", first_version)
+};
+
+/// Version 2 of the KV engine.
+pub static V2: Backend = Backend {
+    secret_name: v2_secret_name,
+    // A response with metadata only has no inner `data`.
+    has_secret_value: |response| {
+        response
+            .object_in("data")
+            .is_some_and(|data| data.object_in("data").is_some())
+    },
+    trailing_slash_is_significant: true,
+    ..Backend::new(Engine::KvV2, "kv2", second_version)
+};
+
+fn v1_secret_name(path: &str) -> Option<&str> {
+    (!path.is_empty()).then_some(path)
 }
 
-/// The name of the secret that a path within a mount is about.
-pub(crate) fn secret_in(engine: Engine, path: &str) -> Option<&str> {
-    let name = match engine {
-        Engine::KvV1 => path,
-        Engine::KvV2 => {
-            let (route, name) = path.split_once('/')?;
-            SECRETS.contains(&route).then_some(name)?
-        }
-        _ => return None,
-    };
-    (!name.is_empty()).then_some(name)
+fn v2_secret_name(path: &str) -> Option<&str> {
+    let (route, name) = path.split_once('/')?;
+    (SECRETS.contains(&route) && !name.is_empty()).then_some(name)
 }
 
 /// Below these, paths of version 2 name secrets.
@@ -120,6 +130,7 @@ fn first_version() -> Vec<(&'static str, At)> {
                 .write(Put, v1::write)
                 .delete(Delete, v1::delete)
                 .fields(&SNAPSHOT_FIELDS)
+                .with_data_body()
                 .on(Terms::MAKES_SECRETS),
         ),
     ]
@@ -148,6 +159,7 @@ fn second_version() -> Vec<(&'static str, At)> {
                 .patch(Put, data::patch)
                 .delete(DeleteVersion, data::delete)
                 .fields(&DATA)
+                .with_data_body()
                 .on(Terms::MAKES_SECRETS),
         ),
         (
@@ -214,17 +226,16 @@ mod tests {
 
     #[test]
     fn a_path_names_a_secret() {
-        for (engine, path, secret) in [
-            (Engine::KvV1, "data/a", Some("data/a")),
-            (Engine::KvV1, "", None),
-            (Engine::KvV2, "data/a/b", Some("a/b")),
-            (Engine::KvV2, "metadata/a", Some("a")),
-            (Engine::KvV2, "metadata/", None),
-            (Engine::KvV2, "config", None),
-            (Engine::KvV2, "a/b", None),
-            (Engine::Token, "data/a", None),
+        for (backend, path, secret) in [
+            (&V1, "data/a", Some("data/a")),
+            (&V1, "", None),
+            (&V2, "data/a/b", Some("a/b")),
+            (&V2, "metadata/a", Some("a")),
+            (&V2, "metadata/", None),
+            (&V2, "config", None),
+            (&V2, "a/b", None),
         ] {
-            assert_eq!(secret_in(engine, path), secret, "{engine:?} {path}");
+            assert_eq!((backend.secret_name)(path), secret, "{:?} {path}", backend.engine);
         }
     }
 }

@@ -1,9 +1,6 @@
 //! Which secret or folder a path names, in the store that it leads to.
 
-use super::{
-    super::{address::Address, errors::Refusal},
-    secret_in,
-};
+use super::super::{address::Address, errors::Refusal};
 use axum::extract::FromRequestParts;
 use conclave_types::name::{FullName, SecretName, StorePath};
 use hyper::http::request::Parts;
@@ -45,7 +42,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Named {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
         let Ok(address) = Address::from_request_parts(parts, state).await;
-        let name = secret_in(address.mounted.mount.engine, address.rest()).unwrap_or_default();
+        let name = (address.backend.secret_name)(address.rest()).unwrap_or_default();
         if name.contains(char::is_control) {
             return Err(Refusal::field("path", "it contains a control character"));
         }

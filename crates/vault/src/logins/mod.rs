@@ -32,13 +32,13 @@ mod renewal;
 pub(crate) mod standing;
 pub(crate) mod userpass;
 
-pub(in crate::api::vault) use cert::Shown;
-pub(in crate::api::vault) use issue::{issue, refused};
-pub(in crate::api::vault) use parameters::{Former, TokenParameters};
-pub(in crate::api::vault) use renewal::renewed_by;
+pub(crate) use issue::{issue, refused};
+pub(crate) use parameters::{Former, TokenParameters};
+pub(crate) use renewal::{Renewal, RenewalFuture, renewed_by};
 
-use super::errors::Refusal;
+use super::{errors::Refusal, fields::Fields};
 use conclave_service::operations::OperationError;
+use conclave_types::credential;
 use std::collections::BTreeMap;
 
 /// Who proved to be somebody, in the words of a method.
@@ -58,6 +58,16 @@ pub(crate) struct LoggedIn {
     pub(crate) parameters: TokenParameters,
     /// The groups that the method says they are in, by the names that it gives these.
     pub(crate) groups: Vec<String>,
+}
+
+/// A text field of a login, trimmed. `None`: it is missing, empty or malformed.
+pub(crate) fn login_field(fields: &Fields, name: &'static str) -> Option<String> {
+    let value = fields
+        .string(name)
+        .ok()
+        .flatten()
+        .filter(|value| !value.is_empty())?;
+    Some(credential::trim(&value).to_owned())
 }
 
 /// The same refusal for those who change records, and know no dialect.

@@ -1,40 +1,64 @@
 //! What a user or a role has to say when a token is renewed that was made by it: it may have changed since, or be gone.
 
-use super::{
-    super::tokens::{Terms, role_parameters},
-    Shown, TokenParameters, approle, cert,
-    issue::policies,
-    jwt, kubernetes, userpass,
-};
+use super::{TokenParameters, issue::policies, standing};
+use crate::{backend::Backends, tokens::Terms};
 use conclave_api::Edge;
+use conclave_catalog::registry::Record;
+use conclave_identity::ConnectionIdentity;
 use conclave_service::{
     leases::{Role, Token},
     operations::OperationError,
 };
 use conclave_types::name::NamespacePath;
-use std::time::Duration;
+use futures::future::BoxFuture;
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// The limits that a user or role now sets for one of its tokens, without those of the mount. `None`: that is gone, or a user who has other policies
-/// now, and the token is not renewed. `shown`: the connection of whoever asks.
+/// A request to renew a token that a user or role issued.
+#[derive(Clone, Copy)]
+pub(crate) struct Renewal<'a> {
+    pub(crate) edge: &'a Edge,
+    /// Where the token's namespace is stored.
+    pub(crate) home: &'a NamespacePath,
+    pub(crate) token: &'a Token,
+    /// The user or role that issued the token.
+    pub(crate) role: &'a Role,
+    /// The connection of the caller.
+    pub(crate) connection: &'a Arc<ConnectionIdentity>,
+    pub(crate) deadline: Instant,
+}
+
+/// Yields the current token parameters of a user or role. `None`: it no longer exists.
+pub(crate) type RenewalFuture<'a> = BoxFuture<'a, Result<Option<TokenParameters>, OperationError>>;
+
+impl<'a> Renewal<'a> {
+    /// Reads the user or role, which is a record of type `R`, and returns its token parameters.
+    pub(crate) fn parameters_of<R: Record>(
+        self,
+        parameters: fn(&R) -> &TokenParameters,
+    ) -> RenewalFuture<'a> {
+        Box::pin(async move {
+            let name = format!("{}/{}", self.role.accessor, self.role.name);
+            let found = standing::find_now::<R>(self.edge, self.home, name, self.deadline).await?;
+            Ok(found.map(|found| parameters(&found.record).clone()))
+        })
+    }
+}
+
+/// The limits that a user or role now sets for one of its tokens, without those of the mount. `None`: that is gone, or a
+/// user who has other policies now, and the token is not renewed.
 pub(crate) async fn renewed_by(
-    edge: &Edge,
-    home: &NamespacePath,
-    token: &Token,
-    role: &Role,
-    shown: &Shown,
-    deadline: Instant,
+    backends: Backends,
+    renewal: Renewal<'_>,
 ) -> Result<Option<Terms>, OperationError> {
-    let record = format!("{}/{}", role.accessor, role.name);
-    let parameters = match role.method.as_str() {
-        "userpass" => userpass::parameters(edge, home, record, deadline).await?,
-        "token" => role_parameters(edge, home, record, deadline).await?,
-        "approle" => approle::parameters(edge, home, record, deadline).await?,
-        "jwt" | "oidc" => jwt::parameters(edge, home, record, deadline).await?,
-        "kubernetes" => kubernetes::parameters(edge, home, record, deadline).await?,
-        "cert" => cert::parameters(edge, home, (token, role), shown, deadline).await?,
+    let Renewal { token, role, .. } = renewal;
+    let method = backends
+        .named(&role.method, true)
+        .and_then(|backend| backend.auth);
+    let parameters = match method {
+        Some(method) => (method.renew)(renewal).await?,
         // Made by a later build: what was said when it was made still holds.
-        _ => Some(TokenParameters {
+        None => Some(TokenParameters {
             ttl_ms: token.ttl_ms,
             max_ttl_ms: token.max_ms,
             period_ms: token.period_ms,
@@ -43,7 +67,7 @@ pub(crate) async fn renewed_by(
     };
     // Whoever lost a right by an administrator's hand does not keep it by renewing.
     let gives_the_same = |parameters: &TokenParameters| {
-        !matches!(role.method.as_str(), "userpass" | "cert")
+        !method.is_some_and(|method| method.renewal_requires_same_policies)
             || policies(parameters).is_ok_and(|policies| policies == token.policies)
     };
     let parameters = parameters.filter(gives_the_same);

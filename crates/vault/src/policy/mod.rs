@@ -9,6 +9,7 @@
 //! | `permissions` | what the rules for one path come to, and whether a request keeps them    |
 //! | `parameters`  | what a request says, compared with the values that a rule names          |
 //! | `values`      | allowed and denied values, matched as the handler will read them         |
+//! | `field_types` | the types of request fields, and how their values are read               |
 //! | `keys_filter` | which keys of a list its reader is shown                                 |
 //! | `identity`    | who asks, filled into paths that name them                               |
 //! | `spelling`    | names in which capitals make no difference                               |
@@ -21,6 +22,7 @@
 
 mod acl;
 mod built_in;
+pub mod field_types;
 #[cfg(test)]
 mod fuzz;
 mod identity;

@@ -2,10 +2,10 @@
 //! compared where they lie, or in memory that is wiped.
 
 use super::{
+    field_types::Kind,
     lexer::Number,
     parser::{Node, Value},
 };
-use crate::fields::{Field, Kind, Location};
 use conclave_types::object::{self, Object};
 use serde_json::value::RawValue;
 use zeroize::Zeroizing;
@@ -25,8 +25,9 @@ pub enum Parameters<'a> {
 /// A parsed body and the fields that its route declares.
 #[derive(Clone, Copy)]
 pub struct TypedBody<'a> {
-    pub(crate) object: &'a Object,
-    pub(crate) declared: &'a [Field],
+    pub object: &'a Object,
+    /// The name and type of each body field.
+    pub declared: &'a [(&'static str, Kind)],
 }
 
 /// One parameter's value.
@@ -57,11 +58,8 @@ impl Parameters<'_> {
             // The query parameters that select data, such as `version`, are integers.
             Self::Query(_) => Some(Kind::Integer),
             Self::Typed(body) => {
-                let field = body
-                    .declared
-                    .iter()
-                    .find(|field| field.name == name && field.location == Location::Body);
-                field.map(|field| field.kind)
+                let field = body.declared.iter().find(|(declared, _)| *declared == name);
+                field.map(|(_, kind)| *kind)
             }
         }
     }

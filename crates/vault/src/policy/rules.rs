@@ -2,14 +2,13 @@
 //! limit that is misspelt.
 
 use super::{
-    Fault,
+    Fault, field_types,
     identity::Template,
     keys_filter::KeysFilter,
     lexer::Number,
     parser::{Field, Node, Value},
     permissions::{Capability, Permissions, Rule, Values},
 };
-use crate::times;
 use jiff::Timestamp;
 use std::time::Duration;
 
@@ -252,7 +251,7 @@ fn values(node: Node, into: &mut Values) -> Result<(), Fault> {
 fn duration(node: Node) -> Result<Option<Duration>, Fault> {
     const EXPECTED: &str = "expected a duration like 90s, 12h or 30d, or a number of seconds";
     let duration = said(node, EXPECTED, |text| {
-        let (is_negative, duration) = times::duration(text)?;
+        let (is_negative, duration) = field_types::duration(text)?;
         (!is_negative).then_some(duration)
     })?;
     Ok(duration.filter(|duration| !duration.is_zero()))

@@ -4,11 +4,11 @@
 //! rule matches every spelling. An allow rule must match every item that the handler will use.
 
 use super::{
+    field_types::{self, Kind},
     lexer::Number,
     parameters::{Given, matches},
     parser::Value,
 };
-use crate::{fields, routes::Kind, times};
 use serde_json::value::RawValue;
 use std::{collections::BTreeSet, iter};
 use zeroize::Zeroizing;
@@ -91,7 +91,7 @@ fn given_text(given: &Given<'_>, kind: Option<Kind>) -> Option<Zeroizing<String>
         // Handlers read it as 0 or false.
         Given::Json("null") if matches!(kind, Some(Kind::Integer | Kind::Flag)) => Zeroizing::default(),
         Given::Json("null") => return None,
-        Given::Json(json) => fields::plain(json)?,
+        Given::Json(json) => field_types::plain(json)?,
         Given::Text(text) => Zeroizing::new(text.to_owned()),
     };
     Some(if kind.is_some() {
@@ -121,10 +121,10 @@ fn is_equivalent(kind: Option<Kind>, one: &str, other: &str) -> bool {
     match kind {
         Some(Kind::Integer | Kind::Versions) => agree(one, other, |text| match text {
             "" => Some(0),
-            text => fields::integer(text),
+            text => field_types::integer(text),
         }),
-        Some(Kind::Flag) => agree(one, other, fields::flag),
-        Some(Kind::Duration) => agree(one, other, times::duration),
+        Some(Kind::Flag) => agree(one, other, field_types::flag),
+        Some(Kind::Duration) => agree(one, other, field_types::duration),
         _ => false,
     }
 }

@@ -1,14 +1,13 @@
 //! Which nodes there are, who leads, and handing the lead over.
 
-use super::{
-    super::{
-        call::Call,
-        envelope,
-        errors::Refusal,
-        routes::{At, Terms},
-        times,
-    },
-    standing,
+use super::standing;
+use crate::{
+    call::Call,
+    envelope,
+    errors::Refusal,
+    routes::{At, Terms},
+    times,
+    version::VERSION,
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action::Operate;
@@ -54,7 +53,7 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
             "cluster_address": format!("https://{}", member.record.address),
             "active_node": leads,
             "last_echo": heard.map(|heard| times::time(heard.as_millis() as u64)),
-            "version": standing::VERSION,
+            "version": VERSION,
         })
     };
     let nodes: Vec<Value> = members.raft.members.iter().map(shown).collect();

@@ -1,24 +1,23 @@
 //! `sys/leases/`: what was lent, found by an id that says by which path it was asked for. Only service tokens and wrapping tokens have
 //! leases. Tokens are renewed at `auth/token/`.
 
-use super::{
-    super::{
-        address::Address,
-        belonging,
-        body::Body,
-        call::Call,
-        envelope,
-        errors::{Refusal, invalid},
-        fields::Fields,
-        holder::Holder,
-        listing::{self, LISTED_MAX},
-        query,
-        routes::{At, Field, Kind, Terms, field},
-        times,
-        tokens::AnyToken,
-        wrapping,
-    },
-    revoke_prefix::revoke_prefix,
+use super::revoke_prefix::revoke_prefix;
+use crate::{
+    address::Address,
+    belonging,
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    lease_id::{ID, asked, parsed},
+    listing::{self, LISTED_MAX},
+    query,
+    routes::{At, Field, Kind, Terms, field},
+    times,
+    tokens::AnyToken,
+    wrapping,
 };
 use conclave_api::Answer;
 use conclave_cluster::model::{Action, LeaseId};
@@ -26,9 +25,6 @@ use conclave_service::leases::{By, Indexed, PathScan, Token};
 use hyper::StatusCode;
 use serde_json::json;
 use std::collections::BTreeSet;
-
-/// The field that names one.
-pub(crate) const ID: &str = "lease_id";
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Info, List, Renew, Revoke};
@@ -113,21 +109,6 @@ fn name(lease: LeaseId, address: &Address) -> String {
     format!("h{lease}{}", belonging::ending(&address.namespace))
 }
 
-/// The path and the lease that an id names.
-fn parsed(id: &str) -> Option<(&str, LeaseId)> {
-    let (path, name) = id.rsplit_once('/')?;
-    let digits = name.strip_prefix('h')?.split('.').next()?;
-    let is_hex = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let number = u128::from_str_radix(digits, 16).ok().filter(|_| is_hex)?;
-    Some((path, LeaseId(number.to_be_bytes())))
-}
-
-/// The id of the namespace in which a lease lies, where its own id says so.
-pub(crate) fn namespace_in_id(id: &str) -> Option<&str> {
-    parsed(id)?;
-    Some(id.rsplit_once('/')?.1.split_once('.')?.1).filter(|id| !id.is_empty())
-}
-
 /// The lease of the request's namespace that has this id, as it is now.
 pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, Refusal> {
     let Some((path, lease)) = parsed(id) else {
@@ -148,15 +129,6 @@ fn named(fields: &Fields, address: &Address) -> Result<String, Refusal> {
         }
         (Some(id), _) | (None, Some(id)) => Ok(id.to_owned()),
         (None, None) => Err(invalid("lease_id must be specified")),
-    }
-}
-
-/// What is to be done by a path below `sys/`, and to what, if it says so.
-pub(crate) fn asked(path: &str) -> (&str, Option<&str>) {
-    let path = path.strip_prefix("leases/").unwrap_or(path);
-    match path.split_once('/') {
-        Some((done, to)) => (done, Some(to).filter(|to| !to.is_empty())),
-        None => (path, None),
     }
 }
 
@@ -283,32 +255,6 @@ async fn tidy(Holder(caller): Holder) -> Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_id_names_a_path_and_a_lease() {
-        let digits = "00112233445566778899aabbccddeeff";
-        for (id, path, namespace) in [
-            (
-                format!("auth/approle/login/h{digits}"),
-                Some("auth/approle/login"),
-                None,
-            ),
-            (
-                format!("auth/token/create/h{digits}.1234abcd"),
-                Some("auth/token/create"),
-                Some("1234abcd"),
-            ),
-            (format!("auth/token/create/{digits}"), None, None),
-            (format!("h{digits}"), None, None),
-            ("auth/token/create/h0011".to_owned(), None, None),
-            (format!("a/h+{}", &digits[1..]), None, None),
-            (String::new(), None, None),
-        ] {
-            assert_eq!(parsed(&id).map(|(path, _)| path), path, "{id}");
-            assert_eq!(namespace_in_id(&id), namespace, "{id}");
-            assert!(parsed(&id).is_none_or(|(_, lease)| lease.to_string() == digits));
-        }
-    }
 
     #[test]
     fn prefixes_are_whole_parts() {

@@ -22,31 +22,65 @@
 
 mod audit;
 mod availability;
-pub(super) mod browsers;
+mod browsers;
 mod host;
-pub(super) mod leases;
+mod leases;
 mod mount_config;
 mod mounts;
 mod namespaces;
 mod password_policies;
-pub(super) mod quotas;
+mod quotas;
 mod raft;
 mod remount;
 mod revoke_prefix;
 mod seal;
-pub(super) mod standing;
+mod standing;
 mod tools;
 mod ui;
 mod wanted;
 
-use super::{
-    openapi,
-    routes::{At, Terms},
-};
-use conclave_cluster::model::Action;
+pub use standing::asks_for_health;
 
-/// Its paths.
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+use crate::{
+    address::Dispatcher,
+    backend::{Backend, Backends},
+    capabilities,
+    logins::lockout,
+    openapi, policies,
+    routes::{At, Terms, table},
+    wrapping,
+};
+use axum::{Router, extract::Request, middleware::from_fn};
+use conclave_api::Edge;
+use conclave_cluster::model::Action;
+use conclave_service::mounts::Engine;
+use std::sync::Arc;
+use tower::ServiceExt;
+
+/// The `system` backend, at `sys/`.
+pub static BACKEND: Backend = Backend::new(Engine::System, "sys", routes);
+
+/// The router of everything below `/v1/`. Status endpoints are served whatever else the node knows. All other requests go to
+/// one of `backends`, within their quota.
+pub fn router(edge: Arc<Edge>, backends: Backends) -> Router {
+    let status = standing::router().with_state(edge.clone());
+    let table = quotas::limited(table(backends, edge.clone()), edge.clone());
+    let dispatcher = Arc::new(Dispatcher {
+        edge,
+        backends,
+        table,
+    });
+    let answer = async move |request: Request| {
+        if standing::is_asked(request.uri()) {
+            let answer = status.oneshot(request).await;
+            return answer.unwrap_or_else(|never| match never {});
+        }
+        dispatcher.respond(request).await
+    };
+    Router::new().fallback(answer).layer(from_fn(browsers::readable))
+}
+
+fn routes() -> Vec<(&'static str, At)> {
     use Action::Info;
     let mut paths = vec![
         (
@@ -95,5 +129,9 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     paths.extend(tools::routes());
     paths.extend(password_policies::routes());
     paths.extend(quotas::routes());
+    paths.extend(lockout::routes());
+    paths.extend(policies::routes());
+    paths.extend(capabilities::routes());
+    paths.extend(wrapping::routes());
     paths
 }

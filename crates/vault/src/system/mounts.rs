@@ -18,7 +18,10 @@ use super::{
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
-use conclave_service::{mounts::Mounted, operations::OperationError};
+use conclave_service::{
+    mounts::{Engine, Mounted},
+    operations::OperationError,
+};
 use serde_json::{Map, Value, json};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -131,7 +134,13 @@ impl Table {
         if let Some(tuned) = said.trim_end_matches('/').strip_suffix(TUNE) {
             return tune(call, &self.path(tuned), &wanted).await;
         }
-        let mount = wanted.made(self == Self::Logins)?;
+        let mount = wanted.made(call.address.backends, self == Self::Logins)?;
+        if let Engine::Registered(engine_type) = mount.engine {
+            let operations = &call.edge.operations;
+            operations
+                .wait_briefly_for_rules(engine_type.min_rules_version, call.deadline())
+                .await?;
+        }
         let (path, mounts) = (self.path(said), &call.edge.mounts);
         let (namespace, deadline) = (&call.address.namespace, call.deadline());
         mounts

@@ -1,15 +1,15 @@
 //! Revokes all leases below a path prefix. All logins at a mount are revoked through one parent lease. Other leases are
 //! found through the path index and revoked individually, each batch with its own deadline.
 
-use super::{
-    super::{body::Body, call::Call, errors::Refusal, fields::Fields, tokens::revoke_lease, wrapping},
-    leases::{asked, done, find, folder},
+use super::leases::{done, find, folder};
+use crate::{
+    body::Body, call::Call, errors::Refusal, fields::Fields, lease_id::asked, tokens::revoke_lease, wrapping,
 };
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::LeaseId;
 use conclave_service::{
     leases::{Indexed, Lease, PathScan, Token},
-    mounts::{Engine, Mounted},
+    mounts::Mounted,
     operations::OperationError,
 };
 use futures::future::try_join_all;
@@ -35,7 +35,10 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refu
     let wrapped = wrapping::scan(edge, namespace, &folder).await?;
     let own_line = line(edge, call.bearer.token.as_ref())?;
     let mut mounted = edge.mounts.all(namespace, call.deadline()).await?;
-    mounted.retain(|mounted| is_within(mounted, &folder));
+    mounted.retain(|mounted| {
+        let auth = call.address.backends.of(mounted.mount.engine).auth;
+        is_within(mounted, auth.map_or("", |auth| auth.login_prefix), &folder)
+    });
     let holds_own = |mounted: &Arc<Mounted>| {
         let logins = mounted.mount.logins;
         logins.is_some_and(|logins| own_line.contains(&logins))
@@ -59,15 +62,9 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refu
     Ok(done(sync))
 }
 
-/// Whether whoever logs in at a mount does so by a path that lies there.
-fn is_within(mounted: &Mounted, folder: &str) -> bool {
-    let path = match mounted.mount.engine {
-        Engine::Userpass | Engine::Approle | Engine::Kubernetes | Engine::Cert => {
-            format!("{}login/", mounted.path)
-        }
-        // There are several ways.
-        _ => mounted.path.clone(),
-    };
+/// Whether all login paths of a mount are below `folder`.
+fn is_within(mounted: &Mounted, login_prefix: &str, folder: &str) -> bool {
+    let path = format!("{}{login_prefix}", mounted.path);
     mounted.mount.logins.is_some() && path.starts_with(folder)
 }
 
@@ -124,7 +121,7 @@ async fn revoke_batch<T: Indexed>(call: &Call, batch: Vec<Lease<T>>) -> Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_service::mounts::{Mount, Namespace};
+    use conclave_service::mounts::{Engine, Mount, Namespace};
 
     #[test]
     fn a_mount_is_emptied_where_all_its_logins_begin_so() {
@@ -147,7 +144,12 @@ mod tests {
                     ..Mount::new(engine)
                 }),
             };
-            assert_eq!(is_within(&mounted, folder), expected, "{engine:?} {folder}");
+            let login_prefix = if engine == Engine::Userpass { "login/" } else { "" };
+            assert_eq!(
+                is_within(&mounted, login_prefix, folder),
+                expected,
+                "{engine:?} {folder}"
+            );
         }
     }
 }

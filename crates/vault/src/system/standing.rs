@@ -1,16 +1,15 @@
 //! What is answered whatever else a node knows, also while it is sealed or cut off: how it stands, for clients and load
 //! balancers that know Vault, and how it gets its keys. Nobody needs a token for it.
 
-use super::{
-    super::{
-        body::{BodyFormat, BodyLimit},
-        envelope,
-        errors::{self, Refusal},
-        policy::Operation,
-        query,
-        routes::{At, Terms},
-    },
-    raft, seal,
+use super::{raft, seal};
+use crate::{
+    body::{BodyFormat, BodyLimit},
+    envelope,
+    errors::{self, Refusal},
+    policy::Operation,
+    query,
+    routes::{At, Terms},
+    version::VERSION,
 };
 use axum::{
     Router,
@@ -29,10 +28,6 @@ use std::{
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
-
-/// Which server this is to clients that ask: the one whose behaviour this API has. Some of them stop where this is no
-/// plain `MAJOR.MINOR.PATCH`.
-pub(crate) const VERSION: &str = "2.6.2";
 
 const HEALTH: &str = "/sys/health";
 const SEAL_STATUS: &str = "/sys/seal-status";

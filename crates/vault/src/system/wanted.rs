@@ -1,14 +1,13 @@
 //! What a request wants of a mount: of a new one, or changed of one that is there.
 
-use super::{
-    super::{
-        errors::{Refusal, invalid},
-        fields::{Field, Fields, Kind, field},
-    },
-    mount_config::{
-        self, DEFAULT_LEASE_TTL, MAX_LEASE_TTL, REQUEST_HEADERS, RESPONSE_HEADERS, TOKEN_TYPE, TRIM_SLASHES,
-        VISIBILITY,
-    },
+use super::mount_config::{
+    self, DEFAULT_LEASE_TTL, MAX_LEASE_TTL, REQUEST_HEADERS, RESPONSE_HEADERS, TOKEN_TYPE, TRIM_SLASHES,
+    VISIBILITY,
+};
+use crate::{
+    backend::Backends,
+    errors::{Refusal, invalid},
+    fields::{Field, Fields, Kind, field},
 };
 use conclave_service::mounts::{Engine, Mount, Mounted};
 use std::collections::BTreeMap;
@@ -99,7 +98,7 @@ impl Wanted {
     }
 
     /// A new store, or a new way to log in.
-    pub(super) fn made(&self, is_login: bool) -> Result<Mount, Refusal> {
+    pub(super) fn made(&self, backends: Backends, is_login: bool) -> Result<Mount, Refusal> {
         let mut options = self.options();
         let engine = match (is_login, self.kind.as_str()) {
             (_, "") => return Err(invalid("backend type must be specified as a string")),
@@ -116,13 +115,10 @@ impl Wanted {
                 return Err(invalid(format!("mount type of {kind:?} is not mountable")));
             }
             (true, "token") => return Err(invalid("token credential backend cannot be instantiated")),
-            (true, "userpass") => Engine::Userpass,
-            (true, "approle") => Engine::Approle,
-            (true, "jwt") => Engine::Jwt,
-            (true, "oidc") => Engine::Oidc,
-            (true, "kubernetes") => Engine::Kubernetes,
-            (true, "cert") => Engine::Cert,
-            (_, kind) => return Err(invalid(format!("plugin not found in the catalog: {kind}"))),
+            (_, kind) => match backends.named(kind, is_login) {
+                Some(backend) => backend.engine,
+                None => return Err(invalid(format!("plugin not found in the catalog: {kind}"))),
+            },
         };
         if engine.is_login() && options.get(VERSION).is_some_and(|version| !version.is_empty()) {
             let reason = format!("auth method {:?} does not allow setting a version", self.kind);
@@ -248,10 +244,17 @@ fn kv_version(said: &str) -> Result<Engine, Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::Backend;
     use conclave_service::mounts::Namespace;
 
+    static APPROLE: Backend = Backend::new(Engine::Approle, "approle", Vec::new);
+    static USERPASS: Backend = Backend::new(Engine::Userpass, "userpass", Vec::new);
+    static JWT: Backend = Backend::new(Engine::Jwt, "jwt", Vec::new);
+    static BACKENDS: Backends = Backends(&[&APPROLE, &JWT, &USERPASS]);
+
     fn made(is_login: bool, body: &str) -> Result<Mount, String> {
-        let wanted = Fields::read(body.as_bytes()).and_then(|body| Wanted::read(body)?.made(is_login));
+        let wanted =
+            Fields::read(body.as_bytes()).and_then(|body| Wanted::read(body)?.made(BACKENDS, is_login));
         wanted.map_err(|refusal| format!("{refusal:?}"))
     }
 

@@ -34,18 +34,27 @@ pub(super) use any_token::{AnyToken, revoke_lease};
 pub(super) use lifetime::{MAX as MAX_TTL, Terms};
 pub(super) use mount_ttls::MountTtls;
 pub(super) use policies::cleaned as cleaned_policies;
-pub(super) use roles::parameters as role_parameters;
 pub(super) use token::{Auth, identity_policies};
 
-use super::{
+use crate::{
+    backend::{AuthMethod, Backend},
     logins::records,
     routes::{self, At, Field, Kind, field},
 };
 use conclave_cluster::model::Action;
+use conclave_service::mounts::Engine;
 use role::TokenRole;
 
-/// What lies at `auth/token/`.
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+/// The token auth method, at `auth/token/`.
+pub static BACKEND: Backend = Backend {
+    auth: Some(AuthMethod {
+        login_prefix: "",
+        ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &TokenRole| &role.parameters))
+    }),
+    ..Backend::new(Engine::Token, "token", routes)
+};
+
+fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Grant, Info, List, Put, Renew, Revoke};
     let all_roles =
         || At::new("The names of all roles by which tokens are made.").list(List, records::list::<TokenRole>);

@@ -1,93 +1,63 @@
 //! Renewing tokens: their end moves, as far as it may.
 
 use super::{
-    super::{
-        address::Address,
-        body::Body,
-        envelope,
-        errors::{Refusal, invalid},
-        fields::Fields,
-        holder::{self, Holder},
-        judge::Bearer,
-        logins::{Shown, renewed_by},
-    },
     MountTtls, Terms,
     named::{find, required},
     token::{Auth, identity_policies},
 };
-use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use crate::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder,
+    logins::{Renewal, renewed_by},
+};
+use conclave_api::Answer;
 use conclave_service::{
     leases::{By, Lease, Token},
     mounts::Namespace,
-    operations::{Caller, OperationError},
+    operations::OperationError,
 };
 use conclave_types::name::NamespacePath;
 use hyper::HeaderMap;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-pub(crate) async fn own(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    headers: HeaderMap,
-    shown: Shown,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn own(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
     let presented = holder::token(&headers).unwrap_or_default();
     let presented = str::from_utf8(presented).unwrap_or_default();
     let fields = Fields::read(&body)?;
     // The root token of a development cluster has no end that could move.
-    let token = bearer.token.ok_or_else(not_renewable)?;
-    renew(
-        &edge,
-        &caller,
-        &fields,
-        &bearer.namespace,
-        (token, presented),
-        &shown,
-    )
-    .await
+    let token = call.bearer.token.clone().ok_or_else(not_renewable)?;
+    renew(&call, &fields, &call.bearer.namespace, token, presented).await
 }
 
-pub(crate) async fn by_token(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    shown: Shown,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn by_token(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let token = required(&fields, "token", "missing token ID")?;
-    let found = find(&edge, &address, By::Bearer(token.as_bytes())).await?;
+    let found = find(&call.edge, &call.address, By::Bearer(token.as_bytes())).await?;
     let found = found.ok_or_else(|| invalid("token not found"))?;
-    let found = (found, token.as_str());
-    renew(&edge, &caller, &fields, &address.namespace, found, &shown).await
+    renew(&call, &fields, &call.address.namespace, found, token.as_str()).await
 }
 
 /// As [`by_token`], and does not tell what the token's holder presents.
-pub(crate) async fn by_accessor(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    shown: Shown,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let accessor = required(&fields, "accessor", "missing accessor")?;
-    let found = find(&edge, &address, By::Handle(&accessor)).await?;
+    let found = find(&call.edge, &call.address, By::Handle(&accessor)).await?;
     let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    renew(&edge, &caller, &fields, &address.namespace, (found, ""), &shown).await
+    renew(&call, &fields, &call.address.namespace, found, "").await
 }
 
 async fn renew(
-    edge: &Edge,
-    caller: &Caller,
+    call: &Call,
     fields: &Fields,
     namespace: &Namespace,
-    (token, presented): (Lease<Token>, &str),
-    shown: &Shown,
+    token: Lease<Token>,
+    presented: &str,
 ) -> Result<Answer, Refusal> {
+    let (edge, caller) = (&*call.edge, &call.caller);
     let increment = fields.lifetime("increment")?;
     if !token.content.is_renewable {
         return Err(not_renewable());
@@ -97,7 +67,7 @@ async fn renew(
     let (mount, now_ms) = MountTtls::current(edge, namespace, accessor).await?;
     let terms = Terms {
         mount,
-        ..current_terms(edge, home, &token, shown).await?
+        ..current_terms(call, home, &token).await?
     };
     let age = Duration::from_millis(now_ms.max(token.seen_ms).saturating_sub(token.made_ms));
     let lifetime = terms.renewed(increment, age);
@@ -128,12 +98,7 @@ async fn renew(
 }
 
 /// The limits that the token and its role set for a renewal. The role may have changed since the token was created.
-async fn current_terms(
-    edge: &Edge,
-    home: &NamespacePath,
-    token: &Lease<Token>,
-    shown: &Shown,
-) -> Result<Terms, Refusal> {
+async fn current_terms(call: &Call, home: &NamespacePath, token: &Lease<Token>) -> Result<Terms, Refusal> {
     let content = &*token.content;
     let mut terms = match &content.role {
         None => Terms {
@@ -142,14 +107,22 @@ async fn current_terms(
             explicit_max: Duration::from_millis(content.explicit_max_ms),
             ..Terms::default()
         },
-        Some(role) => renewed_by(edge, home, content, role, shown, edge.deadline())
-            .await?
-            .ok_or_else(|| {
+        Some(role) => {
+            let renewal = Renewal {
+                edge: &call.edge,
+                home,
+                token: content,
+                role,
+                connection: &call.arrival.connection,
+                deadline: call.deadline(),
+            };
+            renewed_by(call.address.backends, renewal).await?.ok_or_else(|| {
                 invalid(format!(
                     "{:?}, by which it was made, is gone or has other policies now: not renewing",
                     role.name
                 ))
-            })?,
+            })?
+        }
     };
     // The state machine enforces the maximum that applied at creation, so raising a limit extends no existing token.
     if let Some(last_ms) = token.last_ms {

@@ -8,15 +8,12 @@ use super::{
         envelope,
         errors::Refusal,
         fields::Fields,
-        logins::{TokenParameters, names, records, standing},
+        logins::{names, records},
         paths::Rest,
     },
     role::TokenRole,
 };
-use conclave_api::{Answer, Edge};
-use conclave_service::operations::OperationError;
-use conclave_types::name::NamespacePath;
-use tokio::time::Instant;
+use conclave_api::Answer;
 
 pub(super) async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
     let role = records::look::<TokenRole>(&call, named(&name)?).await?;
@@ -39,17 +36,6 @@ pub(super) async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, 
 
 pub(super) async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
     records::delete::<TokenRole>(&call, named(&name)?).await
-}
-
-/// What a role says of its tokens now. `None`: there is none any more.
-pub(crate) async fn parameters(
-    edge: &Edge,
-    home: &NamespacePath,
-    record: String,
-    deadline: Instant,
-) -> Result<Option<TokenParameters>, OperationError> {
-    let role = standing::find_now::<TokenRole>(edge, home, record, deadline).await?;
-    Ok(role.map(|role| role.record.parameters.clone()))
 }
 
 /// Under which name the role is kept that a path names.

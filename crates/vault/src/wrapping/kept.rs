@@ -1,10 +1,7 @@
 //! What waits to be taken out.
 
-use super::super::{address::Address, kv};
-use conclave_service::{
-    leases::{Indexed, Kept, objects},
-    mounts::Engine,
-};
+use super::super::address::Address;
+use conclave_service::leases::{Indexed, Kept};
 use conclave_types::{
     name::{FullName, NamespacePath, SecretName, StoreName},
     object::Object,
@@ -64,7 +61,7 @@ impl Wrapped {
             mount_path: address.mount_path().to_owned(),
             ttl_ms,
             secret,
-            accessor: accessor_in(address.mounted.mount.engine, &answer),
+            accessor: accessor_in(address.backend.accessor_field, &answer),
             answer,
         }
     }
@@ -81,23 +78,17 @@ impl Wrapped {
 }
 
 fn secret_in(address: &Address, answer: &Object) -> Option<FullName> {
-    let engine = address.mounted.mount.engine;
-    let has_value = match engine {
-        // What is said of versions has no field of that name.
-        Engine::KvV2 => answer.object_in("data")?.object_in("data").is_some(),
-        _ => answer.object_in("data").is_some(),
-    };
-    let name = kv::secret_in(engine, address.rest()).filter(|_| has_value)?;
+    let backend = address.backend;
+    let name = (backend.secret_name)(address.rest()).filter(|_| (backend.has_secret_value)(answer))?;
     Some(address.store().secret(SecretName::new(name).ok()?))
 }
 
 /// The accessor of a token, or of a secret id, that an answer gives out.
-fn accessor_in(engine: Engine, answer: &Object) -> Option<String> {
-    let text = |object: &Object, field| conclave_types::object::text_of(object.field(field)?);
+fn accessor_in(data_field: Option<&str>, answer: &Object) -> Option<String> {
+    let text = |object: &Object, field: &str| conclave_types::object::text_of(object.field(field)?);
     let accessor = match answer.object_in("auth") {
         Some(auth) => text(&auth, "accessor"),
-        None if engine == Engine::Approle => text(&answer.object_in("data")?, "secret_id_accessor"),
-        None => None,
+        None => text(&answer.object_in("data")?, data_field?),
     };
     accessor.map(|accessor| accessor.to_string())
 }
@@ -108,16 +99,17 @@ mod tests {
 
     #[test]
     fn what_is_given_out_is_known_by_its_accessor() {
-        let accessor = |engine, answer: &str| {
+        let accessor = |data_field: Option<&str>, answer: &str| {
             let answer = Object::parse(answer.as_bytes()).unwrap();
-            accessor_in(engine, &answer)
+            accessor_in(data_field, &answer)
         };
         let token = r#"{"data":null,"auth":{"client_token":"s.a","accessor":"b"}}"#;
         let secret_id = r#"{"data":{"secret_id":"a","secret_id_accessor":"b"},"auth":null}"#;
-        for engine in [Engine::Token, Engine::Approle, Engine::Userpass] {
-            assert_eq!(accessor(engine, token).as_deref(), Some("b"));
+        let approle = Some("secret_id_accessor");
+        for data_field in [None, approle] {
+            assert_eq!(accessor(data_field, token).as_deref(), Some("b"));
         }
-        assert_eq!(accessor(Engine::Approle, secret_id).as_deref(), Some("b"));
-        assert_eq!(accessor(Engine::KvV1, secret_id), None);
+        assert_eq!(accessor(approle, secret_id).as_deref(), Some("b"));
+        assert_eq!(accessor(None, secret_id), None);
     }
 }

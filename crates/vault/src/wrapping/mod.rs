@@ -18,7 +18,7 @@ pub(super) use stored::{describe, find_in, scan};
 pub(super) use wrap::{Wrap, wanted};
 
 use super::{
-    help::{Field, Kind, field},
+    fields::{Field, Kind, field},
     routes::{At, Terms},
 };
 use conclave_cluster::model::Action;
@@ -29,7 +29,9 @@ pub(crate) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/wrapping/wrap",
-            At::new("Answers with what the body says, for it to be wrapped.").write(Info, wrap::given),
+            At::new("Answers with what the body says, for it to be wrapped.")
+                .write(Info, wrap::given)
+                .with_data_body(),
         ),
         (
             "/sys/wrapping/lookup",

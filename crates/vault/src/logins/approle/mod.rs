@@ -13,30 +13,42 @@ mod secret_id;
 mod secret_ids;
 
 use super::{
-    super::{
-        address::Address,
-        body::Body,
-        envelope,
-        errors::{Refusal, invalid},
-        fields::Fields,
-        holder::Holder,
-        routes::{At, Kind, Terms, field},
-    },
-    LoggedIn, TokenParameters, issue, names, networks, refused,
+    LoggedIn, issue, names, networks, refused,
     standing::{self, Presented},
+};
+use crate::{
+    address::Address,
+    backend::{AuthMethod, Backend},
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    logins::login_field,
+    routes::{At, Kind, Terms, field},
 };
 use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
-use conclave_service::{leases::Lease, operations::OperationError};
-use conclave_types::{credential, name::NamespacePath};
+use conclave_service::{leases::Lease, mounts::Engine, operations::OperationError};
+use conclave_types::credential;
+use futures::future::BoxFuture;
 use role::{Role, RoleOfId};
 use secret_id::SecretId;
 use std::{net::IpAddr, sync::Arc};
 use tokio::time::Instant;
 
-/// What lies at such a mount.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
+/// The AppRole auth method.
+pub static BACKEND: Backend = Backend {
+    accessor_field: Some("secret_id_accessor"),
+    auth: Some(AuthMethod {
+        login_role: Some(login_role),
+        ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
+    }),
+    ..Backend::new(Engine::Approle, "approle", routes)
+};
+
+fn routes() -> Vec<(&'static str, At)> {
     let own = [
         (
             "/approle/login",
@@ -141,16 +153,22 @@ async fn role_of(
     Ok(role.map(|role| (name, role)))
 }
 
-/// The name of the role that has this id, if this node knows it: for whoever counts its logins.
-pub(crate) async fn role_with_id(
-    edge: &Edge,
-    address: &Address,
-    role_id: &str,
-    deadline: Instant,
-) -> Result<Option<String>, OperationError> {
-    let (id, registry) = (names::record(address, role_id), edge.operations.registry());
-    let seen = registry.look::<RoleOfId>(address.home(), &id, deadline).await?;
-    Ok(seen.record.map(|of_id| of_id.role.clone()))
+/// The role that has the login's role ID.
+fn login_role<'a>(
+    edge: &'a Edge,
+    address: &'a Address,
+    fields: &'a Fields,
+) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
+    Box::pin(async move {
+        let Some(role_id) = login_field(fields, "role_id") else {
+            return Ok(None);
+        };
+        let (id, registry) = (names::record(address, &role_id), edge.operations.registry());
+        let seen = registry
+            .look::<RoleOfId>(address.home(), &id, edge.deadline())
+            .await?;
+        Ok(seen.record.map(|of_id| of_id.role.clone()))
+    })
 }
 
 /// Whether one can log in from there.
@@ -200,15 +218,4 @@ async fn tidy(Holder(caller): Holder) -> Answer {
         &caller,
         "There is nothing to tidy: secret-ids that ended go by themselves.",
     )
-}
-
-/// What a role says of its tokens now. `None`: there is none any more.
-pub(super) async fn parameters(
-    edge: &Edge,
-    home: &NamespacePath,
-    record: String,
-    deadline: Instant,
-) -> Result<Option<TokenParameters>, OperationError> {
-    let role = standing::find_now::<Role>(edge, home, record, deadline).await?;
-    Ok(role.map(|role| role.record.parameters.clone()))
 }

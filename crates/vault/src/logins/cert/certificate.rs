@@ -171,7 +171,7 @@ pub(super) mod tests {
     use rcgen::{CertificateParams, CustomExtension, DnType, KeyPair, SanType, SerialNumber};
 
     /// One that says all that there is to say.
-    pub(in super::super) fn certificate() -> Certificate {
+    pub(crate) fn certificate() -> Certificate {
         let mut params = CertificateParams::default();
         params.serial_number = Some(SerialNumber::from(1_000_000_u64));
         params.distinguished_name.push(DnType::CommonName, "web-1");

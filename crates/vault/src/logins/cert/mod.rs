@@ -23,13 +23,22 @@ mod role;
 mod roles;
 mod shown;
 
-pub(super) use renewal::parameters;
-pub(in crate::api::vault) use shown::Shown;
+use crate::{
+    backend::{AuthMethod, Backend},
+    routes::At,
+};
+use conclave_service::mounts::Engine;
 
-use super::super::routes::At;
+/// The TLS certificate auth method.
+pub static BACKEND: Backend = Backend {
+    auth: Some(AuthMethod {
+        renewal_requires_same_policies: true,
+        ..AuthMethod::new(|request| Box::pin(renewal::parameters(request)))
+    }),
+    ..Backend::new(Engine::Cert, "cert", routes)
+};
 
-/// Its paths.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, At)> {
     let mut routes = roles::routes();
     routes.extend(revoked::routes());
     routes.extend([config::route(), login::route()]);

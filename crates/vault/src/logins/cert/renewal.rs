@@ -9,23 +9,26 @@ use super::{
     role::{NotLetIn, Role},
     shown::Shown,
 };
-use crate::{errors::Refusal, logins::within_change};
-use conclave_api::Edge;
-use conclave_service::{leases, operations::OperationError};
-use conclave_types::name::NamespacePath;
-use tokio::time::Instant;
+use crate::{
+    errors::Refusal,
+    logins::{Renewal, within_change},
+};
+use conclave_service::operations::OperationError;
 
 /// What a role says of its tokens now. `None`: there is none any more.
 ///
 /// # Errors
 /// Invalid: another certificate was shown, or none, or the role does not let its holder in any more.
-pub(in super::super) async fn parameters(
-    edge: &Edge,
-    home: &NamespacePath,
-    (token, made_by): (&leases::Token, &leases::Role),
-    shown: &Shown,
-    deadline: Instant,
-) -> Result<Option<TokenParameters>, OperationError> {
+pub(super) async fn parameters(renewal: Renewal<'_>) -> Result<Option<TokenParameters>, OperationError> {
+    let Renewal {
+        edge,
+        home,
+        token,
+        role: made_by,
+        connection,
+        deadline,
+    } = renewal;
+    let shown = Shown(connection.clone());
     let accessor = &made_by.accessor;
     let record = format!("{accessor}/{}", made_by.name);
     let Some(role) = standing::find_now::<Role>(edge, home, record, deadline).await? else {

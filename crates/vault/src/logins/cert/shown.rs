@@ -16,7 +16,7 @@ const NONE_SHOWN: &str = "no client certificate found: the connection showed non
                           which a node names (Java's, a browser) needs `tls.api_asks_for_any_certificate` there";
 
 /// The connection that a request came by.
-pub(crate) struct Shown(Arc<ConnectionIdentity>);
+pub(super) struct Shown(pub(super) Arc<ConnectionIdentity>);
 
 impl<S: Sync> FromRequestParts<S> for Shown {
     type Rejection = Infallible;

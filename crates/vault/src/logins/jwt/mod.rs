@@ -18,43 +18,58 @@ mod role_codecs;
 mod template;
 mod who;
 
-use super::{
-    super::{address::Address, routes::At},
-    TokenParameters, method_roles, standing,
+use super::method_roles;
+use crate::{
+    address::Address,
+    backend::{AuthMethod, Backend},
+    fields::Fields,
+    logins::login_field,
+    routes::At,
 };
 use conclave_api::Edge;
-use conclave_service::operations::OperationError;
-use conclave_types::name::NamespacePath;
+use conclave_service::{mounts::Engine, operations::OperationError};
+use futures::future::BoxFuture;
 use role::Role;
-use tokio::time::Instant;
 
-/// What lies at such a mount.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
+/// The JWT auth method.
+pub static JWT: Backend = Backend {
+    auth: Some(AUTH),
+    ..Backend::new(Engine::Jwt, "jwt", routes)
+};
+
+/// The same method under the type name `oidc`. It is served by the routes of [`JWT`].
+pub static OIDC: Backend = Backend {
+    auth: Some(AUTH),
+    ..Backend::new(Engine::Oidc, "jwt", Vec::new)
+};
+
+const AUTH: AuthMethod = AuthMethod {
+    // Tokens are issued both at `login` and below `oidc/`.
+    login_prefix: "",
+    login_role: Some(login_role),
+    ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
+};
+
+fn routes() -> Vec<(&'static str, At)> {
     let mut routes = method_roles::routes::<Role>(["/jwt/role", "/jwt/role/", "/jwt/role/{name}"]);
     routes.extend([config::route(), login::route()]);
     routes.extend(oidc::routes());
     routes
 }
 
-/// As which role one logs in who says none.
-pub(crate) async fn default_role(
-    edge: &Edge,
-    address: &Address,
-    deadline: Instant,
-) -> Result<Option<String>, OperationError> {
-    let config = config::Config::of(edge, address, deadline).await?;
-    Ok(config
-        .map(|config| config.default_role.clone())
-        .filter(|role| !role.is_empty()))
-}
-
-/// What a role says of its tokens now. `None`: there is none any more.
-pub(super) async fn parameters(
-    edge: &Edge,
-    home: &NamespacePath,
-    record: String,
-    deadline: Instant,
-) -> Result<Option<TokenParameters>, OperationError> {
-    let role = standing::find_now::<Role>(edge, home, record, deadline).await?;
-    Ok(role.map(|role| role.record.parameters.clone()))
+/// The role that a login names, or else the mount's default role.
+fn login_role<'a>(
+    edge: &'a Edge,
+    address: &'a Address,
+    fields: &'a Fields,
+) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
+    Box::pin(async move {
+        if let Some(role) = login_field(fields, "role") {
+            return Ok(Some(role));
+        }
+        let config = config::Config::of(edge, address, edge.deadline()).await?;
+        Ok(config
+            .map(|config| config.default_role.clone())
+            .filter(|role| !role.is_empty()))
+    })
 }

@@ -16,28 +16,40 @@ mod login;
 mod role;
 mod selector;
 
-use super::{super::routes::At, TokenParameters, method_roles, standing};
+use super::method_roles;
+use crate::{
+    address::Address,
+    backend::{AuthMethod, Backend},
+    fields::Fields,
+    logins::login_field,
+    routes::At,
+};
 use conclave_api::Edge;
-use conclave_service::operations::OperationError;
-use conclave_types::name::NamespacePath;
+use conclave_service::{mounts::Engine, operations::OperationError};
+use futures::future::BoxFuture;
 use role::Role;
-use tokio::time::Instant;
 
-/// What lies at such a mount.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
+/// The Kubernetes auth method.
+pub static BACKEND: Backend = Backend {
+    auth: Some(AuthMethod {
+        login_role: Some(login_role),
+        ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
+    }),
+    ..Backend::new(Engine::Kubernetes, "kubernetes", routes)
+};
+
+fn routes() -> Vec<(&'static str, At)> {
     let paths = ["/kubernetes/role", "/kubernetes/role/", "/kubernetes/role/{name}"];
     let mut routes = method_roles::routes::<Role>(paths);
     routes.extend([config::route(), login::route()]);
     routes
 }
 
-/// What a role says of its tokens now. `None`: there is none any more.
-pub(super) async fn parameters(
-    edge: &Edge,
-    home: &NamespacePath,
-    record: String,
-    deadline: Instant,
-) -> Result<Option<TokenParameters>, OperationError> {
-    let role = standing::find_now::<Role>(edge, home, record, deadline).await?;
-    Ok(role.map(|role| role.record.parameters.clone()))
+/// The role that a login names.
+fn login_role<'a>(
+    _: &'a Edge,
+    _: &'a Address,
+    fields: &'a Fields,
+) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
+    Box::pin(async move { Ok(login_field(fields, "role")) })
 }

@@ -13,7 +13,7 @@
 mod locked_users;
 mod queue;
 
-pub(in crate::api::vault) use locked_users::routes;
+pub(crate) use locked_users::routes;
 pub(super) use queue::Queue;
 
 use super::super::address::Address;

@@ -3,30 +3,36 @@
 mod passwords;
 mod users;
 
-use super::{
-    super::{
-        address::Address,
-        body::Body,
-        errors::{Refusal, invalid},
-        fields::Fields,
-        holder::Holder,
-        paths::Rest,
-        routes::{At, Kind, Terms, field},
-    },
-    LoggedIn, TokenParameters, issue, lockout, names, networks, refused, standing,
+use super::{LoggedIn, issue, lockout, names, networks, refused, standing};
+use crate::{
+    address::Address,
+    backend::{AuthMethod, Backend},
+    body::Body,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    paths::Rest,
+    routes::{At, Kind, Terms, field},
 };
 use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
-use conclave_service::operations::OperationError;
-use conclave_types::name::NamespacePath;
+use conclave_service::{mounts::Engine, operations::OperationError};
 use futures::future::join;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until};
 use users::User;
 
-/// What lies at such a mount.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
+/// The userpass auth method.
+pub static BACKEND: Backend = Backend {
+    auth: Some(AuthMethod {
+        renewal_requires_same_policies: true,
+        ..AuthMethod::new(|renewal| renewal.parameters_of(|user: &User| &user.parameters))
+    }),
+    ..Backend::new(Engine::Userpass, "userpass", routes)
+};
+
+fn routes() -> Vec<(&'static str, At)> {
     let mut routes = users::routes();
     routes.push((
         "/userpass/login/{name}",
@@ -102,15 +108,4 @@ async fn login(
         groups: Vec::new(),
     };
     issue(&edge, &caller, &address, who).await
-}
-
-/// What a user says of its tokens now. `None`: there is none any more.
-pub(super) async fn parameters(
-    edge: &Edge,
-    home: &NamespacePath,
-    record: String,
-    deadline: Instant,
-) -> Result<Option<TokenParameters>, OperationError> {
-    let user = standing::find_now::<User>(edge, home, record, deadline).await?;
-    Ok(user.map(|user| user.record.parameters.clone()))
 }

@@ -10,15 +10,13 @@ mod counters;
 mod machine;
 mod metrics;
 
-use super::{
-    super::{
-        call::Call,
-        envelope,
-        errors::Refusal,
-        routes::{At, Kind, Terms, field},
-        tokens::MAX_TTL,
-    },
-    standing,
+use crate::{
+    call::Call,
+    envelope,
+    errors::Refusal,
+    routes::{At, Kind, Terms, field},
+    tokens::MAX_TTL,
+    version::VERSION,
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action::{Info, List};
@@ -96,6 +94,6 @@ async fn list_versions(call: Call) -> Result<Answer, Refusal> {
         "commit_date": "",
         "previous_version": null,
     });
-    let versions = json!({ "keys": [standing::VERSION], "key_info": { standing::VERSION: about } });
+    let versions = json!({ "keys": [VERSION], "key_info": { VERSION: about } });
     Ok(envelope::answer(&call.caller, &versions))
 }

@@ -3,10 +3,15 @@
 
 use super::{
     counts::{Counts, Taken},
-    roles,
     table::Table,
 };
-use crate::{address::Way, body::Body, errors::Refusal, routes};
+use crate::{
+    address::{Address, Way},
+    body::Body,
+    errors::Refusal,
+    fields::Fields,
+    routes::{self, LoginCheck},
+};
 use axum::{
     Router,
     extract::{Request, State},
@@ -19,6 +24,7 @@ use conclave_cluster::model::Action;
 use conclave_server::Arrival;
 use conclave_service::operations::{Dialect, OperationError};
 use conclave_types::name::NamespacePath;
+use futures::future::BoxFuture;
 use hyper::{
     Method,
     http::{Extensions, request::Parts},
@@ -40,7 +46,6 @@ struct Limits {
 }
 
 /// Rides in the extensions of a login that a role's quota may be for.
-#[derive(Clone)]
 struct ToBeCounted {
     limits: Arc<Limits>,
     table: Arc<Table>,
@@ -64,11 +69,12 @@ async fn limit(State(limits): State<Arc<Limits>>, mut request: Request, next: Ne
     let taken = Arc::new(OnceLock::new());
     let is_write = matches!(*request.method(), Method::POST | Method::PUT);
     if is_write && table.asks_role(&way) {
-        request.extensions_mut().insert(ToBeCounted {
+        let check: Arc<dyn LoginCheck> = Arc::new(ToBeCounted {
             limits,
             table: table.clone(),
             taken: taken.clone(),
         });
+        request.extensions_mut().insert(check);
     } else if let Err(refusal) = limits.take(&table, &way, None, request.extensions(), &taken) {
         let (parts, _) = request.into_parts();
         let refusal = if table.settings.records_refusals {
@@ -81,19 +87,30 @@ async fn limit(State(limits): State<Arc<Limits>>, mut request: Request, next: Ne
     told(next.run(request).await, &table, &taken)
 }
 
-/// Counts a login by the quota of the role that it wants, if there may be one.
-pub(crate) async fn take_by_role(edge: &Edge, parts: &mut Parts) -> Result<(), Refusal> {
-    let Some(login) = parts.extensions.remove::<ToBeCounted>() else {
-        return Ok(());
-    };
-    let way = Way::of(&parts.extensions).clone();
-    let body = Body::read_early(edge, &mut parts.extensions).await?;
-    let role = roles::wanted(edge, &way, &body).await?;
-    let ToBeCounted { limits, table, taken } = login;
-    match limits.take(&table, &way, role.as_deref(), &parts.extensions, &taken) {
-        Err(refusal) if table.settings.records_refusals => Err(limits.record(parts, refusal).await),
-        taken => taken,
+impl LoginCheck for ToBeCounted {
+    /// Counts a login against the quota of the role that it asks for.
+    fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
+            let Self { limits, table, taken } = self;
+            let way = Way::of(&parts.extensions).clone();
+            let body = Body::read_early(&limits.edge, &mut parts.extensions).await?;
+            let role = requested_role(&limits.edge, &way, &body).await?;
+            match limits.take(table, &way, role.as_deref(), &parts.extensions, taken) {
+                Err(refusal) if table.settings.records_refusals => Err(limits.record(parts, refusal).await),
+                taken => taken,
+            }
+        })
     }
+}
+
+/// The role that a login asks for. The login itself reports a malformed body.
+async fn requested_role(edge: &Edge, way: &Way, body: &Body) -> Result<Option<String>, OperationError> {
+    let login_role = way.backend.auth.and_then(|auth| auth.login_role);
+    let (Some(login_role), Some(address), Ok(fields)) = (login_role, Address::of(way), Fields::read(body))
+    else {
+        return Ok(None);
+    };
+    login_role(edge, &address, &fields).await
 }
 
 /// An answer that says how much is left, where that is wanted.

@@ -10,16 +10,14 @@
 //! | `table`    | which of them a request is counted by                 |
 //! | `counts`   | how many there were                                   |
 //! | `limiting` | around the table of routes: counts, and refuses       |
-//! | `roles`    | as which role somebody wants to log in                |
 
 mod counts;
 mod limiting;
 mod quota;
-mod roles;
 mod settings;
 mod table;
 
-pub(in crate::api::vault) use limiting::{limited, take_by_role};
+pub(crate) use limiting::limited;
 
 use super::super::{
     body::Body,
@@ -200,7 +198,8 @@ async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
                 "is not a valid auth method and therefore unsuitable for use with role-based quotas",
             );
         }
-        if !roles::are_known(mounted.mount.engine) {
+        let auth = call.address.backends.of(mounted.mount.engine).auth;
+        if auth.is_none_or(|auth| auth.login_role.is_none()) {
             return refuse("does not support use with role-based quotas");
         }
     }

@@ -1,16 +1,12 @@
 //! How the members stand. The leader knows it, and every node asks the leader.
 
-use super::{
-    super::{
-        super::{
-            call::Call,
-            envelope,
-            errors::{Refusal, invalid},
-            times,
-        },
-        standing,
-    },
-    members::name,
+use super::{super::standing, members::name};
+use crate::{
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    times,
+    version::VERSION,
 };
 use conclave_api::Answer;
 use conclave_cluster::node::MemberStanding;
@@ -75,7 +71,7 @@ fn shown(StandingMembers { raft, standing }: &StandingMembers) -> Value {
             "last_index": health.last_index,
             "healthy": health.is_healthy(),
             "status": if leads { "leader" } else { part },
-            "version": standing::VERSION,
+            "version": VERSION,
             "node_type": part,
         });
         (called, about)

@@ -1,18 +1,17 @@
 //! A cluster's first keys, and opening and closing a node.
 
 use super::{
-    super::{
-        super::{
-            body::Body,
-            call::Call,
-            errors::{Refusal, invalid},
-            fields::Fields,
-            routes::{At, Field, Kind, Terms, field},
-        },
-        standing::{self, Standing, Stranger, VERSION},
-    },
+    super::standing::{self, Standing, Stranger},
     pgp::{self, PGP_KEYS},
     share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD, Shown},
+};
+use crate::{
+    body::Body,
+    call::Call,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    routes::{At, Field, Kind, Terms, field},
+    version::VERSION,
 };
 use axum::extract::State;
 use conclave_api::{Answer, Edge};

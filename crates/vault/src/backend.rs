@@ -1,0 +1,125 @@
+//! Descriptors of secrets engines and auth methods. Vault calls both "backends".
+//!
+//! This crate learns everything about a backend from its [`Backend`]. The root crate lists them all, in `src/backends.rs`.
+
+use crate::{
+    address::Address,
+    fields::Fields,
+    logins::{Renewal, RenewalFuture},
+    routes::At,
+};
+use conclave_api::Edge;
+use conclave_service::{mounts::Engine, operations::OperationError};
+use conclave_types::object::Object;
+use futures::future::BoxFuture;
+
+/// A secrets engine or an auth method. Start from [`Backend::new`] and set what differs.
+#[derive(Clone, Copy)]
+pub struct Backend {
+    /// The mount type. A new one is an [`Engine::Registered`], which has its name and its clean-up.
+    pub engine: Engine,
+    /// The first segment of its routes. With `kv2`, a request for `MOUNT/data/a` is routed as `/kv2/data/a`.
+    pub route_prefix: &'static str,
+    /// Its routes.
+    pub routes: fn() -> Vec<(&'static str, At)>,
+    /// Returns the name of the secret that a path within a mount refers to. Denials and unwraps are audited under it.
+    pub secret_name: fn(&str) -> Option<&str>,
+    /// Whether a response for such a path contains the secret's value.
+    pub has_secret_value: fn(&Object) -> bool,
+    /// Whether `a/` and `a` name different things. If not, reading or deleting `a/` also needs permission for `a`.
+    pub trailing_slash_is_significant: bool,
+    /// The field of a response's `data` that becomes `wrapped_accessor` when the response is wrapped.
+    pub accessor_field: Option<&'static str>,
+    /// What only an auth method has.
+    pub auth: Option<AuthMethod>,
+}
+
+/// The parts of a [`Backend`] that concern logins.
+#[derive(Clone, Copy)]
+pub struct AuthMethod {
+    /// Returns the current token parameters of the user or role that issued a token.
+    pub renew: fn(Renewal<'_>) -> RenewalFuture<'_>,
+    /// Whether a renewal fails once the policies of the user or role have changed.
+    pub renewal_requires_same_policies: bool,
+    /// The common prefix of its login paths within a mount, for `sys/leases/revoke-prefix`.
+    pub login_prefix: &'static str,
+    /// `None`: it does not support role-based quotas.
+    pub login_role: Option<LoginRole>,
+}
+
+/// Returns the role that a login's fields ask for, whether or not it exists. The login itself reports malformed fields.
+pub type LoginRole =
+    for<'a> fn(&'a Edge, &'a Address, &'a Fields) -> BoxFuture<'a, Result<Option<String>, OperationError>>;
+
+impl Backend {
+    /// A backend whose paths name no secrets and at which no one logs in.
+    pub const fn new(
+        engine: Engine,
+        route_prefix: &'static str,
+        routes: fn() -> Vec<(&'static str, At)>,
+    ) -> Self {
+        Self {
+            engine,
+            route_prefix,
+            routes,
+            secret_name: |_| None,
+            has_secret_value: |response| response.object_in("data").is_some(),
+            trailing_slash_is_significant: false,
+            accessor_field: None,
+            auth: None,
+        }
+    }
+}
+
+impl AuthMethod {
+    /// A method whose logins are below `login/`, without role-based quotas.
+    pub const fn new(renew: fn(Renewal<'_>) -> RenewalFuture<'_>) -> Self {
+        Self {
+            renew,
+            renewal_requires_same_policies: false,
+            login_prefix: "login/",
+            login_role: None,
+        }
+    }
+}
+
+/// Stands in where nothing is mounted, or a type that this node does not have. No route has its prefix.
+static UNSUPPORTED: Backend = Backend::new(Engine::Unsupported, "unsupported", Vec::new);
+
+/// All backends of a node.
+#[derive(Clone, Copy)]
+pub struct Backends(pub &'static [&'static Backend]);
+
+impl Backends {
+    /// Makes stored mounts of these types readable. Call it before the node reads its first mount.
+    ///
+    /// # Panics
+    /// If a type's name is invalid or taken, or only one of `engine` and `auth` says that it is an auth method.
+    pub fn register(self) {
+        for backend in self.0 {
+            let name = backend.engine.name();
+            let is_consistent = backend.engine.is_login() == backend.auth.is_some();
+            assert!(is_consistent, "{name}: auth methods, and only those, set `auth`");
+            if let Engine::Registered(engine_type) = backend.engine {
+                engine_type.register();
+            }
+        }
+    }
+
+    /// The backend that serves mounts of this type.
+    pub fn of(self, engine: Engine) -> &'static Backend {
+        let found = self.0.iter().copied().find(|backend| backend.engine == engine);
+        found.unwrap_or(&UNSUPPORTED)
+    }
+
+    /// The auth method (`is_login`) or secrets engine with this type name.
+    pub fn named(self, name: &str, is_login: bool) -> Option<&'static Backend> {
+        let mut all = self.0.iter().copied();
+        all.find(|backend| backend.engine.name() == name && backend.engine.is_login() == is_login)
+    }
+
+    /// The routes of all backends.
+    pub(crate) fn routes(self) -> Vec<(&'static str, At)> {
+        self.0.iter().flat_map(|backend| (backend.routes)()).collect()
+    }
+}

@@ -1,0 +1,61 @@
+//! Lease IDs, and where a request below `sys/` has one.
+
+use conclave_cluster::model::LeaseId;
+
+/// The field that names one.
+pub(crate) const ID: &str = "lease_id";
+
+/// The path and the lease that an id names.
+pub(crate) fn parsed(id: &str) -> Option<(&str, LeaseId)> {
+    let (path, name) = id.rsplit_once('/')?;
+    let digits = name.strip_prefix('h')?.split('.').next()?;
+    let is_hex = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let number = u128::from_str_radix(digits, 16).ok().filter(|_| is_hex)?;
+    Some((path, LeaseId(number.to_be_bytes())))
+}
+
+/// The id of the namespace in which a lease lies, where its own id says so.
+pub(crate) fn namespace_in_id(id: &str) -> Option<&str> {
+    parsed(id)?;
+    Some(id.rsplit_once('/')?.1.split_once('.')?.1).filter(|id| !id.is_empty())
+}
+
+/// What is to be done by a path below `sys/`, and to what, if it says so.
+pub(crate) fn asked(path: &str) -> (&str, Option<&str>) {
+    let path = path.strip_prefix("leases/").unwrap_or(path);
+    match path.split_once('/') {
+        Some((done, to)) => (done, Some(to).filter(|to| !to.is_empty())),
+        None => (path, None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_names_a_path_and_a_lease() {
+        let digits = "00112233445566778899aabbccddeeff";
+        for (id, path, namespace) in [
+            (
+                format!("auth/approle/login/h{digits}"),
+                Some("auth/approle/login"),
+                None,
+            ),
+            (
+                format!("auth/token/create/h{digits}.1234abcd"),
+                Some("auth/token/create"),
+                Some("1234abcd"),
+            ),
+            (format!("auth/token/create/{digits}"), None, None),
+            (format!("h{digits}"), None, None),
+            ("auth/token/create/h0011".to_owned(), None, None),
+            (format!("a/h+{}", &digits[1..]), None, None),
+            (String::new(), None, None),
+        ] {
+            assert_eq!(parsed(&id).map(|(path, _)| path), path, "{id}");
+            assert_eq!(namespace_in_id(&id), namespace, "{id}");
+            assert!(parsed(&id).is_none_or(|(_, lease)| lease.to_string() == digits));
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The types of request fields, and how a value of each type is read. Handlers and the policy engine share these
+//! functions, so a rule about a parameter sees the value that the handler will use.
+
+use conclave_types::object;
+use jiff::SignedDuration;
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+/// The type of a field's value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    Text,
+    /// A list of strings, or one comma-separated string.
+    Texts,
+    Integer,
+    Flag,
+    /// `90s`, `12h`, `30d`, or a number of seconds.
+    Duration,
+    /// An object whose values are strings.
+    Pairs,
+    /// Like `Pairs`, or `key=value` strings, which is how Vault's CLI sends a map.
+    KeyValues,
+    /// Any JSON object.
+    Object,
+    /// A list of version numbers.
+    Versions,
+    /// Any JSON value. The handler validates it.
+    Any,
+}
+
+/// What a text or a number says; `None` for a list or an object.
+pub fn plain(text: &str) -> Option<Zeroizing<String>> {
+    match object::text_of(text) {
+        Some(text) => Some(text),
+        None => (!text.starts_with(['{', '['])).then(|| Zeroizing::new(text.to_owned())),
+    }
+}
+
+/// Yes or no as Go reads them, and nothing is no.
+pub fn flag(text: &str) -> Option<bool> {
+    match text {
+        "true" | "TRUE" | "True" | "t" | "T" | "1" => Some(true),
+        "false" | "FALSE" | "False" | "f" | "F" | "0" | "" => Some(false),
+        _ => None,
+    }
+}
+
+/// The whole number that a JSON value stands for.
+pub fn integer(text: &str) -> Option<i64> {
+    match text {
+        "null" | "false" | "\"\"" => Some(0),
+        "true" => Some(1),
+        text => text.trim_matches('"').parse().ok(),
+    }
+}
+
+/// Reads a duration, and whether it is negative: seconds, days as in `30d`, or like `1h30m`.
+pub fn duration(text: &str) -> Option<(bool, Duration)> {
+    if text.is_empty() {
+        return Some((false, Duration::ZERO));
+    }
+    let whole = |text: &str, seconds: i64| text.parse::<i64>().ok()?.checked_mul(seconds);
+    let days = text.strip_suffix('d').and_then(|days| whole(days, DAY_S));
+    let duration = match whole(text, 1).or(days) {
+        Some(seconds) => SignedDuration::from_secs(seconds),
+        None => text.parse().ok()?,
+    };
+    Some((duration.is_negative(), duration.unsigned_abs()))
+}
+
+const DAY_S: i64 = 86_400;
