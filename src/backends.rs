@@ -4,16 +4,16 @@
 use conclave_vault::backend::Backends;
 
 pub(crate) static BACKENDS: Backends = Backends(&[
-    &conclave_vault::system::BACKEND,
+    &conclave_vault_sys::BACKEND,
     &conclave_vault::identity::BACKEND,
     &conclave_vault::tokens::BACKEND,
-    &conclave_vault::kv::V1,
-    &conclave_vault::kv::V2,
-    &conclave_vault::cubbyhole::BACKEND,
-    &conclave_vault::logins::userpass::BACKEND,
-    &conclave_vault::logins::approle::BACKEND,
-    &conclave_vault::logins::jwt::JWT,
-    &conclave_vault::logins::jwt::OIDC,
-    &conclave_vault::logins::kubernetes::BACKEND,
-    &conclave_vault::logins::cert::BACKEND,
+    &conclave_vault_kv::V1,
+    &conclave_vault_kv::V2,
+    &conclave_vault_kv::cubbyhole::BACKEND,
+    &conclave_vault_auth_userpass::BACKEND,
+    &conclave_vault_auth_approle::BACKEND,
+    &conclave_vault_auth_jwt::JWT,
+    &conclave_vault_auth_jwt::OIDC,
+    &conclave_vault_auth_kubernetes::BACKEND,
+    &conclave_vault_auth_cert::BACKEND,
 ]);

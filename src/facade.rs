@@ -22,7 +22,7 @@ pub mod api {
     }
 
     pub mod vault {
-        pub use conclave_vault::policy;
+        pub use conclave_vault_policy as policy;
     }
 }
 

@@ -38,8 +38,8 @@ pub fn router(edge: Arc<Edge>) -> Router {
 pub(crate) fn router_with(edge: Arc<Edge>, backends: Backends) -> Router {
     let vault = Nested {
         entering: entering(Dialect::Vault.as_str(), None, conclave_vault::refuse),
-        is_by_any_name: conclave_vault::system::asks_for_health,
-        router: conclave_vault::system::router(edge.clone(), backends),
+        is_by_any_name: conclave_vault_sys::asks_for_health,
+        router: conclave_vault_sys::router(edge.clone(), backends),
     };
     let at_root = Entered {
         entering: Entering {

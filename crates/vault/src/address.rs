@@ -1,28 +1,12 @@
 //! Where a request goes: its namespace, which header and path name together, and what is mounted there. The table of routes
 //! knows the path by what answers at the mount, wherever that lies: `team/kv/data/a` as `/kv2/data/a`.
 
-use super::{
-    audit_path,
-    backend::{Backend, Backends},
-    errors::Refusal,
-    paths,
-    policy::Operation,
-};
 use axum::{
     Extension, Router,
     body::Body,
     extract::{FromRequestParts, Request},
     response::{IntoResponse, Response},
 };
-use conclave_api::Edge;
-use conclave_cluster::{apply::FETCH, command::Precondition, model::LeaseId};
-use conclave_identity::By;
-use conclave_proto::audit_entry::AskedPath;
-use conclave_service::{
-    mounts::{Engine, Found, Mounted, Namespace},
-    operations::OperationError,
-};
-use conclave_types::name::{NamespacePath, StorePath};
 use futures::future::BoxFuture;
 use hyper::{
     HeaderMap, Method, StatusCode, Uri,
@@ -37,6 +21,14 @@ use std::{
 };
 use tokio::time::Instant;
 use tower::Service;
+use super::{audit_path, backend::{Backend, Backends}, errors::Refusal, paths};
+use conclave_vault_policy::Operation;
+use conclave_api::Edge;
+use conclave_cluster::{apply::FETCH, command::Precondition, model::LeaseId};
+use conclave_identity::By;
+use conclave_proto::audit_entry::AskedPath;
+use conclave_service::{mounts::{Engine, Found, Mounted, Namespace}, operations::OperationError};
+use conclave_types::name::{NamespacePath, StorePath};
 
 /// Where a request goes, for its handler.
 #[derive(Clone)]

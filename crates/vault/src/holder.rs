@@ -1,32 +1,19 @@
 //! Who calls: whoever holds the token that is presented, and nobody without one, unless it is to get one. A certificate
 //! counts for nothing here, and an address only there.
 
-use super::{
-    address::Way,
-    belonging,
-    errors::Refusal,
-    judge::{self, Asked, Held},
-    keyed,
-    policy::Operation,
-};
 use axum::extract::FromRequestParts;
-use conclave_api::{self as api, Edge, admission, guesses};
-use conclave_identity::{Identity, Unidentified};
-use conclave_proto::audit_entry::AskedPath;
-use conclave_server::Arrival;
-use conclave_service::{
-    leases::{Lease, Token},
-    mounts::Namespace,
-    operations::{Caller, Dialect},
-};
-use conclave_types::{
-    grants::{Grants, Principal, PrincipalKind},
-    name::NamespacePath,
-};
 use hyper::{HeaderMap, http::request::Parts};
 use std::{convert::Infallible, sync::Arc};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
+use super::{address::Way, belonging, errors::Refusal, judge::{self, Asked, Held}, keyed};
+use conclave_vault_policy::Operation;
+use conclave_api::{self as api, Edge, admission, guesses};
+use conclave_identity::{Identity, Unidentified};
+use conclave_proto::audit_entry::AskedPath;
+use conclave_server::Arrival;
+use conclave_service::{leases::{Lease, Token}, mounts::Namespace, operations::{Caller, Dialect}};
+use conclave_types::{grants::{Grants, Principal, PrincipalKind}, name::NamespacePath};
 
 /// Who may do what was asked: the holder of a known token, or where nobody needs one, whoever calls from an address.
 #[derive(Clone)]

@@ -4,34 +4,7 @@
 //! A yes may come from what this node happens to know: the commands that follow hold only while it is still so, and where it
 //! is not, the request is judged again ([`Judge`]). A no is said only after a read barrier.
 
-use super::{
-    address::Way,
-    body::{Body, BodyFormat, FieldTypes},
-    errors::Refusal,
-    fields::FieldSource,
-    paths, policies,
-    policy::{Acl, Operation, Parameters, Request, TypedBody},
-    query,
-    routes::Terms,
-    wrapping,
-};
 use axum::extract::{FromRequestParts, OptionalFromRequestParts};
-use conclave_api::Edge;
-use conclave_audit::Subject;
-use conclave_cluster::{
-    command::Precondition,
-    model::{Action, LeaseId},
-};
-use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
-use conclave_service::{
-    leases::{self, Lease, Token},
-    mounts::Namespace,
-    operations::{Caller, OperationError},
-};
-use conclave_types::{
-    name::{FullName, NamespacePath, SecretName},
-    object::Object,
-};
 use futures::future::BoxFuture;
 use hyper::http::request::Parts;
 use std::{
@@ -44,6 +17,14 @@ use std::{
     time::Duration,
 };
 use tokio::time::Instant;
+use super::{address::Way, body::{Body, BodyFormat, FieldTypes}, errors::Refusal, fields::FieldSource, paths, policies, query, routes::Terms, wrapping};
+use conclave_vault_policy::{Acl, Operation, Parameters, Request, TypedBody};
+use conclave_api::Edge;
+use conclave_audit::Subject;
+use conclave_cluster::{command::Precondition, model::{Action, LeaseId}};
+use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
+use conclave_service::{leases::{self, Lease, Token}, mounts::Namespace, operations::{Caller, OperationError}};
+use conclave_types::{name::{FullName, NamespacePath, SecretName}, object::Object};
 
 /// What is asked, as its route knows it.
 #[derive(Clone, Copy)]

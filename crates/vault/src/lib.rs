@@ -1,7 +1,9 @@
-//! Vault's API, below `/v1/`: its key/value stores, one of which is setec's too, with its namespaces, tokens and policies.
+//! The core of Vault's API below `/v1/`: routing, authorization, request fields, tokens, policies, identity and response
+//! wrapping. Secrets engines, auth methods and `sys/` are crates above this one, each described by a [`backend::Backend`].
 //!
 //! | file          | idea                                                                       |
 //! |---------------|----------------------------------------------------------------------------|
+//! | `backend`     | descriptors of secrets engines and auth methods                            |
 //! | `address`     | where a request goes: its namespace, and what is mounted there             |
 //! | `paths`       | what a path has to be before that                                          |
 //! | `routes`      | one table: which paths there are, and what can be done there               |
@@ -11,29 +13,25 @@
 //! | `judge`       | whether that may do what is asked for                                      |
 //! | `keyed`       | whoever presents a key of another API, and which paths that opens          |
 //! | `belonging`   | in which namespace a token or a lease lies                                 |
+//! | `lease_id`    | lease IDs                                                                  |
 //! | `audit_path`  | a path as the audit log records it                                         |
 //! | `body`        | a request's parameters, parsed once for policies and handlers              |
 //! | `form`        | form-encoded parameters                                                    |
-//! | `call`        | what most handlers begin with                                              |
+//! | `call`        | what every handler begins with                                             |
 //! | `fields`      | what a request says, read as leniently as Vault reads it                   |
 //! | `listing`     | lists of names                                                             |
 //! | `envelope`    | what lies around every answer                                              |
 //! | `errors`      | each refusal's status and words                                            |
 //! | `times`       | times and durations, written as Go writes them                             |
-//! | `kv`          | key/value stores                                                           |
-//! | `system`      | how a node stands, and what is mounted                                     |
-//! | `cubbyhole`   | what only the holder of a token reads                                      |
 //! | `wrapping`    | answers that are handed over once                                          |
-//! | `logins`      | ways to get a token                                                        |
+//! | `logins`      | what all auth methods share                                                |
 //! | `identity`    | who holds tokens, and what that allows them                                |
 //! | `tokens`      | making, looking at, renewing and revoking tokens                           |
 //! | `policies`    | what tokens may do, kept and changed                                       |
-//! | `policy`      | a policy's text, and what it allows                                        |
-//! | `capabilities`| what a token may do on a path, for whoever asks                            |
 //!
 //! Differences from upstream and their reasons are in `docs/api/vault.md`.
 //!
-//! May depend on `conclave-api` and the crates below it, never on another API.
+//! May depend on `conclave-vault-policy`, `conclave-api` and the crates below them, never on another API or on a backend's crate.
 
 mod address;
 mod audit_path;
@@ -41,8 +39,6 @@ mod backend;
 mod belonging;
 mod body;
 mod call;
-mod capabilities;
-mod cubbyhole;
 mod envelope;
 mod errors;
 mod fields;
@@ -54,17 +50,14 @@ mod holder;
 mod identity;
 mod judge;
 mod keyed;
-mod kv;
 mod lease_id;
 mod listing;
 mod logins;
 mod openapi;
 mod paths;
 mod policies;
-pub mod policy;
 mod query;
 mod routes;
-mod system;
 mod times;
 mod tokens;
 mod version;

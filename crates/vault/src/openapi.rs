@@ -1,23 +1,15 @@
 //! `sys/internal/specs/openapi`: what can be done at each mount that the caller reaches, for programs.
 
-use super::{
-    address::Address,
-    errors::Refusal,
-    fields::{Field, Kind, Location, field},
-    help::{Described, Help},
-    judge::Bearer,
-    policy::Operation,
-    query,
-    version::VERSION,
-};
 use axum::{
     Extension,
     extract::{RawQuery, State},
 };
-use conclave_api::{Answer, Edge};
 use hyper::StatusCode;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
+use super::{address::Address, errors::Refusal, fields::{Field, Kind, Location, field}, help::{Described, Help}, judge::Bearer, query, version::VERSION};
+use conclave_vault_policy::Operation;
+use conclave_api::{Answer, Edge};
 
 /// Where it is. It is told there of all others.
 pub(super) const ROUTE: &str = "/sys/internal/specs/openapi";

@@ -1,13 +1,7 @@
 //! Paths as Vault has them: parts between single slashes, none of them `.` or `..`. Others are sent to the path that they
 //! stand for, as Go's servers do it. An encoded slash is a slash.
 
-use super::{
-    errors::{self, Refusal},
-    policies,
-    policy::Operation,
-};
 use axum::extract::{FromRequestParts, Path};
-use conclave_api::Answer;
 use hyper::{
     StatusCode, Uri,
     header::{HeaderValue, LOCATION},
@@ -15,6 +9,9 @@ use hyper::{
 };
 use percent_encoding::{AsciiSet, CONTROLS, PercentEncode, percent_decode_str, utf8_percent_encode};
 use std::{borrow::Cow, sync::Arc};
+use super::{errors::{self, Refusal}, policies};
+use conclave_vault_policy::Operation;
+use conclave_api::Answer;
 
 /// Where the clean form of an address is, if it has another: whoever asks is sent there. The method and the body stay as they
 /// are.

@@ -1,12 +1,9 @@
 //! What the query of an address says.
 
-use super::{
-    errors::Refusal,
-    fields::{flag, version},
-    policy::Operation,
-};
-use conclave_cluster::model::Version;
 use hyper::Uri;
+use super::{errors::Refusal, fields::{flag, version}};
+use conclave_vault_policy::Operation;
+use conclave_cluster::model::Version;
 
 /// Which version is meant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,19 +3,6 @@
 
 pub(super) use super::fields::{Field, Kind, field};
 
-use super::{
-    address::{self, Way},
-    backend::Backends,
-    body::{Body, BodyFormat, BodyLimit, FieldTypes},
-    errors::{Refusal, invalid},
-    fields::{Fields, Location},
-    help::Help,
-    holder,
-    judge::{self, Asked},
-    openapi,
-    policy::Operation,
-    query, wrapping,
-};
 use axum::{
     Extension, Router,
     extract::Request,
@@ -23,13 +10,15 @@ use axum::{
     response::{IntoResponse, Response},
     routing::any,
 };
-use conclave_api::Edge;
-use conclave_cluster::model::Action;
-use conclave_service::operations::OperationError;
 use futures::future::BoxFuture;
 use hyper::{HeaderMap, Method, header::CONTENT_TYPE, http::request::Parts};
 use std::sync::Arc;
 use tokio::time::Instant;
+use super::{address::{self, Way}, backend::Backends, body::{Body, BodyFormat, BodyLimit, FieldTypes}, errors::{Refusal, invalid}, fields::{Fields, Location}, help::Help, holder, judge::{self, Asked}, openapi, query, wrapping};
+use conclave_vault_policy::Operation;
+use conclave_api::Edge;
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
 
 /// One path.
 pub(super) struct At {

@@ -1,6 +1,6 @@
 //! Times and durations, read and written as Go does it, for Go's clients read them back.
 
-pub(super) use crate::policy::field_types::duration;
+pub(super) use conclave_vault_policy::field_types::duration;
 
 use conclave_api::state_time::timestamp;
 use std::{fmt::Write, time::Duration};

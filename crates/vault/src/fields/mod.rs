@@ -17,10 +17,10 @@ mod field;
 mod several;
 mod table;
 
-pub(super) use crate::policy::field_types::{Kind, flag, integer, plain};
 pub(super) use field::{Class, Field, Location, SNAPSHOT_FIELDS, field};
 pub(super) use several::Pairs;
 pub(super) use table::{Setting, Table, setting};
+pub(super) use conclave_vault_policy::field_types::{Kind, flag, integer, plain};
 
 use super::errors::Refusal;
 use conclave_cluster::model::Version;

@@ -37,6 +37,7 @@ enum WhenEmpty {
 }
 
 /// An enforced row that stores a field in a member of the record: `setting!(name, Codec, Record.member, about)`.
+#[macro_export]
 macro_rules! setting {
     ($name:expr, $codec:ty, $record:ident $(. $member:ident)+, $about:expr $(,)?) => {
         $crate::fields::Setting::<$record>::new(
@@ -55,7 +56,7 @@ macro_rules! setting {
         )
     };
 }
-pub(crate) use setting;
+pub use setting;
 
 impl<R> Setting<R> {
     /// A row with its own conversions. Prefer [`setting!`].

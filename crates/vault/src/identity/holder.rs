@@ -1,17 +1,14 @@
 //! Who holds a token, as it is judged: their policies, those of their groups, and what is filled into paths.
 
-use super::{
-    entity::{self, By, Entity},
-    group::{Changes, Group, Groups},
-};
-use crate::policy;
+use std::sync::Arc;
+use tokio::time::Instant;
+use super::{entity::{self, By, Entity}, group::{Changes, Group, Groups}};
+use conclave_vault_policy as policy;
 use conclave_api::Edge;
 use conclave_catalog::registry::{DamagedRecord, Records};
 use conclave_cluster::command::Precondition;
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
-use std::sync::Arc;
-use tokio::time::Instant;
 
 /// Who holds a token.
 pub(crate) struct Known {

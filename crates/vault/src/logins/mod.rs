@@ -1,4 +1,4 @@
-//! Ways to log in: whoever proves to be somebody gets a token.
+//! What all auth methods share. Each method is a crate of its own, `conclave-vault-auth-*`.
 //!
 //! | file         | idea                                                                    |
 //! |--------------|-------------------------------------------------------------------------|
@@ -10,18 +10,9 @@
 //! | `issue`      | the token of whoever logged in, the record of whoever failed to         |
 //! | `renewal`    | what a user or a role has to say when its tokens are renewed            |
 //! | `lockout`    | who fails too often is kept out for a while                             |
-//! | `userpass`   | by name and password                                                    |
-//! | `approle`    | programs, by the id of a role and a secret one                          |
-//! | `jwt`        | by what somebody else says who they are                                 |
-//! | `kubernetes` | pods, by what their cluster says                                        |
-//! | `cert`       | by a client certificate                                                 |
-//! | `method_roles` | the roles of the last two                                             |
+//! | `method_roles` | role endpoints that several methods share                             |
 
-pub(crate) mod approle;
-pub(crate) mod cert;
 mod issue;
-pub(crate) mod jwt;
-pub(crate) mod kubernetes;
 pub(crate) mod lockout;
 mod method_roles;
 pub(crate) mod names;
@@ -30,7 +21,6 @@ mod parameters;
 pub(crate) mod records;
 mod renewal;
 pub(crate) mod standing;
-pub(crate) mod userpass;
 
 pub(crate) use issue::{issue, refused};
 pub(crate) use parameters::{Former, TokenParameters};

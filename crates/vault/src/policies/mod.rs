@@ -9,28 +9,18 @@ pub(super) use rights::rights;
 pub(super) use stored::{ROOT, missing, present_ms};
 pub(super) use wanted::plain;
 
-use super::{
-    Body,
-    address::Address,
-    envelope,
-    errors::{Refusal, invalid},
-    fields::Fields,
-    holder::Holder,
-    judge::Bearer,
-    paths::Rest,
-    policy::Policy,
-    routes::At,
-    times,
-};
 use axum::extract::State;
-use conclave_api::{Answer, Edge};
-use conclave_catalog::registry::{DamagedRecord, Record};
-use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
-use conclave_service::operations::{Caller, OperationError};
 use serde::Serialize;
 use std::sync::Arc;
 use stored::{DEFAULT, Kept, RESPONSE_WRAPPING, Stored};
 use wanted::Wanted;
+use crate::body::Body;
+use super::{address::Address, envelope, errors::{Refusal, invalid}, fields::Fields, holder::Holder, judge::Bearer, paths::Rest, routes::At, times};
+use conclave_vault_policy::Policy;
+use conclave_api::{Answer, Edge};
+use conclave_catalog::registry::{DamagedRecord, Record};
+use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
+use conclave_service::operations::{Caller, OperationError};
 
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

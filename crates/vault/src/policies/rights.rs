@@ -1,19 +1,14 @@
 //! What a token may do: its own policies, with those of who holds it and of their groups.
 
-use super::{
-    super::{
-        identity::Known,
-        policy::{Acl, Identity},
-    },
-    stored::{Stored, find, in_force, present_ms},
-};
+use std::sync::Arc;
+use tokio::time::Instant;
+use super::{super::identity::Known, stored::{Stored, find, in_force, present_ms}};
+use conclave_vault_policy::{Acl, Identity};
 use conclave_api::Edge;
 use conclave_catalog::registry::{ComputedCache, Records};
 use conclave_cluster::command::Precondition;
 use conclave_identity::By;
 use conclave_service::{leases::Token, mounts::Namespace, operations::OperationError};
-use std::sync::Arc;
-use tokio::time::Instant;
 
 /// With more policies than this a token is judged by whether any changed, not by whether its own did.
 const JUDGED_ONE_BY_ONE_MAX: usize = 32;

@@ -2,11 +2,6 @@
 //!
 //! `default` and `response-wrapping` are there from the start; the first can be replaced. `root` has no text.
 
-use super::super::policy::{self, Filling, Granted, Policy};
-use conclave_api::Edge;
-use conclave_catalog::registry::{Record, Records};
-use conclave_service::operations::OperationError;
-use conclave_types::{name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{
@@ -17,6 +12,11 @@ use std::{
 };
 use tokio::time::Instant;
 use zeroize::Zeroizing;
+use conclave_vault_policy::{self as policy, Filling, Granted, Policy};
+use conclave_api::Edge;
+use conclave_catalog::registry::{Record, Records};
+use conclave_service::operations::OperationError;
+use conclave_types::{name::NamespacePath, plaintext};
 
 /// It allows everything, and no other counts beside it.
 pub(crate) const ROOT: &str = "root";

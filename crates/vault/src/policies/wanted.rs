@@ -1,19 +1,11 @@
 //! What a request wants of a policy, and what becomes of the present one.
 
-use super::{
-    super::{
-        errors::Refusal,
-        fields::Fields,
-        policy::Policy,
-        routes::{Field, Kind, field},
-    },
-    invalid,
-    stored::{Kept, now_ms},
-};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use conclave_service::operations::OperationError;
 use jiff::Timestamp;
 use zeroize::Zeroizing;
+use super::{super::{errors::Refusal, fields::Fields, routes::{Field, Kind, field}}, invalid, stored::{Kept, now_ms}};
+use conclave_vault_policy::Policy;
+use conclave_service::operations::OperationError;
 
 /// The fields that have a meaning.
 pub(super) const KNOWN: [&str; 9] = [

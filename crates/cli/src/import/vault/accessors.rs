@@ -1,7 +1,7 @@
 //! Auth mount accessors in policies. Each server generates its own, so a copied policy must name the destination's.
 
-use conclave_vault::policy::RuleOutline;
 use std::collections::BTreeMap;
+use conclave_vault_policy::RuleOutline;
 
 /// The destination's accessor for each source mount that exists on both servers.
 #[derive(Default)]
@@ -46,7 +46,7 @@ pub(super) fn alias_selector(selector: &str) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_vault::policy::Policy;
+    use conclave_vault_policy::Policy;
 
     #[test]
     fn only_whole_accessors_are_rewritten_and_others_are_named() {

@@ -1,15 +1,12 @@
 //! What a role's entity and groups add to its tokens. Identities are not copied, so this is lost in the move.
 
-use super::{
-    accessors::alias_selector,
-    server::{Server, path_of},
-};
-use conclave_client::ClientError;
-use conclave_vault::policy::RuleOutline;
 use reqwest::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+use super::{accessors::alias_selector, server::{Server, path_of}};
+use conclave_client::ClientError;
+use conclave_vault_policy::RuleOutline;
 
 /// The entity that a role's logins belong to.
 pub(super) struct RoleEntity {
@@ -107,7 +104,7 @@ pub(super) fn loss_may_grant_more(lost: &RuleOutline, kept: &[RuleOutline]) -> b
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_vault::policy::Policy;
+    use conclave_vault_policy::Policy;
 
     fn rule(path: &str, body: &str) -> RuleOutline {
         let policy = Policy::parse(&format!("path \"{path}\" {{ {body} }}"));

@@ -1,0 +1,209 @@
+//! Logins of programs: by the id of their role, and by a secret-id of it, which may count its uses.
+//!
+//! | file         | idea                                                    |
+//! |--------------|----------------------------------------------------------|
+//! | `role`       | what a role is, and which parts of it have their paths   |
+//! | `roles`      | making, showing, changing and deleting them              |
+//! | `secret_id`  | what a secret-id is                                      |
+//! | `secret_ids` | making, looking at and destroying them                   |
+//!
+//! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+
+mod role;
+mod roles;
+mod secret_id;
+mod secret_ids;
+
+use axum::extract::State;
+use futures::future::BoxFuture;
+use role::{Role, RoleOfId};
+use secret_id::SecretId;
+use std::{net::IpAddr, sync::Arc};
+use tokio::time::Instant;
+use conclave_vault::{logins::{LoggedIn, issue, names, networks, refused, standing::{self, Presented}, login_field}, address::Address, backend::{AuthMethod, Backend}, body::Body, envelope, errors::{Refusal, invalid}, fields::Fields, holder::Holder, routes::{At, Kind, Terms, field}};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_service::{leases::Lease, mounts::Engine, operations::OperationError};
+use conclave_types::credential;
+
+/// The AppRole auth method.
+pub static BACKEND: Backend = Backend {
+    accessor_field: Some("secret_id_accessor"),
+    auth: Some(AuthMethod {
+        login_role: Some(login_role),
+        ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
+    }),
+    ..Backend::new(Engine::Approle, "approle", routes)
+};
+
+fn routes() -> Vec<(&'static str, At)> {
+    let own = [
+        (
+            "/approle/login",
+            At::new("Gives a token to whoever knows a role's id and a secret-id of it.")
+                .write(Action::Login, login)
+                .fields(&[
+                    field("role_id", Kind::Text, "The role's id."),
+                    field("secret_id", Kind::Text, "A secret-id of the role."),
+                ])
+                .on(Terms::LOGIN),
+        ),
+        (
+            "/approle/tidy/secret-id",
+            At::new("Nothing: secret-ids that ended go by themselves.").write(Action::Info, tidy),
+        ),
+    ];
+    let own = own.into_iter();
+    own.chain(roles::routes()).chain(secret_ids::routes()).collect()
+}
+
+async fn login(
+    State(edge): State<Arc<Edge>>,
+    Holder(mut caller): Holder,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let said = |name| {
+        let said = fields.string(name)?.unwrap_or_default();
+        Ok::<_, Refusal>(credential::trim(&said).to_owned())
+    };
+    let (role_id, secret_id) = (said("role_id")?, zeroize::Zeroizing::new(said("secret_id")?));
+    if role_id.is_empty() {
+        return Err(invalid("missing role_id"));
+    }
+    let (home, deadline, from) = (address.home(), edge.deadline(), caller.remote.ip());
+    let unknown = || invalid("invalid role or secret ID");
+    let Some((role_name, mut role)) = role_of(&edge, &address, &role_id, deadline).await? else {
+        // Not what was said: it may be a secret-id, by mistake.
+        return Err(refused(&edge, &caller, &address, "an unknown role", unknown()).await);
+    };
+    let mut presented = None;
+    if role.record.binds_secret_id {
+        if secret_id.is_empty() {
+            return Err(invalid("missing secret_id"));
+        }
+        let shelf = role.record.shelf(home);
+        let shelf = shelf.map_err(|error| OperationError::Invalid(error.to_string()))?;
+        let bearer = role.record.bearer(&secret_id);
+        let found = edge
+            .leases
+            .presented::<SecretId>(&shelf, bearer.as_bytes(), from, deadline);
+        presented = found.await?;
+        if presented.is_none() {
+            return Err(refused(&edge, &caller, &address, &role_name, unknown()).await);
+        }
+    }
+    if check_source(&role.record, presented.as_ref(), from).is_err() {
+        // The role may be bound to others since, as another node knows.
+        let name = names::record(&address, &role_name);
+        let present = standing::find_now::<Role>(&edge, home, name, deadline).await?;
+        let is_the_same = |present: &standing::Found<Role>| {
+            let present = &present.record;
+            present.key == role.record.key && (presented.is_some() || !present.binds_secret_id)
+        };
+        let Some(present) = present.filter(is_the_same) else {
+            return Err(refused(&edge, &caller, &address, &role_name, unknown()).await);
+        };
+        role = present;
+        if let Err(refusal) = check_source(&role.record, presented.as_ref(), from) {
+            return Err(refused(&edge, &caller, &address, &role_name, refusal).await);
+        }
+    }
+    let who = logged_in(role_name.clone(), &role.record, presented.as_ref());
+    // Where uses are counted, one is spent in the very command that makes the token.
+    let presented = presented.map(|secret_id| Presented {
+        lease: secret_id.id,
+        is_counted: secret_id.uses_left.is_some(),
+    });
+    caller.basis = role.basis(&edge, home, presented);
+    match issue(&edge, &caller, &address, who).await {
+        // Others were faster, or the role is gone. It is recorded already.
+        Err(Refusal::Operation(OperationError::Denied)) => Err(unknown()),
+        issued => issued,
+    }
+}
+
+/// The role that has this id, and its name.
+async fn role_of(
+    edge: &Edge,
+    address: &Address,
+    role_id: &str,
+    deadline: Instant,
+) -> Result<Option<(String, standing::Found<Role>)>, OperationError> {
+    let (home, id) = (address.home(), names::record(address, role_id));
+    let Some(of_id) = standing::find::<RoleOfId>(edge, home, id, deadline).await? else {
+        return Ok(None);
+    };
+    let name = of_id.record.role.clone();
+    let role = standing::find::<Role>(edge, home, names::record(address, &name), deadline).await?;
+    let role = role.filter(|role| role.record.id == role_id);
+    Ok(role.map(|role| (name, role)))
+}
+
+/// The role that has the login's role ID.
+fn login_role<'a>(
+    edge: &'a Edge,
+    address: &'a Address,
+    fields: &'a Fields,
+) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
+    Box::pin(async move {
+        let Some(role_id) = login_field(fields, "role_id") else {
+            return Ok(None);
+        };
+        let (id, registry) = (names::record(address, &role_id), edge.operations.registry());
+        let seen = registry
+            .look::<RoleOfId>(address.home(), &id, edge.deadline())
+            .await?;
+        Ok(seen.record.map(|of_id| of_id.role.clone()))
+    })
+}
+
+/// Whether one can log in from there.
+fn check_source(role: &Role, presented: Option<&Lease<SecretId>>, from: IpAddr) -> Result<(), Refusal> {
+    let refuse = |what: &str| {
+        let message =
+            format!("source address \"{from}\" unauthorized through CIDR restrictions on the {what}");
+        Err(invalid(message))
+    };
+    if let Some(secret_id) = presented {
+        let bound_to = &secret_id.content.bound_to;
+        // The role may have been bound to others since.
+        if !networks::are_within(bound_to, &role.bound_to) || !networks::include(bound_to, from) {
+            return refuse("secret ID");
+        }
+    }
+    if networks::include(&role.bound_to, from) {
+        Ok(())
+    } else {
+        refuse("role")
+    }
+}
+
+fn logged_in(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> LoggedIn {
+    let mut parameters = role.parameters.clone();
+    let mut metadata =
+        presented.map_or_else(Default::default, |presented| presented.content.metadata.clone());
+    metadata.insert("role_name".to_owned(), name.clone());
+    if let Some(secret_id) = presented.filter(|secret_id| !secret_id.content.tokens_bound_to.is_empty()) {
+        parameters
+            .bound_cidrs
+            .clone_from(&secret_id.content.tokens_bound_to);
+    }
+    LoggedIn {
+        alias: role.id.clone(),
+        alias_metadata: metadata.clone(),
+        role: name,
+        display_name: String::new(),
+        metadata,
+        parameters,
+        groups: Vec::new(),
+    }
+}
+
+async fn tidy(Holder(caller): Holder) -> Answer {
+    envelope::accepted(
+        &caller,
+        "There is nothing to tidy: secret-ids that ended go by themselves.",
+    )
+}

@@ -1,0 +1,472 @@
+//! A role: what programs log in as, by its id and by one of its secret-ids.
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::{borrow::Cow, collections::BTreeMap};
+use zeroize::Zeroizing;
+use conclave_vault::{errors::{Refusal, invalid}, fields::{Field, Fields, Kind, Setting, Table, codec::{Codec, Count, Flag, Millis}, field, setting}, logins::{Former, TokenParameters, networks}};
+use conclave_catalog::registry::Record;
+use conclave_cluster::model::LeaseId;
+use conclave_types::{credential, name::{NameError, NamespacePath}, plaintext};
+
+/// A role as it is kept. What a later build adds has a default.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Role {
+    /// By which programs name it.
+    pub(super) id: String,
+    /// Random, for good: no other role ever has the same, also one that is made anew with this name.
+    pub(super) key: String,
+    /// On what its secret-ids hang.
+    pub(super) anchor: Option<LeaseId>,
+    /// Whether a secret-id has to be presented.
+    pub(super) binds_secret_id: bool,
+    /// From where programs can log in; none: from everywhere.
+    pub(super) bound_to: Vec<IpNet>,
+    /// How often a secret-id can be used; 0: that is not counted.
+    pub(super) secret_id_uses: u32,
+    /// How many milliseconds one lives; 0: it does not end.
+    pub(super) secret_id_ttl_ms: u64,
+    /// That nothing of them leaves the cluster. It is only remembered: nothing does.
+    pub(super) are_secret_ids_local: bool,
+    pub(super) parameters: TokenParameters,
+}
+
+/// Which role has an id.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct RoleOfId {
+    pub(super) role: String,
+}
+
+impl Record for Role {
+    const KIND: &'static str = "approle role";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl Record for RoleOfId {
+    const KIND: &'static str = "approle role-id";
+    const ARE_MANY: bool = true;
+
+    /// The name is the mount's accessor and the role ID, which can be a whole credential.
+    fn audit_name(name: &str) -> Cow<'_, str> {
+        let accessor = name.split('/').next().unwrap_or_default();
+        format!("{accessor}/(redacted)").into()
+    }
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+/// The names without `token_` that are known here too.
+const FORMER: [Former; 2] = [Former::Period, Former::Policies];
+
+const BIND_SECRET_ID: &str = "bind_secret_id";
+const BOUND_CIDRS: &str = "secret_id_bound_cidrs";
+const BOUND_CIDR_LIST: &str = "bound_cidr_list";
+const NUM_USES: &str = "secret_id_num_uses";
+const TTL: &str = "secret_id_ttl";
+const LOCAL: &str = "local_secret_ids";
+pub(super) const ROLE_ID: &str = "role_id";
+
+/// Clients such as Terraform repeat the path's parameter in the body.
+pub(super) const ROLE_NAME: Field =
+    field("role_name", Kind::Text, "Not read: the path names the role.").informational();
+
+/// The role's settings other than those of its tokens.
+const SETTINGS: Table<Role> = Table::new(&[
+    setting!(
+        BIND_SECRET_ID,
+        Flag,
+        Role.binds_secret_id,
+        "Whether a login needs a secret ID."
+    ),
+    setting!(
+        BOUND_CIDR_LIST,
+        Networks,
+        Role.bound_to,
+        "Deprecated name of `secret_id_bound_cidrs`."
+    )
+    .write_only(),
+    setting!(
+        BOUND_CIDRS,
+        Networks,
+        Role.bound_to,
+        "The networks from which logins are allowed."
+    ),
+    setting!(
+        NUM_USES,
+        Count,
+        Role.secret_id_uses,
+        "How many logins a secret ID allows; 0 means no limit."
+    ),
+    setting!(
+        TTL,
+        Millis,
+        Role.secret_id_ttl_ms,
+        "A secret ID's TTL; 0 means that it does not expire."
+    ),
+    setting!(
+        LOCAL,
+        Flag,
+        Role.are_secret_ids_local,
+        "Secret IDs are never replicated to another cluster."
+    )
+    .informational(),
+    setting!(
+        ROLE_ID,
+        RoleId,
+        Role.id,
+        "The ID that a login presents. Random by default."
+    )
+    .write_only(),
+    Setting::unstored(ROLE_NAME),
+]);
+
+impl Role {
+    /// The request fields.
+    pub(super) fn fields() -> Vec<Field> {
+        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
+    }
+
+    /// A new one, of which nothing is said yet.
+    pub(super) fn new(id: String, key: String) -> Self {
+        Self {
+            id,
+            key,
+            anchor: None,
+            binds_secret_id: true,
+            bound_to: Vec::new(),
+            secret_id_uses: 0,
+            secret_id_ttl_ms: 0,
+            are_secret_ids_local: false,
+            parameters: TokenParameters::default(),
+        }
+    }
+
+    /// Takes over what a request says, and leaves the rest as it is.
+    pub(super) fn update(&mut self, fields: &Fields, is_new: bool) -> Result<(), Refusal> {
+        self.take(fields, is_new)?;
+        if !self.binds_secret_id && self.bound_to.is_empty() && self.parameters.bound_cidrs.is_empty() {
+            return Err(invalid("at least one constraint should be enabled on the role"));
+        }
+        Ok(())
+    }
+
+    /// Whether a request says nothing wrong, whatever the role is.
+    pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
+        Self::new(String::new(), String::new()).take(fields, true)
+    }
+
+    fn take(&mut self, fields: &Fields, is_new: bool) -> Result<(), Refusal> {
+        if !is_new && fields.has(LOCAL) {
+            return Err(Refusal::field(LOCAL, "it can only be said when the role is made"));
+        }
+        SETTINGS.update(self, fields)?;
+        self.parameters.update(fields, &FORMER)
+    }
+
+    /// As a reading shows it.
+    pub(super) fn shown(&self) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.shown();
+        shown.extend(SETTINGS.render(self));
+        shown
+    }
+
+    /// Where its secret-ids lie, which are listed by role.
+    pub(super) fn shelf(&self, home: &NamespacePath) -> Result<NamespacePath, NameError> {
+        let key = &self.key;
+        match home.as_str() {
+            "" => NamespacePath::new(format!("approle~{key}")),
+            home => NamespacePath::new(format!("{home}/approle~{key}")),
+        }
+    }
+
+    /// What the holder of a secret-id is known by. So it counts for this role alone.
+    pub(super) fn bearer(&self, secret_id: &str) -> Zeroizing<String> {
+        Zeroizing::new(format!("{}/{secret_id}", self.key))
+    }
+}
+
+/// The longest id of a role, in bytes.
+const ID_BYTES_MAX: usize = 4096;
+
+/// A role ID, without the white space around it.
+struct RoleId;
+
+impl Codec for RoleId {
+    type Stored = String;
+
+    const KIND: Kind = Kind::Text;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+        match fields.string(name)? {
+            Some(id)
+                if credential::trim(&id).is_empty()
+                    || id.len() > ID_BYTES_MAX
+                    || id.contains(char::is_control) =>
+            {
+                let reason = "it is empty, has more than 4096 bytes, or control characters";
+                Err(Refusal::field(name, reason))
+            }
+            id => Ok(id.map(|id| credential::trim(&id).to_owned())),
+        }
+    }
+
+    fn render(stored: &String) -> Value {
+        json!(stored)
+    }
+}
+
+/// A list of networks as AppRole renders it: always with prefix lengths, and `null` if it is empty.
+struct Networks;
+
+impl Codec for Networks {
+    type Stored = Vec<IpNet>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
+        networks::read(fields, name)
+    }
+
+    fn render(stored: &Vec<IpNet>) -> Value {
+        if stored.is_empty() {
+            return Value::Null;
+        }
+        stored.iter().map(ToString::to_string).collect()
+    }
+}
+
+/// A part of a role that has a path of its own.
+pub(super) struct Part {
+    pub(super) route: &'static str,
+    /// What bodies and answers have of the role there: first as it is called today, then formerly.
+    pub(super) names: &'static [&'static str],
+    /// What it is where nothing is said, as a body.
+    pub(super) unsaid: &'static str,
+    pub(super) about: &'static str,
+}
+
+const fn part(
+    route: &'static str,
+    names: &'static [&'static str],
+    unsaid: &'static str,
+    about: &'static str,
+) -> Part {
+    Part {
+        route,
+        names,
+        unsaid,
+        about,
+    }
+}
+
+/// All of them that can be read, written and taken back.
+pub(super) const PARTS: [Part; 11] = [
+    part(
+        "/approle/role/{name}/policies",
+        &["token_policies", "policies"],
+        r#"{"token_policies":[]}"#,
+        "The policies of a role's tokens.",
+    ),
+    part(
+        "/approle/role/{name}/bound-cidr-list",
+        &[BOUND_CIDR_LIST],
+        r#"{"bound_cidr_list":[]}"#,
+        "The former path of `secret-id-bound-cidrs`.",
+    ),
+    part(
+        "/approle/role/{name}/secret-id-bound-cidrs",
+        &[BOUND_CIDRS],
+        r#"{"secret_id_bound_cidrs":[]}"#,
+        "From which networks one can log in.",
+    ),
+    part(
+        "/approle/role/{name}/token-bound-cidrs",
+        &["token_bound_cidrs"],
+        r#"{"token_bound_cidrs":[]}"#,
+        "From which networks a role's tokens can be used.",
+    ),
+    part(
+        "/approle/role/{name}/bind-secret-id",
+        &[BIND_SECRET_ID],
+        r#"{"bind_secret_id":true}"#,
+        "Whether a secret-id has to be presented.",
+    ),
+    part(
+        "/approle/role/{name}/secret-id-num-uses",
+        &[NUM_USES],
+        r#"{"secret_id_num_uses":0}"#,
+        "How often a secret-id can be used.",
+    ),
+    part(
+        "/approle/role/{name}/secret-id-ttl",
+        &[TTL],
+        r#"{"secret_id_ttl":0}"#,
+        "How long a secret-id lives.",
+    ),
+    part(
+        "/approle/role/{name}/period",
+        &["token_period", "period"],
+        r#"{"token_period":0}"#,
+        "How long a role's tokens live after each renewal, for ever.",
+    ),
+    part(
+        "/approle/role/{name}/token-num-uses",
+        &["token_num_uses"],
+        r#"{"token_num_uses":0}"#,
+        "How often a role's tokens can be used.",
+    ),
+    part(
+        "/approle/role/{name}/token-ttl",
+        &["token_ttl"],
+        r#"{"token_ttl":0}"#,
+        "How long a role's tokens live.",
+    ),
+    part(
+        "/approle/role/{name}/token-max-ttl",
+        &["token_max_ttl"],
+        r#"{"token_max_ttl":0}"#,
+        "How long a role's tokens live at most.",
+    ),
+];
+
+impl Part {
+    /// The part that the path of a request ends with.
+    pub(super) fn of(path: &str) -> Result<&'static Self, Refusal> {
+        let last = |path: &str| path.rsplit('/').next().map(str::to_owned);
+        let part = PARTS.iter().find(|part| last(part.route) == last(path));
+        part.ok_or(Refusal::UnsupportedPath)
+    }
+
+    /// What a role says of it.
+    pub(super) fn shown(&self, role: &Role) -> BTreeMap<&'static str, Value> {
+        let mut shown = role.shown();
+        shown.insert(BOUND_CIDR_LIST, Networks::render(&role.bound_to));
+        shown.retain(|name, _| self.names.contains(name));
+        shown
+    }
+
+    /// What bodies say of it.
+    pub(super) fn fields(&self) -> Vec<Field> {
+        let mut fields = Role::fields();
+        fields.retain(|field| self.names.contains(&field.name));
+        fields
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn role() -> Role {
+        Role::new("id".to_owned(), "key".to_owned())
+    }
+
+    fn updated(role: &mut Role, body: &str) -> Result<(), Refusal> {
+        role.update(&Fields::read(body.as_bytes())?, false)
+    }
+
+    #[test]
+    fn each_part_is_said_shown_and_taken_back() {
+        for (path, body, shown) in [
+            (
+                "policies",
+                r#"{"policies":"a,b"}"#,
+                json!({"token_policies": ["a", "b"], "policies": ["a", "b"]}),
+            ),
+            (
+                "bound-cidr-list",
+                r#"{"bound_cidr_list":["10.0.0.0/8"]}"#,
+                json!({"bound_cidr_list": ["10.0.0.0/8"]}),
+            ),
+            (
+                "secret-id-bound-cidrs",
+                r#"{"secret_id_bound_cidrs":"127.0.0.1/32"}"#,
+                json!({"secret_id_bound_cidrs": ["127.0.0.1/32"]}),
+            ),
+            (
+                "token-bound-cidrs",
+                r#"{"token_bound_cidrs":"::1"}"#,
+                json!({"token_bound_cidrs": ["::1"]}),
+            ),
+            (
+                "bind-secret-id",
+                r#"{"bind_secret_id":true}"#,
+                json!({"bind_secret_id": true}),
+            ),
+            (
+                "secret-id-num-uses",
+                r#"{"secret_id_num_uses":5}"#,
+                json!({"secret_id_num_uses": 5}),
+            ),
+            (
+                "secret-id-ttl",
+                r#"{"secret_id_ttl":"1h"}"#,
+                json!({"secret_id_ttl": 3600}),
+            ),
+            ("period", r#"{"token_period":60}"#, json!({"token_period": 60})),
+            (
+                "token-num-uses",
+                r#"{"token_num_uses":3}"#,
+                json!({"token_num_uses": 3}),
+            ),
+            ("token-ttl", r#"{"token_ttl":60}"#, json!({"token_ttl": 60})),
+            (
+                "token-max-ttl",
+                r#"{"token_max_ttl":60}"#,
+                json!({"token_max_ttl": 60}),
+            ),
+        ] {
+            let part = Part::of(&format!("role/web/{path}")).unwrap();
+            let (before, mut role) = (role(), role());
+            updated(&mut role, body).unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
+            assert_eq!(serde_json::to_value(part.shown(&role)).unwrap(), shown);
+            assert!(!part.fields().is_empty(), "{path}");
+            updated(&mut role, part.unsaid).unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
+            assert!(role == before, "{path}");
+        }
+        assert!(Part::of("role/web/other").is_err());
+    }
+
+    #[test]
+    fn a_role_is_never_open_to_all() {
+        assert!(updated(&mut role(), r#"{"bind_secret_id":false}"#).is_err());
+        let bound = r#"{"bind_secret_id":false,"secret_id_bound_cidrs":["10.0.0.0/8"]}"#;
+        assert!(updated(&mut role(), bound).is_ok());
+    }
+
+    #[test]
+    fn each_wrong_field_is_named() {
+        for (name, values) in [
+            (BIND_SECRET_ID, &["2", "[]"][..]),
+            (BOUND_CIDRS, &["\"here\"", "{}"]),
+            (BOUND_CIDR_LIST, &["\"here\""]),
+            (NUM_USES, &["-1", "\"many\""]),
+            (TTL, &["-1", "\"long\""]),
+            (LOCAL, &["true", "[]"]),
+            (ROLE_ID, &["\"\"", "{}", "\"a\\u0000\""]),
+        ] {
+            for value in values {
+                let refused = updated(&mut role(), &format!("{{{name:?}:{value}}}"));
+                assert!(
+                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
+                    "{name}: {value}: {refused:?}"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! The roles: made, changed, shown and taken away, whole or by their parts.
+
+use std::{collections::BTreeMap, sync::Arc};
+use conclave_vault::{address::Address, body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::{self, Fields}, paths::Rest, routes::{At, Kind, Terms, field}, logins::{TokenParameters, names::{self, named}, records, within_change}};
+use super::role::{PARTS, Part, ROLE_ID, Role, RoleOfId};
+use conclave_api::{Answer, Edge};
+use conclave_catalog::registry::{Planned, Record};
+use conclave_cluster::{command::Operation, model::{Action, LeaseId}};
+use conclave_service::{leases::{Anchor, Names, NewLease}, mounts::random_uuid, operations::OperationError};
+
+/// Their paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    let all = || At::new("The names of all roles.").list(List, records::list::<Role>);
+    let mut routes = vec![
+        ("/approle/role", all()),
+        ("/approle/role/", all()),
+        (
+            "/approle/role/{name}",
+            At::new("A role, as which programs log in.")
+                .read(Info, read)
+                .write(Put, write)
+                .delete(Delete, delete)
+                .fields(&Role::fields())
+                .on(Terms::making(records::is_there::<Role>)),
+        ),
+        (
+            "/approle/role/{name}/role-id",
+            At::new("By which programs name the role.")
+                .read(Info, read_id)
+                .write(Put, write_id)
+                .fields(&[field(ROLE_ID, Kind::Text, "The new id.")]),
+        ),
+        (
+            "/approle/role/{name}/local-secret-ids",
+            At::new("Whether secret-ids stay in this cluster, as all do.").read(Info, read_local),
+        ),
+    ];
+    let of_part = |part: &Part| {
+        At::new(part.about)
+            .read(Info, read_part)
+            .write(Put, write_part)
+            .delete(Delete, delete_part)
+            .fields(&part.fields())
+    };
+    routes.extend(PARTS.iter().map(|part| (part.route, of_part(part))));
+    routes
+}
+
+async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let role = look(&call, &name).await?;
+    Ok(envelope::answer(&call.caller, &role.shown()))
+}
+
+async fn read_id(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let shown = BTreeMap::from([(ROLE_ID, look(&call, &name).await?.id.clone())]);
+    Ok(envelope::answer(&call.caller, &shown))
+}
+
+async fn read_local(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let are_local = look(&call, &name).await?.are_secret_ids_local;
+    let shown = BTreeMap::from([("local_secret_ids", are_local)]);
+    Ok(envelope::answer(&call.caller, &shown))
+}
+
+async fn read_part(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let part = Part::of(call.address.rest())?;
+    let role = look(&call, &name).await?;
+    Ok(envelope::answer(&call.caller, &part.shown(&role)))
+}
+
+async fn look(call: &Call, name: &Rest) -> Result<Arc<Role>, Refusal> {
+    records::look(call, &named(name)?).await
+}
+
+async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    TokenParameters::require_upgraded_nodes(&call, &fields).await?;
+    change(&call, &name, &fields, IfMissing::Make).await?;
+    Ok(envelope::done(&call.caller, &fields.warnings(&Role::fields())))
+}
+
+async fn write_id(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    change(&call, &name, &only(&body, &[ROLE_ID])?, IfMissing::Refuse).await
+}
+
+async fn write_part(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let fields = only(&body, Part::of(call.address.rest())?.names)?;
+    change(&call, &name, &fields, IfMissing::Refuse).await
+}
+
+async fn delete_part(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let fields = Fields::read(Part::of(call.address.rest())?.unsaid.as_bytes())?;
+    change(&call, &name, &fields, IfMissing::Leave).await
+}
+
+/// With a role all its secret-ids end.
+async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let (home, name) = (call.home(), names::record(&call.address, &named(&name)?));
+    let what = format!("{} {name}", Role::KIND);
+    let deleting = call.change(&what, |draft| {
+        let role = draft.get::<Role>(home, &name)?;
+        draft.delete::<Role>(home, &name)?;
+        let Some(role) = role else { return Ok(()) };
+        draft.delete::<RoleOfId>(home, &names::record(&call.address, &role.id))?;
+        if let Some(lease) = role.anchor.filter(|anchor| lives(&call.edge, *anchor)) {
+            let release = false;
+            draft.also(Planned {
+                action: Action::Revoke,
+                what: format!("all secret-ids of {what}"),
+                operation: Operation::Revoke { lease, release },
+                preconditions: Vec::new(),
+            });
+        }
+        Ok(())
+    });
+    deleting.await?;
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+/// What is to be done where there is no such role.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfMissing {
+    Make,
+    Refuse,
+    Leave,
+}
+
+pub(super) async fn change(
+    call: &Call,
+    name: &Rest,
+    fields: &Fields,
+    if_missing: IfMissing,
+) -> Result<Answer, Refusal> {
+    Role::check(fields)?;
+    let (edge, address) = (&call.edge, &call.address);
+    let (home, role_name) = (address.home(), named(name)?);
+    let name = names::record(address, &role_name);
+    let what = format!("{} {name}", Role::KIND);
+    let changing = call.change(&what, |draft| {
+        let present = draft.get::<Role>(home, &name)?;
+        let mut role = match (&present, if_missing) {
+            (Some(present), _) => Role::clone(present),
+            (None, IfMissing::Make) => Role::new(random_uuid(), random_uuid()),
+            (None, IfMissing::Refuse) => return Err(OperationError::NotFound),
+            (None, IfMissing::Leave) => return Ok(()),
+        };
+        if role.anchor.is_none_or(|anchor| !lives(edge, anchor)) {
+            let (anchor, operation) = anchor(edge, address)?;
+            draft.also(Planned {
+                action: Action::Grant,
+                what: format!("what the secret-ids of {what} hang on"),
+                operation,
+                preconditions: Vec::new(),
+            });
+            role.anchor = Some(anchor);
+        }
+        role.update(fields, present.is_none()).map_err(within_change)?;
+        let former = present.as_ref().map(|present| &present.id);
+        if former != Some(&role.id) {
+            let id = names::record(address, &role.id);
+            if draft.get::<RoleOfId>(home, &id)?.is_some() {
+                return Err(OperationError::Invalid("role_id already in use".to_owned()));
+            }
+            if let Some(former) = former {
+                draft.delete::<RoleOfId>(home, &names::record(address, former))?;
+            }
+            let role = role_name.clone();
+            draft.put(home, &id, &RoleOfId { role })?;
+        }
+        Ok(draft.put(home, &name, &role)?)
+    });
+    match changing.await {
+        Err(OperationError::NotFound) => Err(Refusal::UnsupportedPath),
+        changed => {
+            changed?;
+            Ok(envelope::done(&call.caller, &[]))
+        }
+    }
+}
+
+/// Whether a lease lives, as this node has applied it. One that cannot be read is taken for dead.
+pub(super) fn lives(edge: &Edge, lease: LeaseId) -> bool {
+    let view = edge.cluster.view();
+    let found = view.lease(lease, view.time_ms());
+    found.ok().flatten().is_some_and(|found| found.is_living)
+}
+
+fn anchor(edge: &Edge, address: &Address) -> Result<(LeaseId, Operation), OperationError> {
+    let new = NewLease {
+        parent: address.mounted.mount.anchor,
+        lifetime_ms: None,
+        last_ms: None,
+        uses: None,
+        content: Anchor {},
+    };
+    let keyring = edge.sealer.keyring()?;
+    Ok(edge
+        .leases
+        .granting(&keyring, address.home(), &Names::random(""), &new))
+}
+
+/// What a body says of these fields. It has to say something of one.
+fn only(body: &[u8], names: &[&str]) -> Result<Fields, Refusal> {
+    let said = fields::parsed(body)?;
+    let said = said.iter().flat_map(|object| object.fields());
+    let said = said.filter(|(name, _)| names.contains(&name.as_str()));
+    let said: Vec<String> = said
+        .map(|(name, text)| format!("{:?}:{text}", name.as_str()))
+        .collect();
+    if said.is_empty() {
+        return Err(invalid(format!("missing {}", names[0])));
+    }
+    Fields::read(format!("{{{}}}", said.join(",")).as_bytes())
+}

@@ -1,0 +1,268 @@
+//! A secret-id: what a program presents beside its role's id. It is a lease, which hangs on the role.
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use conclave_vault::{errors::{Refusal, invalid}, fields::{Fields, codec::{Codec, Count, Millis}}, routes::{Field, Kind, field}, times, logins::networks};
+use super::role::{ROLE_NAME, Role};
+use conclave_service::leases::{Kept, Lease};
+use conclave_types::credential;
+
+/// What is said of one beside what its lease says. What a later build adds has a default.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SecretId {
+    /// Pairs that its tokens get too.
+    pub(super) metadata: BTreeMap<String, String>,
+    /// From where one can log in with it; none: from everywhere.
+    pub(super) bound_to: Vec<IpNet>,
+    /// From where its tokens can be used, in place of what its role says; none: as that says.
+    pub(super) tokens_bound_to: Vec<IpNet>,
+    /// How many milliseconds it lives; 0: as long as its role.
+    pub(super) ttl_ms: u64,
+}
+
+impl Kept for SecretId {
+    const KIND: &'static str = "secret-id";
+}
+
+const METADATA: &str = "metadata";
+const CIDR_LIST: &str = "cidr_list";
+const TOKEN_BOUND_CIDRS: &str = "token_bound_cidrs";
+const NUM_USES: &str = "num_uses";
+const TTL: &str = "ttl";
+
+/// What bodies say of a new one.
+pub(super) const FIELDS: [Field; 6] = [
+    ROLE_NAME,
+    field(
+        METADATA,
+        Kind::Text,
+        "Pairs that its tokens get too: a JSON object in a text.",
+    ),
+    field(
+        CIDR_LIST,
+        Kind::Texts,
+        "From which networks one can log in with it.",
+    ),
+    field(
+        TOKEN_BOUND_CIDRS,
+        Kind::Texts,
+        "From which networks its tokens can be used.",
+    ),
+    field(
+        NUM_USES,
+        Kind::Integer,
+        "How often it can be used: no more than the role says.",
+    ),
+    field(
+        TTL,
+        Kind::Duration,
+        "How long it lives: no longer than the role says.",
+    ),
+];
+
+/// The most bytes of what is said of one.
+const METADATA_BYTES_MAX: usize = 16 * 1024;
+
+/// What a request says of a new one.
+pub(super) struct Said {
+    metadata: BTreeMap<String, String>,
+    bound_to: Vec<IpNet>,
+    tokens_bound_to: Vec<IpNet>,
+    uses: Option<u32>,
+    ttl_ms: Option<u64>,
+}
+
+impl Said {
+    pub(super) fn read(fields: &Fields) -> Result<Self, Refusal> {
+        Ok(Self {
+            metadata: metadata(&fields.string(METADATA)?.unwrap_or_default())?,
+            bound_to: networks::read(fields, CIDR_LIST)?.unwrap_or_default(),
+            tokens_bound_to: networks::read(fields, TOKEN_BOUND_CIDRS)?.unwrap_or_default(),
+            uses: Count::parse(fields, NUM_USES)?,
+            ttl_ms: Millis::parse(fields, TTL)?,
+        })
+    }
+
+    /// The secret-id, within what its role allows. Answers its uses too, 0 where they are not counted.
+    pub(super) fn within(self, role: &Role) -> Result<(SecretId, u32), Refusal> {
+        let uses = self.uses.unwrap_or(role.secret_id_uses);
+        if is_more(uses.into(), role.secret_id_uses.into()) {
+            let reason = "num_uses cannot be higher than the role's secret_id_num_uses";
+            return Err(Refusal::field(NUM_USES, reason));
+        }
+        let ttl_ms = self.ttl_ms.unwrap_or(role.secret_id_ttl_ms);
+        if is_more(ttl_ms, role.secret_id_ttl_ms) {
+            return Err(Refusal::field(
+                TTL,
+                "ttl cannot be longer than the role's secret_id_ttl",
+            ));
+        }
+        for (name, networks, whole) in [
+            (CIDR_LIST, &self.bound_to, &role.bound_to),
+            (
+                TOKEN_BOUND_CIDRS,
+                &self.tokens_bound_to,
+                &role.parameters.bound_cidrs,
+            ),
+        ] {
+            if !networks::are_within(networks, whole) {
+                let reason = "it must lie within the networks that the role is bound to";
+                return Err(Refusal::field(name, reason));
+            }
+        }
+        let secret_id = SecretId {
+            metadata: self.metadata,
+            bound_to: self.bound_to,
+            tokens_bound_to: self.tokens_bound_to,
+            ttl_ms,
+        };
+        Ok((secret_id, uses))
+    }
+}
+
+/// Where 0 is without limit.
+fn is_more(said: u64, allowed: u64) -> bool {
+    allowed > 0 && (said == 0 || said > allowed)
+}
+
+/// An object in a text, which may come in base64, or pairs like `a=b,c=d`.
+fn metadata(text: &str) -> Result<BTreeMap<String, String>, Refusal> {
+    let wrong = |reason: &str| Err(Refusal::field(METADATA, reason));
+    if text.len() > METADATA_BYTES_MAX {
+        return wrong("it has more than 16384 bytes");
+    }
+    let decoded = BASE64_STANDARD.decode(text.trim()).ok();
+    let decoded = decoded.and_then(|decoded| String::from_utf8(decoded).ok());
+    let text = decoded.as_deref().unwrap_or(text).trim();
+    if text.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let pairs = match serde_json::from_str::<BTreeMap<String, String>>(text) {
+        Ok(pairs) => Some(pairs),
+        Err(_) => {
+            let pair = |pair: &str| {
+                let (key, value) = pair.split_once('=')?;
+                Some((key.trim().to_owned(), value.trim().to_owned()))
+            };
+            text.split(',').map(pair).collect()
+        }
+    };
+    match pairs {
+        None => wrong("it must be an object of texts, itself in a text"),
+        Some(pairs)
+            if pairs
+                .iter()
+                .any(|(key, value)| key.is_empty() || value.is_empty()) =>
+        {
+            wrong("a key or a value is empty")
+        }
+        Some(pairs) => Ok(pairs),
+    }
+}
+
+/// What is said of one that is there.
+#[derive(Serialize)]
+pub(super) struct Shown<'a> {
+    cidr_list: Vec<String>,
+    creation_time: String,
+    expiration_time: String,
+    last_updated_time: String,
+    metadata: &'a BTreeMap<String, String>,
+    secret_id_accessor: &'a str,
+    secret_id_num_uses: u32,
+    secret_id_ttl: u64,
+    token_bound_cidrs: Vec<String>,
+}
+
+impl<'a> Shown<'a> {
+    pub(super) fn new(secret_id: &'a Lease<SecretId>) -> Self {
+        let shown = |networks: &[IpNet]| networks.iter().map(ToString::to_string).collect();
+        let (content, made) = (&secret_id.content, times::time(secret_id.made_ms));
+        let ends_ms = secret_id.ends_ms.filter(|_| content.ttl_ms > 0);
+        Self {
+            cidr_list: shown(&content.bound_to),
+            creation_time: made.clone(),
+            // Go's time that is none.
+            expiration_time: ends_ms.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), times::time),
+            last_updated_time: made,
+            metadata: &content.metadata,
+            secret_id_accessor: &secret_id.handle,
+            secret_id_num_uses: secret_id.uses_left.unwrap_or(0),
+            secret_id_ttl: content.ttl_ms / 1_000,
+            token_bound_cidrs: shown(&content.tokens_bound_to),
+        }
+    }
+}
+
+/// The secret-id that somebody chose.
+pub(super) fn chosen(fields: &Fields) -> Result<zeroize::Zeroizing<String>, Refusal> {
+    let chosen = fields.string("secret_id")?;
+    let chosen = chosen.filter(|chosen| !credential::trim(chosen).is_empty());
+    let chosen = chosen.ok_or_else(|| invalid("missing secret_id"))?;
+    if chosen.len() > CHOSEN_BYTES_MAX {
+        return Err(Refusal::field("secret_id", "it has more than 4096 bytes"));
+    }
+    Ok(credential::trim(&chosen).to_owned().into())
+}
+
+const CHOSEN_BYTES_MAX: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn made(role: &Role, body: &str) -> Result<(SecretId, u32), Refusal> {
+        Said::read(&Fields::read(body.as_bytes())?)?.within(role)
+    }
+
+    fn role(body: &str) -> Role {
+        let mut role = Role::new("id".to_owned(), "key".to_owned());
+        let fields = Fields::read(body.as_bytes());
+        let updated = fields.and_then(|fields| role.update(&fields, true));
+        updated.unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        role
+    }
+
+    #[test]
+    fn it_stays_within_what_its_role_allows() {
+        let body = r#"{"secret_id_num_uses":5,"secret_id_ttl":60,"secret_id_bound_cidrs":["10.0.0.0/8"],
+            "token_bound_cidrs":["10.1.0.0/16"]}"#;
+        let role = role(body);
+        let (secret_id, uses) = made(&role, "{}").unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        assert_eq!((secret_id.ttl_ms, uses), (60_000, 5));
+        let narrower = r#"{"num_uses":1,"ttl":"30s","cidr_list":["10.2.0.0/16"],"token_bound_cidrs":"10.1.2.3",
+            "metadata":"{\"team\":\"a\"}"}"#;
+        let (secret_id, uses) = made(&role, narrower).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        assert_eq!(
+            (secret_id.ttl_ms, uses, &*secret_id.metadata["team"]),
+            (30_000, 1, "a")
+        );
+        for (name, values) in [
+            (NUM_USES, &["0", "6", "-1", "\"many\""][..]),
+            (TTL, &["0", "61", "-1", "\"long\""]),
+            (CIDR_LIST, &["\"11.0.0.0/8\"", "\"0.0.0.0/0\"", "{}"]),
+            (TOKEN_BOUND_CIDRS, &["\"10.2.0.0/16\""]),
+            (METADATA, &["{}", "\"a\"", "\"a=\"", "\"[1]\""]),
+        ] {
+            for value in values {
+                let refused = made(&role, &format!("{{{name:?}:{value}}}")).map(drop);
+                assert!(
+                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
+                    "{name}: {value}: {refused:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn metadata_comes_in_several_forms() {
+        let expected = BTreeMap::from([("a".to_owned(), "b".to_owned()), ("c".to_owned(), "d".to_owned())]);
+        let object = r#"{"a":"b","c":"d"}"#;
+        for text in [object, "a=b, c=d", &BASE64_STANDARD.encode(object)] {
+            assert_eq!(metadata(text).unwrap(), expected, "{text}");
+        }
+        assert!(metadata("").unwrap().is_empty());
+    }
+}

@@ -1,0 +1,236 @@
+//! The secret-ids of a role: made, looked at and destroyed, by themselves or by their accessors.
+
+use serde::Serialize;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, listing, paths::Rest, routes::{At, Field, Kind, field}, logins::{names::{self, named}, standing}};
+use super::{role::Role, roles::{IfMissing, change, lives}, secret_id::{self, Said, SecretId, Shown}};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_service::{leases::{By, Lease, Names, NewLease}, mounts::random_uuid, operations::OperationError};
+use conclave_types::name::NamespacePath;
+
+/// Their paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Grant, Info, List, Revoke};
+    let all = || {
+        At::new("Makes a secret-id; LIST: the accessors of all.")
+            .list(List, list)
+            .write(Grant, make)
+            .fields(&secret_id::FIELDS)
+    };
+    vec![
+        ("/approle/role/{name}/secret-id", all()),
+        ("/approle/role/{name}/secret-id/", all()),
+        (
+            "/approle/role/{name}/custom-secret-id",
+            At::new("Makes a secret-id of somebody's choice.")
+                .write(Grant, make_chosen)
+                .fields(&chosen_fields()),
+        ),
+        (
+            "/approle/role/{name}/secret-id/lookup",
+            At::new("What is said of a secret-id.")
+                .write(Info, look)
+                .fields(&[SECRET_ID]),
+        ),
+        (
+            "/approle/role/{name}/secret-id/destroy",
+            At::new("Ends a secret-id. The tokens that it gave live on.")
+                .write(Revoke, destroy)
+                .delete(Revoke, destroy)
+                .fields(&[SECRET_ID]),
+        ),
+        (
+            "/approle/role/{name}/secret-id-accessor/lookup",
+            At::new("What is said of a secret-id that is known by its accessor.")
+                .write(Info, look_by_accessor)
+                .fields(&[ACCESSOR]),
+        ),
+        (
+            "/approle/role/{name}/secret-id-accessor/destroy",
+            At::new("Ends a secret-id that is known by its accessor.")
+                .write(Revoke, destroy_by_accessor)
+                .delete(Revoke, destroy_by_accessor)
+                .fields(&[ACCESSOR]),
+        ),
+    ]
+}
+
+const SECRET_ID: Field = field("secret_id", Kind::Text, "The secret-id.");
+const ACCESSOR: Field = field("secret_id_accessor", Kind::Text, "Its accessor.");
+
+fn chosen_fields() -> Vec<Field> {
+    [SECRET_ID].into_iter().chain(secret_id::FIELDS).collect()
+}
+
+async fn make(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let (fields, secret_id) = (Fields::read(&body)?, Zeroizing::new(random_uuid()));
+    grant(&call, &name, &fields, &secret_id::FIELDS, secret_id).await
+}
+
+async fn make_chosen(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let secret_id = secret_id::chosen(&fields)?;
+    grant(&call, &name, &fields, &chosen_fields(), secret_id).await
+}
+
+async fn grant(
+    call: &Call,
+    name: &Rest,
+    fields: &Fields,
+    known: &[Field],
+    secret_id: Zeroizing<String>,
+) -> Result<Answer, Refusal> {
+    #[derive(Serialize)]
+    struct Made<'a> {
+        secret_id: &'a str,
+        secret_id_accessor: &'a str,
+        secret_id_num_uses: u32,
+        secret_id_ttl: u64,
+    }
+    let said = Said::read(fields)?;
+    let (mut role, mut shelf) = role(call, name).await?;
+    if role.anchor.is_none_or(|anchor| !lives(&call.edge, anchor)) {
+        // Its mount was disabled and restored: all that hung on that has ended.
+        let nothing = Fields::read(b"")?;
+        change(call, name, &nothing, IfMissing::Refuse).await?;
+        (role, shelf) = self::role(call, name).await?;
+    }
+    if !role.binds_secret_id {
+        return Err(invalid("bind_secret_id is not set on the role"));
+    }
+    let (mut content, uses) = said.within(&role)?;
+    // As in Vault, the mount's limit shortens a TTL but does not give one to a secret ID that has none.
+    let mount_max_ms = call
+        .address
+        .mounted
+        .mount
+        .config
+        .max_lease_ttl
+        .saturating_mul(1_000);
+    if mount_max_ms > 0 {
+        content.ttl_ms = content.ttl_ms.min(mount_max_ms);
+    }
+    let names = Names {
+        bearer: role.bearer(&secret_id),
+        ..Names::random("")
+    };
+    let ttl_ms = content.ttl_ms;
+    let new = NewLease {
+        parent: role.anchor,
+        lifetime_ms: Some(ttl_ms).filter(|ttl_ms| *ttl_ms > 0),
+        last_ms: None,
+        uses: Some(uses).filter(|uses| *uses > 0),
+        content,
+    };
+    let leases = &call.edge.leases;
+    let granting = leases.grant_as(&call.caller, Action::Grant, &shelf, names, new, call.deadline());
+    let granted = match granting.await {
+        Err(OperationError::AlreadyExists) => {
+            return Err(invalid(
+                "the secret-id is already registered, or was until a minute ago",
+            ));
+        }
+        granted => granted?,
+    };
+    let made = Made {
+        secret_id: &secret_id,
+        secret_id_accessor: &granted.lease.handle,
+        secret_id_num_uses: uses,
+        secret_id_ttl: ttl_ms / 1_000,
+    };
+    Ok(envelope::answer_with_warnings(
+        &call.caller,
+        &made,
+        &fields.warnings(known),
+    ))
+}
+
+async fn list(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let (_, shelf) = role(&call, &name).await?;
+    listing::handles::<SecretId>(&call, &shelf).await
+}
+
+async fn look(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let secret_id = secret_id::chosen(&Fields::read(&body)?)?;
+    let (role, shelf) = role(&call, &name).await?;
+    match find(&call, &shelf, By::Bearer(role.bearer(&secret_id).as_bytes())).await? {
+        Some(found) => show(&call, &found).await,
+        None => {
+            record_absence(&call, &name).await?;
+            Ok(envelope::done(&call.caller, &[]))
+        }
+    }
+}
+
+async fn look_by_accessor(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let accessor = accessor(&body)?;
+    let (_, shelf) = role(&call, &name).await?;
+    match find(&call, &shelf, By::Handle(&accessor)).await? {
+        Some(found) => show(&call, &found).await,
+        None => {
+            record_absence(&call, &name).await?;
+            Err(Refusal::Nothing)
+        }
+    }
+}
+
+async fn destroy(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let secret_id = secret_id::chosen(&Fields::read(&body)?)?;
+    let (role, shelf) = role(&call, &name).await?;
+    let found = find(&call, &shelf, By::Bearer(role.bearer(&secret_id).as_bytes())).await?;
+    match found {
+        Some(found) => revoke(&call, &found).await,
+        None => Ok(envelope::done(&call.caller, &[])),
+    }
+}
+
+async fn destroy_by_accessor(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let accessor = accessor(&body)?;
+    let (_, shelf) = role(&call, &name).await?;
+    let found = find(&call, &shelf, By::Handle(&accessor)).await?;
+    let found = found.ok_or_else(|| invalid("invalid secret id accessor"))?;
+    revoke(&call, &found).await
+}
+
+fn accessor(body: &Body) -> Result<Zeroizing<String>, Refusal> {
+    let accessor = Fields::read(body)?.string("secret_id_accessor")?;
+    let accessor = accessor.filter(|accessor| !accessor.is_empty());
+    accessor.ok_or_else(|| invalid("missing secret_id_accessor"))
+}
+
+/// The role that a path names, as it is now, and where its secret-ids lie.
+async fn role(call: &Call, name: &Rest) -> Result<(Arc<Role>, NamespacePath), Refusal> {
+    let name = names::record(&call.address, &named(name)?);
+    let role = standing::find_now::<Role>(&call.edge, call.home(), name, call.deadline()).await?;
+    let role = role.ok_or(Refusal::UnsupportedPath)?.record;
+    let shelf = role.shelf(call.home());
+    let shelf = shelf.map_err(|error| OperationError::Invalid(error.to_string()))?;
+    Ok((role, shelf))
+}
+
+async fn find(call: &Call, shelf: &NamespacePath, by: By<'_>) -> Result<Option<Lease<SecretId>>, Refusal> {
+    Ok(call.edge.leases.find_now(shelf, by, call.deadline()).await?)
+}
+
+/// Records that somebody asked for a secret-id which is not there: that too tells something.
+async fn record_absence(call: &Call, name: &Rest) -> Result<(), Refusal> {
+    let what = format!("a secret-id that {} does not have", name.as_str());
+    Ok(call.look(&what).await?)
+}
+
+async fn show(call: &Call, found: &Lease<SecretId>) -> Result<Answer, Refusal> {
+    let (leases, deadline) = (&call.edge.leases, call.deadline());
+    leases.record_look(&call.caller, found, deadline).await?;
+    Ok(envelope::answer(&call.caller, &Shown::new(found)))
+}
+
+async fn revoke(call: &Call, found: &Lease<SecretId>) -> Result<Answer, Refusal> {
+    let (leases, deadline) = (&call.edge.leases, call.deadline());
+    match leases.revoke(&call.caller, found, false, deadline).await {
+        // Somebody else did, or it was used up.
+        Ok(()) | Err(OperationError::NotFound) => Ok(envelope::done(&call.caller, &[])),
+        Err(error) => Err(error.into()),
+    }
+}

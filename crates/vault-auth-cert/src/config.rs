@@ -1,0 +1,133 @@
+//! What holds for all of a mount.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::{Fields, Kind, Setting, Table, codec::{Count, Flag}, field, setting}, routes::At, logins::records};
+use super::beside::Beside;
+use conclave_api::{Answer, Edge};
+use conclave_catalog::registry::Record;
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use conclave_types::{name::NamespacePath, plaintext};
+
+/// Its path.
+pub(super) fn route() -> (&'static str, At) {
+    let at = At::new("What holds for all logins by certificate there.")
+        .read(Action::Info, read)
+        .write(Action::Configure, write)
+        .fields(&SETTINGS.fields());
+    ("/cert/config", at)
+}
+
+const SETTINGS: Table<Config> = Table::new(&[
+    setting!(
+        "disable_binding",
+        Flag,
+        Config.is_binding_disabled,
+        "Whether a token can be renewed without the certificate that it was issued for."
+    ),
+    setting!(
+        "enable_identity_alias_metadata",
+        Flag,
+        Config.has_alias_metadata,
+        "Whether the certificate's metadata is stored in the alias, for policy templates."
+    ),
+    setting!(
+        "enable_metadata_on_failures",
+        Flag,
+        Config.enable_metadata_on_failures,
+        "Errors of failed logins never include the certificate's metadata."
+    )
+    .without_effect(),
+    Setting::new(
+        field(
+            "ocsp_cache_size",
+            Kind::Integer,
+            "Nodes do not query OCSP servers.",
+        )
+        .informational(),
+        Config::parse_ocsp_cache_size,
+        |config| json!(config.ocsp_cache_size),
+    ),
+    setting!(
+        "role_cache_size",
+        Count,
+        Config.role_cache_size,
+        "Roles share the node's record cache."
+    )
+    .informational(),
+]);
+
+/// The configuration of a mount. What a later build adds has a default.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Config {
+    #[serde(rename = "disable_binding")]
+    pub(super) is_binding_disabled: bool,
+    #[serde(rename = "enable_identity_alias_metadata")]
+    pub(super) has_alias_metadata: bool,
+    ocsp_cache_size: u32,
+    role_cache_size: u32,
+    enable_metadata_on_failures: bool,
+}
+
+impl Record for Config {
+    const KIND: &'static str = "cert config";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl Config {
+    /// That of a mount.
+    pub(super) async fn of(
+        edge: &Edge,
+        home: &NamespacePath,
+        accessor: &str,
+        deadline: Instant,
+    ) -> Result<Beside<Self>, OperationError> {
+        Beside::look(edge, home, format!("{accessor}/{RECORD}"), deadline).await
+    }
+
+    fn parse_ocsp_cache_size(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        if let Some(size) = fields.integer(name)? {
+            let size = u32::try_from(size)
+                .ok()
+                .filter(|size| (2..=100_000).contains(size));
+            let wrong = || Refusal::field(name, "invalid cache size, must be >= 2 and <= 100000");
+            self.ocsp_cache_size = size.ok_or_else(wrong)?;
+        }
+        Ok(())
+    }
+}
+
+/// The name of the record, after its mount's.
+const RECORD: &str = "config";
+
+async fn read(call: Call) -> Result<Answer, Refusal> {
+    let accessor = &call.address.mounted.mount.accessor;
+    call.look(&format!("{} {accessor}", Config::KIND)).await?;
+    let config = Config::of(&call.edge, call.home(), accessor, call.deadline()).await?;
+    Ok(envelope::answer(&call.caller, &SETTINGS.render(&config.said())))
+}
+
+async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    SETTINGS.update(&mut Config::default(), &fields)?;
+    let change = |present: Option<&Config>| {
+        let mut config = present.cloned().unwrap_or_default();
+        SETTINGS.update(&mut config, &fields)?;
+        Ok(config)
+    };
+    records::change(&call, RECORD, change).await?;
+    let warnings = fields.warnings(&SETTINGS.fields());
+    Ok(envelope::done(&call.caller, &warnings))
+}

@@ -1,0 +1,148 @@
+//! Logins with the certificate that the connection showed.
+
+use axum::extract::State;
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
+use conclave_vault::{address::Address, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, routes::{At, Kind, Terms, field}, logins::{LoggedIn, issue, names, networks, refused, standing::{self, Found}}};
+use super::{certificate::Certificate, config::Config, revoked::Lists, role::{NotLetIn, Role}, shown::Shown};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+
+/// Its path.
+pub(super) fn route() -> (&'static str, At) {
+    let at = At::new("Gives a token to whoever shows a certificate for which a role speaks.")
+        .write(Action::Login, login)
+        .fields(&[field(
+            "name",
+            Kind::Text,
+            "As which role; else as the first that lets them in.",
+        )])
+        .on(Terms::LOGIN);
+    ("/cert/login", at)
+}
+
+/// So many roles are tried where none is named.
+const TRIED_MAX: usize = 1_000;
+
+async fn login(
+    State(edge): State<Arc<Edge>>,
+    Holder(mut caller): Holder,
+    address: Address,
+    shown: Shown,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let deadline = edge.deadline();
+    let name = Fields::read(&body)?
+        .string("name")?
+        .map(|name| name.to_lowercase());
+    let name = name.filter(|name| !name.is_empty());
+    // A login that begins after something was changed is judged by that.
+    edge.cluster
+        .read_barrier(deadline)
+        .await
+        .map_err(OperationError::from)?;
+    let certificate = Certificate::read(shown.own()?).map_err(invalid)?;
+    let alias = certificate.alias().map_err(invalid)?;
+    let accessor = &address.mounted.mount.accessor;
+    let revoked = Lists::of(&edge, address.home(), accessor, deadline).await?;
+    let config = Config::of(&edge, address.home(), accessor, deadline).await?;
+    let attempt = Attempt {
+        edge: &edge,
+        address: &address,
+        shown: &shown,
+        certificate: Arc::new(certificate),
+        revoked: revoked.said(),
+        deadline,
+    };
+    let who = name.clone().unwrap_or_else(|| alias.clone());
+    let (name, role) = match attempt.role(name).await? {
+        Ok(found) => found,
+        Err(why) => return Err(refused(&edge, &caller, &address, &who, why.into()).await),
+    };
+    let parameters = role.record.parameters.clone();
+    if !networks::include(&parameters.bound_cidrs, caller.remote.ip()) {
+        return Err(refused(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
+    }
+    let extensions = &role.record.wanted.allowed_metadata_extensions;
+    let metadata = attempt.certificate.metadata(&name, extensions);
+    let who = LoggedIn {
+        alias,
+        alias_metadata: match config.said().has_alias_metadata {
+            true => metadata.clone(),
+            false => BTreeMap::new(),
+        },
+        display_name: role.record.display_name.clone(),
+        role: name,
+        metadata,
+        parameters,
+        groups: Vec::new(),
+    };
+    let basis = role.basis(&edge, address.home(), None);
+    let basis = revoked.and(basis, &edge, address.home());
+    caller.basis = config.and(basis, &edge, address.home());
+    issue(&edge, &caller, &address, who).await
+}
+
+/// Somebody who wants to log in.
+struct Attempt<'a> {
+    edge: &'a Edge,
+    address: &'a Address,
+    shown: &'a Shown,
+    certificate: Arc<Certificate>,
+    revoked: Arc<Lists>,
+    deadline: Instant,
+}
+
+impl Attempt<'_> {
+    /// The role of this name, or the first one, if it lets them in; else why not.
+    async fn role(&self, name: Option<String>) -> Result<Result<(String, Found<Role>), NotLetIn>, Refusal> {
+        if self.shown.is_revoked(self.edge, self.deadline).await? {
+            return Ok(Err(NotLetIn::revoked()));
+        }
+        let name = match name {
+            Some(name) => name,
+            None => match self.first().await? {
+                Ok(name) => name,
+                Err(why) => return Ok(Err(why)),
+            },
+        };
+        let (home, record) = (self.address.home(), names::record(self.address, &name));
+        let Some(role) = standing::find::<Role>(self.edge, home, record, self.deadline).await? else {
+            return Ok(Err(NotLetIn::nobody_speaks()));
+        };
+        let judged = role
+            .record
+            .let_in(&self.certificate, self.shown.chain(), &self.revoked);
+        Ok(judged.map(|()| (name, role)))
+    }
+
+    /// The name of the first role that lets them in: of those that mean one client alone, then of all others.
+    async fn first(&self) -> Result<Result<String, NotLetIn>, Refusal> {
+        let (certificate, chain) = (self.certificate.clone(), self.shown.chain().clone());
+        let revoked = self.revoked.clone();
+        let judge = move |record: &str, role: Arc<Role>| {
+            let (_, name) = record.split_once('/')?;
+            let judged = role.let_in(&certificate, &chain, &revoked);
+            Some(judged.map(|()| (role.speaks_for_others(), name.to_owned())))
+        };
+        let (home, accessor) = (self.address.home(), &self.address.mounted.mount.accessor);
+        let registry = self.edge.operations.registry();
+        let tried = registry.page(home, accessor, None, TRIED_MAX, judge, self.deadline);
+        let tried = tried.await.map_err(OperationError::from)?;
+        if tried.has_more {
+            let reason = format!("there are more than {TRIED_MAX} roles; say as which to log in (`name`)");
+            return Err(invalid(reason));
+        }
+        let (mut first, mut why) = (None, NotLetIn::nobody_speaks());
+        for judged in tried.picked {
+            match judged {
+                Ok(found) => first = first.into_iter().chain([found]).min(),
+                // Whoever is known lacks only the right name.
+                Err(other) if !matches!(why, NotLetIn::Names) => why = other,
+                Err(_) => {}
+            }
+        }
+        Ok(first.map(|(_, name)| name).ok_or(why))
+    }
+}

@@ -1,0 +1,45 @@
+//! Renewing a token that was given for a certificate: whoever asks has to show that again, and its role has to let them in
+//! still.
+
+use conclave_vault::{logins::{TokenParameters, standing, Renewal, within_change}, errors::Refusal};
+use super::{certificate::Certificate, config::Config, revoked::Lists, role::{NotLetIn, Role}, shown::Shown};
+use conclave_service::operations::OperationError;
+
+/// What a role says of its tokens now. `None`: there is none any more.
+///
+/// # Errors
+/// Invalid: another certificate was shown, or none, or the role does not let its holder in any more.
+pub(super) async fn parameters(renewal: Renewal<'_>) -> Result<Option<TokenParameters>, OperationError> {
+    let Renewal {
+        edge,
+        home,
+        token,
+        role: made_by,
+        connection,
+        deadline,
+    } = renewal;
+    let shown = Shown(connection.clone());
+    let accessor = &made_by.accessor;
+    let record = format!("{accessor}/{}", made_by.name);
+    let Some(role) = standing::find_now::<Role>(edge, home, record, deadline).await? else {
+        return Ok(None);
+    };
+    let config = Config::of(edge, home, accessor, deadline).await?;
+    if !config.said().is_binding_disabled {
+        let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
+        let own = shown.own().map_err(within_change)?;
+        let certificate = Certificate::read(own).map_err(invalid)?;
+        if !token.meta.as_ref().is_some_and(|said| certificate.made(said)) {
+            return Err(invalid(
+                "client identity during renewal not matching client identity used during login",
+            ));
+        }
+        let revoked = Lists::of(edge, home, accessor, deadline).await?;
+        let let_in = match shown.is_revoked(edge, deadline).await? {
+            true => Err(NotLetIn::revoked()),
+            false => role.record.let_in(&certificate, shown.chain(), &revoked.said()),
+        };
+        let_in.map_err(|why| within_change(Refusal::from(why)))?;
+    }
+    Ok(Some(role.record.parameters.clone()))
+}

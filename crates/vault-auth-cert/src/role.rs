@@ -1,0 +1,546 @@
+//! A role: whose certificates count, what they have to say, and which tokens their holders get.
+
+use rustls::CertificateError;
+use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use x509_parser::{
+    oid_registry::OID_SIG_ECDSA_WITH_SHA512,
+    prelude::{FromDer, X509Certificate},
+};
+use zeroize::Zeroizing;
+use conclave_vault::{errors::{Refusal, invalid}, fields::{Field, Fields, Kind, Setting, Table, codec::{Codec, Count, Millis, Text, Texts}, field, setting}, logins::{Former, TokenParameters}};
+use super::{certificate::Certificate, revoked::Lists};
+use conclave_catalog::registry::Record;
+use conclave_files::{certificate_flaws::{CertificateFlaw, tls_error_in_words}, pem};
+use conclave_identity::{Vouchers, check_use, is_authority, jwt::{PublicKey, matches_glob}};
+use conclave_pki::certificate_pem;
+use conclave_types::plaintext;
+
+/// What is said of a role. What a later build adds has a default.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Role {
+    pub(super) parameters: TokenParameters,
+    /// One or more certificates in plain PEM: see [`to_plain_pem`].
+    pub(super) certificate: String,
+    pub(super) display_name: String,
+    pub(super) wanted: Wanted,
+    ocsp_max_retries: Option<u32>,
+    ocsp_this_update_max_age_ms: u64,
+}
+
+/// What a certificate has to say: one of each list, unless that is empty. A star stands for any characters.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Wanted {
+    allowed_names: Vec<String>,
+    allowed_common_names: Vec<String>,
+    allowed_dns_sans: Vec<String>,
+    allowed_email_sans: Vec<String>,
+    allowed_uri_sans: Vec<String>,
+    allowed_organizations: Vec<String>,
+    allowed_organizational_units: Vec<String>,
+    /// All of them: a number, a colon, and what that extension says.
+    required_extensions: Vec<String>,
+    /// It need not say these. What it says is said of its holder's token.
+    pub(super) allowed_metadata_extensions: Vec<String>,
+}
+
+const CERTIFICATE: &str = "certificate";
+pub(super) const ORGANIZATIONS: &str = "allowed_organizations";
+const REQUIRED: &str = "required_extensions";
+const METADATA: &str = "allowed_metadata_extensions";
+/// The most certificates that a role names, and their most bytes by PEM.
+const CERTIFICATES_MAX: usize = 16;
+const CERTIFICATES_BYTES_MAX: usize = 64 * 1024;
+
+const NO_OCSP: &str =
+    "Nodes do not query OCSP servers. Upload the CA's revocation list to `crls/NAME` instead.";
+/// Vault's default, which tools that compare a role with their plan expect.
+const DEFAULT_OCSP_RETRIES: u32 = 4;
+
+const SETTINGS: Table<Role> = Table::new(&[
+    Setting::new(
+        field(
+            CERTIFICATE,
+            Kind::Text,
+            "The CA certificates that issue client certificates, or one client's certificate, in PEM.",
+        ),
+        Role::parse_certificate,
+        |role| json!(role.certificate),
+    ),
+    setting!(
+        "display_name",
+        Text,
+        Role.display_name,
+        "The display name of tokens. Default: the role's name."
+    ),
+    setting!(
+        "allowed_names",
+        Texts,
+        Role.wanted.allowed_names,
+        "Deprecated. Patterns for the common name, DNS names and e-mail addresses."
+    ),
+    setting!(
+        "allowed_common_names",
+        Texts,
+        Role.wanted.allowed_common_names,
+        "Patterns for the common name; `*` matches any text."
+    ),
+    setting!(
+        "allowed_dns_sans",
+        Texts,
+        Role.wanted.allowed_dns_sans,
+        "Patterns for DNS names."
+    ),
+    setting!(
+        "allowed_email_sans",
+        Texts,
+        Role.wanted.allowed_email_sans,
+        "Patterns for e-mail addresses."
+    ),
+    setting!(
+        "allowed_uri_sans",
+        Texts,
+        Role.wanted.allowed_uri_sans,
+        "Patterns for URIs."
+    ),
+    setting!(
+        ORGANIZATIONS,
+        Texts,
+        Role.wanted.allowed_organizations,
+        "Patterns for the subject's organization (O)."
+    ),
+    setting!(
+        "allowed_organizational_units",
+        Texts,
+        Role.wanted.allowed_organizational_units,
+        "Patterns for the subject's organizational unit (OU)."
+    ),
+    setting!(
+        REQUIRED,
+        Texts,
+        Role.wanted.required_extensions,
+        "Extensions that must all be present and match, as `1.2.3.4:text*`."
+    ),
+    setting!(
+        METADATA,
+        Texts,
+        Role.wanted.allowed_metadata_extensions,
+        "OIDs of extensions that are copied into the token's metadata."
+    ),
+    Setting::new(
+        field(
+            "lease",
+            Kind::Integer,
+            "Deprecated name of `token_ttl`, in seconds.",
+        ),
+        Role::parse_lease,
+        |_| Value::Null,
+    )
+    .write_only(),
+    Setting::unstored(
+        field("name", Kind::Text, "The role's name, which is part of the path.").informational(),
+    ),
+    unsupported_ocsp("ocsp_enabled", Kind::Flag, |_| json!(false)),
+    unsupported_ocsp("ocsp_fail_open", Kind::Flag, |_| json!(false)),
+    unsupported_ocsp("ocsp_query_all_servers", Kind::Flag, |_| json!(false)),
+    unsupported_ocsp("ocsp_ca_certificates", Kind::Text, |_| json!("")),
+    unsupported_ocsp("ocsp_servers_override", Kind::Texts, |_| json!([])),
+    Setting::<Role>::new(
+        field(
+            "ocsp_max_retries",
+            Kind::Integer,
+            "Applies only with `ocsp_enabled`.",
+        )
+        .informational(),
+        |role, fields, name| {
+            role.ocsp_max_retries = Count::parse(fields, name)?.or(role.ocsp_max_retries);
+            Ok(())
+        },
+        |role| json!(role.ocsp_max_retries.unwrap_or(DEFAULT_OCSP_RETRIES)),
+    ),
+    setting!(
+        "ocsp_this_update_max_age",
+        Millis,
+        Role.ocsp_this_update_max_age_ms,
+        "Applies only with `ocsp_enabled`."
+    )
+    .informational(),
+]);
+
+const fn unsupported_ocsp(name: &'static str, kind: Kind, render: fn(&Role) -> Value) -> Setting<Role> {
+    Setting::new(field(name, kind, NO_OCSP).rejected(), |_, _, _| Ok(()), render)
+}
+
+const FORMER: [Former; 5] = [
+    Former::BoundCidrs,
+    Former::MaxTtl,
+    Former::Period,
+    Former::Policies,
+    Former::Ttl,
+];
+
+impl Record for Role {
+    const KIND: &'static str = "cert role";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+/// Why a role lets somebody not in.
+pub(super) enum NotLetIn {
+    /// The certificate does not say what it has to.
+    Names,
+    /// The role does not speak for it, for this reason.
+    Certificate(String),
+}
+
+impl NotLetIn {
+    pub(super) fn nobody_speaks() -> Self {
+        Self::Certificate("no role speaks for it".to_owned())
+    }
+
+    pub(super) fn revoked() -> Self {
+        Self::Certificate("it was revoked".to_owned())
+    }
+}
+
+impl Role {
+    pub(super) fn fields() -> Vec<Field> {
+        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
+    }
+
+    /// The role as a read returns it.
+    pub(super) fn shown(&self) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.shown();
+        shown.extend(SETTINGS.render(self));
+        shown
+    }
+
+    fn parse_certificate(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        let Some(text) = fields.string(name)? else {
+            return Ok(());
+        };
+        let wrong = |reason: String| Refusal::field(name, reason);
+        self.certificate = to_plain_pem(&text).map_err(wrong)?;
+        let certificates = self.certificates().map_err(wrong)?;
+        if let Some(index) = certificates
+            .iter()
+            .position(|der| PublicKey::from_certificate(der).is_err())
+        {
+            return Err(wrong(format!(
+                "certificate {} has an unsupported key; use RSA with 2048 to 8192 bits, ECDSA on P-256 or P-384, or \
+                 Ed25519",
+                index + 1
+            )));
+        }
+        Ok(())
+    }
+
+    fn parse_lease(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        let has_ttl = fields.says_something("token_ttl") || fields.says_something("ttl");
+        if let Some(seconds) = fields.integer(name)?.filter(|_| !has_ttl) {
+            let ttl_ms = u64::try_from(seconds)
+                .ok()
+                .and_then(|seconds| seconds.checked_mul(1_000));
+            let wrong = || Refusal::field(name, "it must be a positive number of seconds");
+            self.parameters.ttl_ms = ttl_ms.ok_or_else(wrong)?;
+        }
+        Ok(())
+    }
+
+    /// Stores what the request sets, and returns warnings.
+    pub(super) fn update(&mut self, name: &str, fields: &Fields) -> Result<Vec<String>, Refusal> {
+        self.parameters.update(fields, &FORMER)?;
+        SETTINGS.update(self, fields)?;
+        if self.display_name.is_empty() {
+            name.clone_into(&mut self.display_name);
+        }
+        self.wanted.check()?;
+        let wrong = |reason: String| Refusal::field(CERTIFICATE, reason);
+        let now = UnixTime::now();
+        let mut warnings = Vec::new();
+        for certificate in &self.certificates().map_err(wrong)? {
+            match check_use(certificate, now) {
+                Err(CertificateError::InvalidPurpose) if !is_authority(certificate) => {
+                    let reason = "nonCA certificates should have TLS client authentication set as an extended key \
+                                  usage";
+                    return Err(wrong(reason.to_owned()));
+                }
+                Err(CertificateError::Expired | CertificateError::NotValidYet) => {
+                    let warning = "a certificate has expired or is not valid yet: nobody logs in by it now";
+                    warnings.push(warning.to_owned());
+                }
+                _ => {}
+            }
+            if is_authority(certificate) && is_signed_with_ecdsa_sha512(certificate) {
+                let warning = "a CA is signed with ECDSA and SHA-512; client certificates that are signed that way cannot \
+                               be verified, so issue them with SHA-256 or SHA-384";
+                warnings.push(warning.to_owned());
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// The certificates that it names. Where the first is an authority's all count, else that one alone: who means one client
+    /// may give its whole chain.
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        if self.certificate.len() > CERTIFICATES_BYTES_MAX {
+            return Err(format!("it has more than {CERTIFICATES_BYTES_MAX} bytes"));
+        }
+        let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect();
+        let mut certificates = read.map_err(|error| format!("failed to parse certificate: {error}"))?;
+        if certificates.is_empty() {
+            return Err("failed to parse certificate: there is none by PEM".to_owned());
+        }
+        if certificates.len() > CERTIFICATES_MAX {
+            return Err(format!("there are more than {CERTIFICATES_MAX}"));
+        }
+        if !is_authority(&certificates[0]) {
+            certificates.truncate(1);
+        }
+        for certificate in &certificates {
+            if X509Certificate::from_der(certificate).is_err() {
+                return Err("failed to parse certificate".to_owned());
+            }
+            if let Some(flaw) = CertificateFlaw::of_version(certificate) {
+                return Err(flaw.to_string());
+            }
+        }
+        Ok(certificates)
+    }
+
+    /// Whether it means more than one client's own certificate.
+    pub(super) fn speaks_for_others(&self) -> bool {
+        let named = self.certificates().unwrap_or_default();
+        named.first().is_some_and(|first| is_authority(first))
+    }
+
+    /// Whether it lets in whoever shows this chain, which begins with that certificate. What is revoked or out of date counts
+    /// for nothing.
+    pub(super) fn let_in(
+        &self,
+        certificate: &Certificate,
+        chain: &[CertificateDer<'static>],
+        revoked: &Lists,
+    ) -> Result<(), NotLetIn> {
+        if !self.wanted.fit(certificate) {
+            return Err(NotLetIn::Names);
+        }
+        let (now, because) = (UnixTime::now(), NotLetIn::Certificate);
+        let mut named = self.certificates().map_err(because)?;
+        named.retain(|certificate| {
+            let is_dated = matches!(
+                check_use(certificate, now),
+                Err(CertificateError::Expired | CertificateError::NotValidYet)
+            );
+            !is_dated && !revoked.have(certificate)
+        });
+        // Another chain may lead round one that was revoked between them.
+        let (own, between) = chain.split_at(chain.len().min(1));
+        if own.iter().any(|own| revoked.have(own)) {
+            return Err(NotLetIn::revoked());
+        }
+        let between = between.iter().filter(|certificate| !revoked.have(certificate));
+        let chain: Vec<_> = own.iter().chain(between).cloned().collect();
+        let speaking = Vouchers::new(&named).speak_for(&chain, now);
+        speaking.map_err(|error| because(tls_error_in_words(&error)))
+    }
+}
+
+impl Wanted {
+    fn check(&self) -> Result<(), Refusal> {
+        let is_number = |text: &str| text.split('.').all(|part| part.parse::<u64>().is_ok());
+        let mut required = self.required_extensions.iter().map(|text| text.split_once(':'));
+        if !required.all(|required| required.is_some_and(|(number, _)| is_number(number))) {
+            let reason = "each must be an extension's number, a colon and what it says: 1.2.3.4:text";
+            return Err(Refusal::field(REQUIRED, reason));
+        }
+        if !self
+            .allowed_metadata_extensions
+            .iter()
+            .all(|text| is_number(text))
+        {
+            return Err(Refusal::field(
+                METADATA,
+                "each must be an extension's number, like 1.2.3.4",
+            ));
+        }
+        Ok(())
+    }
+
+    fn fit(&self, certificate: &Certificate) -> bool {
+        let common_name = std::slice::from_ref(&certificate.common_name);
+        let names = [common_name, &certificate.dns_names, &certificate.emails].concat();
+        let lists: [(&Vec<String>, &[String]); 7] = [
+            (&self.allowed_organizations, &certificate.organizations),
+            (&self.allowed_names, &names),
+            (&self.allowed_common_names, common_name),
+            (&self.allowed_dns_sans, &certificate.dns_names),
+            (&self.allowed_email_sans, &certificate.emails),
+            (&self.allowed_uri_sans, &certificate.uris),
+            (
+                &self.allowed_organizational_units,
+                &certificate.organizational_units,
+            ),
+        ];
+        let one_fits = |(allowed, names): (&Vec<String>, &[String])| {
+            let fits = |glob: &String| names.iter().any(|name| matches_glob(glob, name));
+            allowed.is_empty() || allowed.iter().any(fits)
+        };
+        let says = |required: &String| {
+            let (number, glob) = required.split_once(':').unwrap_or((required, ""));
+            let said = certificate.extensions.get(number);
+            said.is_some_and(|said| matches_glob(glob, said))
+        };
+        lists.into_iter().all(one_fits) && self.required_extensions.iter().all(says)
+    }
+}
+
+/// Returns a bundle in the form in which it is stored: unchanged if it is plain PEM, and re-encoded otherwise.
+///
+/// The handshake index counts the certificates of each stored role, so every node of every release must find the same
+/// ones in it. That is why [`Role::certificates`] reads only plain PEM.
+fn to_plain_pem(text: &str) -> Result<String, String> {
+    if text.len() > CERTIFICATES_BYTES_MAX {
+        return Err(format!("it has more than {CERTIFICATES_BYTES_MAX} bytes"));
+    }
+    let certificates = pem::parse_certificates(text);
+    let certificates = certificates.map_err(|fault| format!("failed to parse certificate: {fault}"))?;
+    let plain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    if plain.is_ok_and(|plain| plain == certificates) {
+        return Ok(text.to_owned());
+    }
+    Ok(certificates.iter().map(|der| certificate_pem(der)).collect())
+}
+
+fn is_signed_with_ecdsa_sha512(certificate: &[u8]) -> bool {
+    X509Certificate::from_der(certificate)
+        .is_ok_and(|(_, certificate)| certificate.signature_algorithm.algorithm == OID_SIG_ECDSA_WITH_SHA512)
+}
+
+impl From<NotLetIn> for Refusal {
+    fn from(why: NotLetIn) -> Self {
+        match why {
+            NotLetIn::Names => {
+                invalid("no chain matching all constraints could be found for this login certificate")
+            }
+            NotLetIn::Certificate(reason) => invalid(format!(
+                "invalid certificate or no client certificate supplied: {reason}"
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::certificate::tests::certificate, *};
+    use rcgen::{
+        BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    };
+
+    fn updated(mut body: Value) -> Result<Role, Refusal> {
+        if body.get(CERTIFICATE).is_none() {
+            body[CERTIFICATE] = issuer(|_| {}).pem().into();
+        }
+        let mut role = Role::default();
+        role.update("web", &Fields::read(body.to_string().as_bytes())?)
+            .map(|_| role)
+    }
+
+    fn issuer(change: impl FnOnce(&mut CertificateParams)) -> CertifiedIssuer<'static, KeyPair> {
+        let mut params = CertificateParams::default();
+        change(&mut params);
+        CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_certificate_has_to_say_what_the_role_wants() {
+        for (wanted, fits) in [
+            (json!({}), true),
+            (json!({"allowed_names": "nobody,*.example"}), true),
+            (json!({"allowed_names": "spiffe://*"}), false),
+            (json!({"allowed_common_names": ["web-*"]}), true),
+            (json!({"allowed_common_names": ["web"]}), false),
+            (json!({"allowed_dns_sans": "web.example"}), true),
+            (json!({"allowed_dns_sans": "web-1"}), false),
+            (json!({"allowed_email_sans": "*@a.example"}), true),
+            (json!({"allowed_email_sans": "*@b.example"}), false),
+            (json!({"allowed_uri_sans": "spiffe://a/*"}), true),
+            (json!({"allowed_uri_sans": "spiffe://b/*"}), false),
+            (json!({"allowed_organizations": "Other,Example*"}), true),
+            (json!({"allowed_organizations": "payments"}), false),
+            (json!({"allowed_organizational_units": "payments"}), true),
+            (json!({"allowed_organizational_units": "pay"}), false),
+            (
+                json!({"allowed_common_names": "web-1", "allowed_dns_sans": "other"}),
+                false,
+            ),
+            (json!({REQUIRED: ["1.2.3.4:li*", "1.2.3.5:*"]}), true),
+            (json!({REQUIRED: ["1.2.3.4:li*", "1.2.3.9:*"]}), false),
+            (json!({REQUIRED: "1.2.3.4:test"}), false),
+        ] {
+            let role = updated(wanted.clone()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            assert_eq!(role.wanted.fit(&certificate()), fits, "{wanted}");
+            assert_eq!(role.display_name, "web");
+        }
+    }
+
+    #[test]
+    fn what_lets_nobody_in_is_refused() {
+        let for_servers = issuer(|params| {
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        });
+        let many = issuer(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
+        for (body, field) in [
+            (json!({CERTIFICATE: ""}), CERTIFICATE),
+            (json!({CERTIFICATE: "no certificate"}), CERTIFICATE),
+            (json!({CERTIFICATE: for_servers.pem()}), CERTIFICATE),
+            (json!({CERTIFICATE: many.pem().repeat(17)}), CERTIFICATE),
+            (
+                json!({CERTIFICATE: many.pem() + &" ".repeat(65_536)}),
+                CERTIFICATE,
+            ),
+            (json!({REQUIRED: "1.2.3.4"}), REQUIRED),
+            (json!({REQUIRED: "a:b"}), REQUIRED),
+            (json!({METADATA: "1.2.3.4:a"}), METADATA),
+            (json!({"lease": -1}), "lease"),
+            (json!({"ocsp_enabled": true}), "ocsp_enabled"),
+            (
+                json!({"ocsp_servers_override": "http://a"}),
+                "ocsp_servers_override",
+            ),
+        ] {
+            let refused = updated(body.clone()).err();
+            assert!(
+                matches!(refused, Some(Refusal::Field { name, .. }) if name == field),
+                "{body}: {refused:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_chain_that_begins_with_a_client_means_that_client_alone() {
+        let authority = issuer(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
+        let client = CertificateParams::default()
+            .signed_by(&KeyPair::generate().unwrap(), &authority)
+            .unwrap();
+        let named = |pem: String| {
+            let role = updated(json!({CERTIFICATE: pem, "lease": 60}));
+            let role = role.unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            assert_eq!(role.parameters.ttl_ms, 60_000);
+            role.certificates().unwrap()
+        };
+        assert_eq!(named(client.pem() + &authority.pem()), [client.der().clone()]);
+        assert_eq!(named(authority.pem() + &client.pem()).len(), 2);
+    }
+}

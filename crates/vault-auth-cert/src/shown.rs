@@ -1,0 +1,55 @@
+//! What the client of a request showed in the handshake of its connection.
+
+use axum::extract::FromRequestParts;
+use hyper::http::request::Parts;
+use rustls_pki_types::CertificateDer;
+use std::{convert::Infallible, sync::Arc};
+use tokio::time::Instant;
+use conclave_vault::errors::{Refusal, invalid};
+use conclave_api::Edge;
+use conclave_identity::{CHAIN_MAX, ConnectionIdentity};
+use conclave_raft::transport::certificates::Fingerprint;
+use conclave_server::Arrival;
+use conclave_service::operations::OperationError;
+
+const NONE_SHOWN: &str = "no client certificate found: the connection showed none. A client that chooses by the authorities \
+                          which a node names (Java's, a browser) needs `tls.api_asks_for_any_certificate` there";
+
+/// The connection that a request came by.
+pub(super) struct Shown(pub(super) Arc<ConnectionIdentity>);
+
+impl<S: Sync> FromRequestParts<S> for Shown {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self(Arrival::of(&parts.extensions).connection.clone()))
+    }
+}
+
+impl Shown {
+    /// The certificates that were shown, the client's own first. None: it showed none by which somebody could log in.
+    pub(super) fn chain(&self) -> &Arc<[CertificateDer<'static>]> {
+        &self.0.for_logins
+    }
+
+    /// The client's own certificate.
+    pub(super) fn own(&self) -> Result<&CertificateDer<'static>, Refusal> {
+        if self.chain().len() > CHAIN_MAX {
+            let reason = format!("the client shows more than {CHAIN_MAX} certificates");
+            return Err(invalid(reason));
+        }
+        self.chain().first().ok_or_else(|| invalid(NONE_SHOWN))
+    }
+
+    /// Whether the cluster revoked it, perhaps while the connection was open.
+    pub(super) async fn is_revoked(&self, edge: &Edge, deadline: Instant) -> Result<bool, OperationError> {
+        if !edge.revocations.are_known(deadline).await {
+            return Err(OperationError::NoMajority);
+        }
+        let revoked = edge.revocations.certificates();
+        Ok(self
+            .chain()
+            .first()
+            .is_some_and(|own| revoked.is_revoked(&Fingerprint::of(own))))
+    }
+}

@@ -1,0 +1,535 @@
+//! Whose JWTs count in a mount: keys that were given, or those that a provider publishes.
+
+use axum::extract::State;
+use futures::future::try_join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tokio::time::Instant;
+use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
+use conclave_vault::{address::Address, body::Body, envelope, errors::{Refusal, invalid}, fields::{Fields, Kind, Setting, Table, codec::{Codec, Flag, Text, Texts}, field, setting}, holder::Holder, routes::At, logins::{names, standing}};
+use conclave_api::{Answer, Edge};
+use conclave_catalog::registry::Record;
+use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
+use conclave_identity::jwt::{Algorithm, Client, Keys, ProviderError, PublicKey, Published, Site, SiteError};
+use conclave_service::operations::OperationError;
+use conclave_types::{plaintext, random::random_bytes};
+
+/// Its path.
+pub(super) fn route() -> (&'static str, At) {
+    let at = At::new("Whose JWTs count.")
+        .read(Action::Info, read)
+        .write(Action::Configure, write)
+        .fields(&SETTINGS.fields());
+    ("/jwt/config", at)
+}
+
+const SETTINGS: Table<Config> = Table::new(&[
+    setting!(
+        "bound_issuer",
+        Text,
+        Config.bound_issuer,
+        "The issuer (`iss`) that a JWT must have."
+    ),
+    setting!(
+        "default_role",
+        Text,
+        Config.default_role,
+        "The role for logins that name none."
+    ),
+    setting!(
+        "jwks_ca_pem",
+        Text,
+        Config.jwks_ca_pem,
+        "The CA of `jwks_url`, or its own certificate, in PEM. Default: the system's CAs."
+    ),
+    setting!(
+        JWKS_PAIRS,
+        JwksPair,
+        Config.jwks_pairs,
+        "Several key sets, each an object with `jwks_url` and optionally `jwks_ca_pem`."
+    ),
+    setting!(JWKS_URL, Text, Config.jwks_url, "The URL of a key set (JWKS)."),
+    setting!(
+        "jwt_supported_algs",
+        Algorithms,
+        Config.algorithms,
+        "The allowed signing algorithms. Default: all supported ones, and RS256 for OIDC."
+    ),
+    setting!(PUBLIC_KEYS, Texts, Config.public_keys, "Public keys in PEM."),
+    setting!(
+        "namespace_in_state",
+        Flag,
+        Config.namespace_in_state,
+        "Whether an OIDC login's namespace is sent in `state` instead of the redirect URI."
+    ),
+    setting!("oidc_client_id", Text, Config.client_id, "The OAuth client ID."),
+    Setting::<Config>::new(
+        field("oidc_client_secret", Kind::Text, "The OAuth client secret."),
+        |config, fields, name| {
+            config.client_secret = ClientSecret(Text::parse(fields, name)?.unwrap_or_default());
+            Ok(())
+        },
+        |_| Value::Null,
+    )
+    .write_only(),
+    setting!(
+        "oidc_discovery_ca_pem",
+        Text,
+        Config.discovery_ca_pem,
+        "The CA of `oidc_discovery_url`, or its own certificate, in PEM. Default: the system's CAs."
+    ),
+    setting!(
+        DISCOVERY_URL,
+        Text,
+        Config.discovery_url,
+        "The issuer's URL, without `.well-known/openid-configuration`."
+    ),
+    setting!(
+        "oidc_response_mode",
+        Text,
+        Config.response_mode,
+        "Must be `query`."
+    ),
+    setting!(
+        "oidc_response_types",
+        Texts,
+        Config.response_types,
+        "Must be `code`."
+    ),
+    Setting::new(
+        field(
+            "override_allowed_server_names",
+            Kind::Texts,
+            "A provider's certificate must match the host in its URL.",
+        )
+        .rejected(),
+        |_, _, _| Ok(()),
+        |_| json!([]),
+    ),
+    Setting::new(
+        field(
+            "provider_config",
+            Kind::Object,
+            "There is no provider-specific handling.",
+        )
+        .rejected(),
+        |_, _, _| Ok(()),
+        |_| json!({}),
+    ),
+    Setting::new(
+        field(
+            "skip_jwks_validation",
+            Kind::Flag,
+            "Whether the configuration is stored even if the provider cannot be reached.",
+        ),
+        // It applies to the write itself, so the handler reads it.
+        |_, _, _| Ok(()),
+        |_| Value::Null,
+    )
+    .write_only(),
+    Setting::unstored(
+        field("status", Kind::Any, "Returned by reads, and ignored in writes.").informational(),
+    ),
+    setting!(
+        "unsupported_critical_cert_extensions",
+        Texts,
+        Config.ignored_critical_extensions,
+        "A provider's certificate with an unknown critical extension is always rejected."
+    )
+    .without_effect(),
+]);
+
+impl Codec for JwksPair {
+    type Stored = Vec<Self>;
+
+    const KIND: Kind = Kind::Any;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+        fields.deserialized(
+            name,
+            "a list of objects with `jwks_url` and optionally `jwks_ca_pem`",
+        )
+    }
+
+    fn render(stored: &Self::Stored) -> Value {
+        json!(stored)
+    }
+}
+
+/// A list of signing algorithms.
+struct Algorithms;
+
+impl Codec for Algorithms {
+    type Stored = Vec<Algorithm>;
+
+    const KIND: Kind = Kind::Texts;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+        let parse = |text: &String| {
+            text.parse::<Algorithm>().map_err(|error| {
+                Refusal::field(name, format!("unsupported signing algorithm {text:?}: {error}"))
+            })
+        };
+        fields
+            .strings(name)?
+            .map(|texts| texts.iter().map(parse).collect())
+            .transpose()
+    }
+
+    fn render(stored: &Self::Stored) -> Value {
+        stored.iter().map(|algorithm| algorithm.name()).collect()
+    }
+}
+
+/// The configuration of a mount. What a later build adds has a default.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Config {
+    pub(super) bound_issuer: String,
+    pub(super) default_role: String,
+    jwks_ca_pem: String,
+    jwks_url: String,
+    algorithms: Vec<Algorithm>,
+    public_keys: Vec<String>,
+    pub(super) namespace_in_state: bool,
+    client_id: String,
+    client_secret: ClientSecret,
+    discovery_ca_pem: String,
+    discovery_url: String,
+    response_mode: String,
+    response_types: Vec<String>,
+    jwks_pairs: Vec<JwksPair>,
+    ignored_critical_extensions: Vec<String>,
+    /// Chosen at random by each write. Nodes cache the provider's keys under it, so a write makes every node fetch them
+    /// again.
+    revision: u64,
+}
+
+/// One of several key sets. Unknown keys are rejected: a misspelled `jwks_ca_pem` would trust the system's CAs.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct JwksPair {
+    jwks_url: String,
+    #[serde(default)]
+    jwks_ca_pem: String,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
+#[serde(transparent)]
+struct ClientSecret(String);
+
+impl Record for Config {
+    const KIND: &'static str = "jwt config";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl Config {
+    /// That of a mount.
+    pub(super) async fn of(
+        edge: &Edge,
+        address: &Address,
+        deadline: Instant,
+    ) -> Result<Option<Arc<Self>>, OperationError> {
+        let found = standing::find::<Self>(edge, address.home(), record(address), deadline).await?;
+        Ok(found.map(|found| found.record))
+    }
+
+    /// Whose keys count.
+    pub(super) fn keys(&self) -> Result<Keys, Refusal> {
+        if !self.public_keys.is_empty() {
+            let keys = self.public_keys.iter().map(|key| PublicKey::from_pem(key));
+            let keys: Result<Vec<_>, _> = keys.collect();
+            return keys
+                .map(Keys::Given)
+                .map_err(|error| invalid(format!("error parsing public key: {error}")));
+        }
+        if self.jwks_pairs.is_empty() {
+            return self.published().map(Keys::Published);
+        }
+        let sets = self.jwks_pairs.iter().map(|pair| {
+            let site = Site::new(&pair.jwks_url, &pair.jwks_ca_pem)
+                .map_err(|error| Refusal::field(JWKS_PAIRS, error))?;
+            Ok(Published::Jwks(site.in_revision(self.revision)))
+        });
+        sets.collect::<Result<_, Refusal>>().map(Keys::AnyPublished)
+    }
+
+    /// The providers that keys are fetched from.
+    fn providers(&self) -> Vec<Published> {
+        match self.keys() {
+            Ok(Keys::Published(at)) => vec![at],
+            Ok(Keys::AnyPublished(all)) => all,
+            Ok(Keys::Given(_)) | Err(_) => Vec::new(),
+        }
+    }
+
+    /// By what JWTs may be signed that somebody has already.
+    pub(super) fn algorithms(&self) -> &[Algorithm] {
+        if self.algorithms.is_empty() {
+            &Algorithm::ALL
+        } else {
+            &self.algorithms
+        }
+    }
+
+    /// As which client people are sent to the issuer. `None`: they are not.
+    pub(super) fn client<'a>(&'a self, at: &'a Published) -> Option<Client<'a>> {
+        let algorithms = match &*self.algorithms {
+            [] => &[Algorithm::Rs256],
+            algorithms => algorithms,
+        };
+        let client = Client {
+            at,
+            id: &self.client_id,
+            secret: &self.client_secret.0,
+            algorithms,
+        };
+        (!self.client_id.is_empty() && !self.discovery_url.is_empty()).then_some(client)
+    }
+
+    /// Where the provider is asked.
+    pub(super) fn published(&self) -> Result<Published, Refusal> {
+        let site = |field, address, authority| {
+            Site::new(address, authority)
+                .map(|site| site.in_revision(self.revision))
+                .map_err(|error| match error {
+                    SiteError::Address => Refusal::field(field, error),
+                    SiteError::Authority => Refusal::field(authority_of(field), error),
+                })
+        };
+        if self.jwks_url.is_empty() {
+            let issuer = site(DISCOVERY_URL, &self.discovery_url, &self.discovery_ca_pem)?;
+            Ok(Published::Issuer(issuer, self.discovery_url.as_str().into()))
+        } else {
+            site(JWKS_URL, &self.jwks_url, &self.jwks_ca_pem).map(Published::Jwks)
+        }
+    }
+
+    fn from(fields: &Fields) -> Result<Self, Refusal> {
+        let mut config = Self {
+            namespace_in_state: true,
+            revision: u64::from_le_bytes(random_bytes()),
+            ..Self::default()
+        };
+        SETTINGS.update(&mut config, fields)?;
+        config.default_role = config.default_role.to_lowercase();
+        config.check().map(|()| config)
+    }
+
+    fn check(&self) -> Result<(), Refusal> {
+        let sources = [
+            !self.discovery_url.is_empty(),
+            !self.public_keys.is_empty(),
+            !self.jwks_url.is_empty(),
+            !self.jwks_pairs.is_empty(),
+        ];
+        if sources.into_iter().filter(|is_given| *is_given).count() != 1 {
+            return Err(invalid(
+                "exactly one of 'jwt_validation_pubkeys', 'jwks_url', 'jwks_pairs' or 'oidc_discovery_url' must be set",
+            ));
+        }
+        if self.client_id.is_empty() != self.client_secret.0.is_empty() {
+            return Err(invalid(
+                "both 'oidc_client_id' and 'oidc_client_secret' must be set for OIDC",
+            ));
+        }
+        if !self.client_id.is_empty() && self.discovery_url.is_empty() {
+            return Err(invalid("'oidc_discovery_url' must be set for OIDC"));
+        }
+        if self.discovery_url.contains(".well-known/openid-configuration") {
+            return Err(Refusal::field(
+                DISCOVERY_URL,
+                "it contains the '.well-known' component",
+            ));
+        }
+        if !matches!(&*self.response_mode, "" | "query") {
+            let reason = "people come back by 'query' here; 'form_post' is for a web UI, which there is not";
+            return Err(Refusal::field("oidc_response_mode", reason));
+        }
+        if self.response_types.iter().any(|kind| kind != "code") {
+            return Err(Refusal::field(
+                "oidc_response_types",
+                "only 'code' is allowed here",
+            ));
+        }
+        if !self.jwks_pairs.is_empty() && !self.jwks_ca_pem.is_empty() {
+            return Err(Refusal::field(JWKS_PAIRS, "it cannot be used with 'jwks_ca_pem'"));
+        }
+        if self.jwks_pairs.len() > JWKS_PAIRS_MAX {
+            return Err(Refusal::field(
+                JWKS_PAIRS,
+                format!("it has more than {JWKS_PAIRS_MAX} entries"),
+            ));
+        }
+        let in_use = [
+            (JWKS_URL, &self.jwks_url, &self.jwks_ca_pem),
+            (DISCOVERY_URL, &self.discovery_url, &self.discovery_ca_pem),
+        ];
+        for (field, _, bundle) in in_use.into_iter().filter(|(_, url, _)| !url.is_empty()) {
+            Site::check_ca_bundle(bundle).map_err(|fault| Refusal::field(authority_of(field), fault))?;
+        }
+        for pair in &self.jwks_pairs {
+            Site::check_ca_bundle(&pair.jwks_ca_pem).map_err(|fault| Refusal::field(JWKS_PAIRS, fault))?;
+        }
+        self.keys().map(drop)
+    }
+
+    /// Whether the provider can be asked, where there is one.
+    async fn ask(&self, edge: &Edge, deadline: Instant) -> Result<(), ProviderError> {
+        let (providers, mut checks) = (self.providers(), Vec::new());
+        for at in &providers {
+            checks.push(edge.identifier.providers().check(at, deadline));
+        }
+        try_join_all(checks).await.map(drop)
+    }
+
+    /// What went wrong, in the words of whoever configures it.
+    fn unasked(&self, error: &ProviderError) -> String {
+        let what = if !self.discovery_url.is_empty() {
+            "oidc discovery"
+        } else {
+            "jwks"
+        };
+        format!("error checking {what} URL: {error}")
+    }
+
+    /// What whoever configures it should know.
+    fn warnings(&self) -> Vec<String> {
+        let is_safe = self.providers().iter().all(Published::is_encrypted);
+        let warning = "the provider is asked without TLS: whoever sits between can log in as anybody";
+        (!is_safe).then(|| warning.to_owned()).into_iter().collect()
+    }
+}
+
+const DISCOVERY_URL: &str = "oidc_discovery_url";
+const JWKS_URL: &str = "jwks_url";
+const JWKS_PAIRS: &str = "jwks_pairs";
+const PUBLIC_KEYS: &str = "jwt_validation_pubkeys";
+/// A JWT with an unknown key makes a node ask all of them.
+const JWKS_PAIRS_MAX: usize = 16;
+
+fn authority_of(field: &str) -> &'static str {
+    if field == JWKS_URL {
+        "jwks_ca_pem"
+    } else {
+        "oidc_discovery_ca_pem"
+    }
+}
+
+fn record(address: &Address) -> String {
+    names::record(address, "config")
+}
+
+async fn read(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+) -> Result<Answer, Refusal> {
+    let what = format!("{} {}", Config::KIND, record(&address));
+    edge.operations
+        .look_at_records(&caller, &what, edge.deadline())
+        .await?;
+    let config = Config::of(&edge, &address, edge.deadline()).await?;
+    let config = config.ok_or(Refusal::Nothing)?;
+    let asked = config.ask(&edge, edge.deadline()).await;
+    let mut shown = SETTINGS.render(&config);
+    shown.insert("status", json!(if asked.is_ok() { "valid" } else { "invalid" }));
+    let warnings: Vec<String> = asked
+        .err()
+        .map(|error| config.unasked(&error))
+        .into_iter()
+        .collect();
+    Ok(envelope::answer_with_warnings(&caller, &shown, &warnings))
+}
+
+async fn write(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let config = Config::from(&fields)?;
+    let mut warnings = config.warnings();
+    warnings.extend(
+        PublicKey::check_pem_entries(&config.public_keys)
+            .map_err(|fault| Refusal::field(PUBLIC_KEYS, fault))?,
+    );
+    if !config.jwks_pairs.is_empty() {
+        // Nodes of an older release would find no keys.
+        edge.operations
+            .wait_briefly_for_rules(CHECKED_RETENTION, edge.deadline())
+            .await?;
+    }
+    if let Err(error) = config.ask(&edge, edge.deadline()).await {
+        let unasked = config.unasked(&error);
+        if !fields.flag("skip_jwks_validation")?.unwrap_or(false) {
+            return Err(invalid(unasked));
+        }
+        warnings.push(unasked);
+    }
+    let says_where = fields.flag("namespace_in_state")?.is_some();
+    let change = |present: Result<Option<Arc<Config>>, _>| {
+        let mut config = config.clone();
+        if let (Ok(Some(present)), false) = (present, says_where) {
+            config.namespace_in_state = present.namespace_in_state;
+        }
+        Ok(Some(config))
+    };
+    let (operations, deadline) = (&edge.operations, edge.deadline());
+    operations
+        .change_record::<Config>(&caller, address.home(), &record(&address), &change, deadline)
+        .await?;
+    warnings.extend(fields.warnings(&SETTINGS.fields()));
+    Ok(envelope::done(&caller, &warnings))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn made(body: serde_json::Value) -> Result<Config, Refusal> {
+        Config::from(&Fields::read(body.to_string().as_bytes())?)
+    }
+
+    #[test]
+    fn keys_come_from_exactly_one_place() {
+        let issuer = "https://idp.example/realm";
+        let client = json!({"oidc_discovery_url": issuer, "oidc_client_id": "a", "oidc_client_secret": "b"});
+        let config = made(client).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let at = config.published().unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        assert!(config.client(&at).is_some());
+        for refused in [
+            json!({}),
+            json!({"jwks_url": issuer, "oidc_discovery_url": issuer}),
+            json!({"jwks_url": issuer, "oidc_client_id": "a", "oidc_client_secret": "b"}),
+            json!({"oidc_discovery_url": issuer, "oidc_client_id": "a"}),
+            json!({"oidc_discovery_url": format!("{issuer}/.well-known/openid-configuration")}),
+            json!({"jwt_validation_pubkeys": ["no key"]}),
+            json!({"jwks_url": issuer, "jwks_pairs": [{"jwks_url": issuer}]}),
+            json!({"jwks_pairs": [{"jwks_ca_pem": ""}]}),
+            json!({"jwks_pairs": [{"jwks_url": issuer, "jwks_ca": "misspelled"}]}),
+            json!({"jwks_pairs": [{"jwks_url": issuer, "jwks_ca_pem": "no certificate"}]}),
+            json!({"jwks_pairs": vec![json!({"jwks_url": issuer}); JWKS_PAIRS_MAX + 1]}),
+            json!({"jwks_url": "file:///etc/passwd"}),
+            json!({"jwks_url": issuer, "jwks_ca_pem": "no certificate"}),
+            json!({"jwks_url": issuer, "jwt_supported_algs": ["none"]}),
+            json!({"jwks_url": issuer, "jwt_supported_algs": "RS256,HS256"}),
+            json!({"jwks_url": issuer, "provider_config": {"provider": "azure"}}),
+            json!({"jwks_url": issuer, "override_allowed_server_names": ["a"]}),
+            json!({"jwks_url": issuer, "oidc_response_mode": "form_post"}),
+            json!({"jwks_url": issuer, "oidc_response_types": ["id_token"]}),
+        ] {
+            assert!(made(refused.clone()).is_err(), "{refused}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Logins by JWTs that others sign, and by their issuers themselves, to whom people go with a browser (OpenID Connect).
+//!
+//! | file       | idea                                                                  |
+//! |------------|------------------------------------------------------------------------|
+//! | `config`   | whose JWTs count                                                       |
+//! | `role`     | what a JWT has to say, and what its holder gets for it                 |
+//! | `role_codecs` | the types of a role's fields                                        |
+//! | `template` | names of policies that are filled in from claims                       |
+//! | `who`      | whom a JWT makes its holder                                            |
+//! | `login`    | a JWT that somebody has already                                        |
+//! | `oidc`     | one that its issuer gives to whoever logs in there                     |
+//!
+//! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+
+mod config;
+mod login;
+mod oidc;
+mod role;
+mod role_codecs;
+mod template;
+mod who;
+
+use futures::future::BoxFuture;
+use role::Role;
+use conclave_vault::{logins::{method_roles, login_field}, address::Address, backend::{AuthMethod, Backend}, fields::Fields, routes::At};
+use conclave_api::Edge;
+use conclave_service::{mounts::Engine, operations::OperationError};
+
+/// The JWT auth method.
+pub static JWT: Backend = Backend {
+    auth: Some(AUTH),
+    ..Backend::new(Engine::Jwt, "jwt", routes)
+};
+
+/// The same method under the type name `oidc`. It is served by the routes of [`JWT`].
+pub static OIDC: Backend = Backend {
+    auth: Some(AUTH),
+    ..Backend::new(Engine::Oidc, "jwt", Vec::new)
+};
+
+const AUTH: AuthMethod = AuthMethod {
+    // Tokens are issued both at `login` and below `oidc/`.
+    login_prefix: "",
+    login_role: Some(login_role),
+    ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
+};
+
+fn routes() -> Vec<(&'static str, At)> {
+    let mut routes = method_roles::routes::<Role>(["/jwt/role", "/jwt/role/", "/jwt/role/{name}"]);
+    routes.extend([config::route(), login::route()]);
+    routes.extend(oidc::routes());
+    routes
+}
+
+/// The role that a login names, or else the mount's default role.
+fn login_role<'a>(
+    edge: &'a Edge,
+    address: &'a Address,
+    fields: &'a Fields,
+) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
+    Box::pin(async move {
+        if let Some(role) = login_field(fields, "role") {
+            return Ok(Some(role));
+        }
+        let config = config::Config::of(edge, address, edge.deadline()).await?;
+        Ok(config
+            .map(|config| config.default_role.clone())
+            .filter(|role| !role.is_empty()))
+    })
+}

@@ -1,0 +1,135 @@
+//! Logins with a JWT that somebody has already.
+
+use axum::extract::State;
+use jiff::Timestamp;
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
+use conclave_vault::{address::Address, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, routes::{At, Kind, Terms, field}, logins::{issue, names, networks, refused, standing}};
+use super::{config::Config, role::{LoginKind, Role}, who::who};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_identity::jwt::{Claims, Expected, Jwt, VerifyError};
+use conclave_service::operations::OperationError;
+use conclave_types::credential;
+
+/// Its path.
+pub(super) fn route() -> (&'static str, At) {
+    let at = At::new("Gives a token to whoever has a JWT that counts.")
+        .write(Action::Login, login)
+        .fields(&[
+            field("jwt", Kind::Text, "The JWT."),
+            field(
+                "role",
+                Kind::Text,
+                "As which role; else as the mount's default one.",
+            ),
+            field(
+                "distributed_claim_access_token",
+                Kind::Text,
+                "Applies only with `provider_config`, which is not supported.",
+            )
+            .informational(),
+        ])
+        .on(Terms::LOGIN);
+    ("/jwt/login", at)
+}
+
+async fn login(
+    State(edge): State<Arc<Edge>>,
+    Holder(mut caller): Holder,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
+    let (role, jwt) = (fields.string("role")?, fields.string("jwt")?);
+    let config = configured(&edge, &address, deadline).await?;
+    let name = role_name(role.as_deref().map(String::as_str), &config)?;
+    let role =
+        standing::find::<Role>(&edge, address.home(), names::record(&address, &name), deadline).await?;
+    let role = role.ok_or_else(|| invalid(format!("role {name:?} could not be found")))?;
+    if role.record.kind == LoginKind::Oidc {
+        return Err(invalid("role with oidc role_type is not allowed"));
+    }
+    let jwt = jwt.filter(|jwt| !credential::trim(jwt).is_empty());
+    let jwt = jwt.ok_or_else(|| invalid("missing token"))?;
+    let proved = async {
+        if !networks::include(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
+            return Err(OperationError::Denied.into());
+        }
+        let claims = verified(&edge, &config, &role.record, &jwt, deadline).await?;
+        who(&name, &role.record, &claims, BTreeMap::new())
+    };
+    match proved.await {
+        Ok(who) => {
+            caller.basis = role.basis(&edge, address.home(), None);
+            issue(&edge, &caller, &address, who).await
+        }
+        Err(refusal @ Refusal::Provider(_)) => Err(refusal),
+        Err(refusal) => Err(refused(&edge, &caller, &address, &name, refusal).await),
+    }
+}
+
+/// The configuration of a mount, as it is now: a login that begins after it was changed is judged by the new one.
+pub(super) async fn configured(
+    edge: &Edge,
+    address: &Address,
+    deadline: Instant,
+) -> Result<Arc<Config>, Refusal> {
+    edge.cluster
+        .read_barrier(deadline)
+        .await
+        .map_err(OperationError::from)?;
+    let config = Config::of(edge, address, deadline).await?;
+    config.ok_or_else(|| invalid("could not load configuration"))
+}
+
+/// The role that is meant.
+pub(super) fn role_name(said: Option<&str>, config: &Config) -> Result<String, Refusal> {
+    let name = said
+        .filter(|name| !name.is_empty())
+        .unwrap_or(&config.default_role);
+    if name.is_empty() {
+        return Err(invalid("missing role"));
+    }
+    Ok(name.to_lowercase())
+}
+
+async fn verified(
+    edge: &Edge,
+    config: &Config,
+    role: &Role,
+    jwt: &str,
+    deadline: Instant,
+) -> Result<Claims, Refusal> {
+    let wrong = |error: &dyn std::fmt::Display| invalid(format!("error validating token: {error}"));
+    let jwt = Jwt::read(jwt).map_err(|error| wrong(&error))?;
+    let (providers, keys) = (edge.identifier.providers(), config.keys()?);
+    let claims = providers.verify(&jwt, &keys, config.algorithms(), deadline).await;
+    let claims = claims.map_err(|error| match error {
+        VerifyError::Jwt(error) => wrong(&error),
+        VerifyError::Provider(_) => unanswered(),
+    })?;
+    let expected = Expected {
+        issuer: &config.bound_issuer,
+        subject: &role.bound_subject,
+        audiences: &role.bound_audiences,
+        leeways: role.leeways(),
+        may_be_timeless: false,
+    };
+    let now_s = Timestamp::now().as_second();
+    expected.check(&claims, now_s).map_err(|error| wrong(&error))?;
+    // Made out for somebody else, perhaps.
+    if role.bound_audiences.is_empty() && claims.audiences().is_none_or(|audiences| !audiences.is_empty()) {
+        return Err(invalid(
+            "audience claim found in JWT but no audiences bound to the role",
+        ));
+    }
+    Ok(claims)
+}
+
+/// The provider does not say what it should. Where it is and what is wrong stands in the log: the caller is nobody yet.
+pub(super) fn unanswered() -> Refusal {
+    Refusal::Provider(
+        "the identity provider cannot be asked now, or gives no answer that can be used".to_owned(),
+    )
+}

@@ -1,0 +1,241 @@
+//! Where somebody goes to log in.
+
+use axum::extract::State;
+use reqwest::Url;
+use serde::Serialize;
+use std::sync::Arc;
+use tokio::time::Instant;
+use conclave_vault::{address::Address, body::Body, envelope, errors::{Refusal, invalid}, fields::Fields, holder::Holder, logins::{names, standing}};
+use super::{super::{login::{configured, role_name, unanswered}, role::{Callback, Role}}, Begun, NAMESPACE, Way, pending::NewLogin};
+use conclave_api::{Answer, Edge};
+use conclave_identity::jwt::{Attempt, Client, FlowError};
+use conclave_service::operations::Caller;
+
+#[derive(Serialize, Default)]
+struct Told {
+    auth_url: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user_code: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    poll_interval: Option<String>,
+}
+
+pub(super) async fn auth_url(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
+    let (role, redirect_uri) = (text(&fields, "role")?, text(&fields, "redirect_uri")?);
+    let client_nonce = text(&fields, "client_nonce")?;
+    let config = configured(&edge, &address, deadline).await?;
+    let at = config.published()?;
+    let client = config
+        .client(&at)
+        .ok_or_else(|| invalid("OIDC login is not configured for this mount"))?;
+    let name = role_name(Some(&role), &config)?;
+    let role =
+        standing::find::<Role>(&edge, address.home(), names::record(&address, &name), deadline).await?;
+    let role = role
+        .ok_or_else(|| invalid(format!("role {name:?} could not be found")))?
+        .record;
+    let begun = |way| Begun {
+        mount: address.mounted.mount.accessor.clone(),
+        role: name,
+        client_nonce,
+        way,
+    };
+    let told = match role.callback {
+        Callback::Device => {
+            if begun_without_nonce(&fields)? {
+                return Err(invalid("missing client_nonce"));
+            }
+            device(&edge, &caller, &address, &role, client, begun, deadline).await?
+        }
+        Callback::Client if redirect_uri.is_empty() => return Err(invalid("missing redirect_uri")),
+        Callback::Client => {
+            let (redirect_uri, namespace) = match config.namespace_in_state {
+                true => without_namespace(redirect_uri),
+                false => (redirect_uri, None),
+            };
+            if !is_allowed(&redirect_uri, &role.redirect_uris) {
+                // Programs know an empty address for that.
+                return Ok(envelope::answer(&caller, &Told::default()));
+            }
+            let attempt = Attempt::new(redirect_uri, role.max_age_s);
+            let login =
+                NewLogin::new(&edge, &address, begun(Way::Browser(attempt.clone())), deadline).await?;
+            let state = match namespace {
+                None => login.state.clone(),
+                Some(namespace) => format!("{}{NAMESPACE}{namespace}", login.state),
+            };
+            let providers = edge.identifier.providers();
+            let address_there = client.login_address(providers, &attempt, &state, &role.scopes, deadline);
+            let auth_url = address_there.await.map_err(|_| unanswered())?;
+            login.store(&edge, &caller, &address, deadline).await?;
+            Told {
+                auth_url,
+                ..Told::default()
+            }
+        }
+    };
+    Ok(envelope::answer(&caller, &told))
+}
+
+/// The longest text of a request.
+const TEXT_BYTES_MAX: usize = 2_048;
+
+/// A text that is kept until the login ends, whoever asks for it; empty where there is none.
+fn text(fields: &Fields, name: &'static str) -> Result<String, Refusal> {
+    let text = fields.string(name)?;
+    let text = text.map(|text| text.to_string()).unwrap_or_default();
+    if text.len() > TEXT_BYTES_MAX {
+        let reason = format!("it has more than {TEXT_BYTES_MAX} bytes");
+        return Err(Refusal::field(name, reason));
+    }
+    Ok(text)
+}
+
+fn begun_without_nonce(fields: &Fields) -> Result<bool, Refusal> {
+    Ok(fields
+        .string("client_nonce")?
+        .is_none_or(|nonce| nonce.is_empty()))
+}
+
+async fn device(
+    edge: &Edge,
+    caller: &Caller,
+    address: &Address,
+    role: &Role,
+    client: Client<'_>,
+    begun: impl FnOnce(Way) -> Begun,
+    deadline: Instant,
+) -> Result<Told, Refusal> {
+    let providers = edge.identifier.providers();
+    let login = client.begin_device(providers, &role.scopes, deadline).await;
+    let login = login.map_err(|error| match error {
+        FlowError::Provider(_) => unanswered(),
+        other => invalid(format!("error authorizing device: {other}")),
+    })?;
+    let way = Way::Device(login.device_code.clone());
+    let pending = NewLogin::new(edge, address, begun(way), deadline).await?;
+    let state = pending.state.clone();
+    pending.store(edge, caller, address, deadline).await?;
+    let whole = login
+        .verification_uri_complete
+        .clone()
+        .filter(|whole| !whole.is_empty());
+    let interval_s = match role.poll_interval_s {
+        0 => login
+            .interval
+            .filter(|interval| *interval > 0)
+            .unwrap_or(INTERVAL_S),
+        said => said,
+    };
+    Ok(Told {
+        user_code: whole.is_none().then(|| login.user_code.clone()),
+        auth_url: whole.unwrap_or_else(|| login.verification_uri.clone()),
+        state: Some(state),
+        poll_interval: Some(interval_s.to_string()),
+    })
+}
+
+/// Between two questions of a device, where nobody says anything else.
+const INTERVAL_S: u32 = 5;
+
+/// The address without the namespace in its query, and that namespace.
+fn without_namespace(address: String) -> (String, Option<String>) {
+    let Ok(mut url) = Url::parse(&address) else {
+        return (address, None);
+    };
+    let namespace = url.query_pairs().find(|(name, _)| name == "namespace");
+    let Some(namespace) = namespace.map(|(_, namespace)| namespace.into_owned()) else {
+        return (address, None);
+    };
+    let others: Vec<(String, String)> = url
+        .query_pairs()
+        .filter(|(name, _)| name != "namespace")
+        .map(|(name, value)| (name.into_owned(), value.into_owned()))
+        .collect();
+    url.set_query(None);
+    if !others.is_empty() {
+        url.query_pairs_mut().extend_pairs(others);
+    }
+    (
+        url.into(),
+        Some(namespace).filter(|namespace| !namespace.is_empty()),
+    )
+}
+
+/// Whether people may be sent back there. On the caller's own machine the port makes no difference
+/// ([RFC 8252](https://www.rfc-editor.org/rfc/rfc8252#section-7.3)).
+fn is_allowed(address: &str, allowed: &[String]) -> bool {
+    if allowed.iter().any(|allowed| allowed == address) {
+        return true;
+    }
+    let without_port = |address: &str| {
+        let mut url = Url::parse(address).ok()?;
+        let is_own = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        (is_own && url.set_port(None).is_ok()).then_some(url)
+    };
+    let wanted = without_port(address);
+    wanted.is_some() && allowed.iter().any(|allowed| without_port(allowed) == wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn people_are_sent_back_only_where_they_may_be() {
+        let allowed = [
+            "https://app.example/cb".to_owned(),
+            "http://localhost:8250/oidc/callback".to_owned(),
+        ];
+        for (address, is_good) in [
+            ("https://app.example/cb", true),
+            ("https://app.example/cb2", false),
+            ("https://app.example:444/cb", false),
+            ("https://app.example/cb?x=1", false),
+            ("http://localhost:8250/oidc/callback", true),
+            ("http://localhost:9999/oidc/callback", true),
+            ("http://localhost/oidc/callback", true),
+            ("http://127.0.0.1:8250/oidc/callback", false),
+            ("https://localhost:8250/oidc/callback", false),
+            ("http://localhost:8250/other", false),
+            ("http://localhost.evil.example/oidc/callback", false),
+            ("", false),
+        ] {
+            assert_eq!(is_allowed(address, &allowed), is_good, "{address}");
+        }
+    }
+
+    #[test]
+    fn nobody_leaves_more_than_a_login_needs() {
+        let said = |length| {
+            let body = format!(r#"{{"client_nonce":"{}"}}"#, "n".repeat(length));
+            text(&Fields::read(body.as_bytes()).unwrap(), "client_nonce")
+        };
+        assert_eq!(said(TEXT_BYTES_MAX).unwrap().len(), TEXT_BYTES_MAX);
+        assert!(said(TEXT_BYTES_MAX + 1).is_err());
+    }
+
+    #[test]
+    fn a_namespace_travels_apart() {
+        let split = |address: &str| without_namespace(address.to_owned());
+        let other = "https://a.example/cb".to_owned();
+        assert_eq!(split("https://a.example/cb"), (other.clone(), None));
+        assert_eq!(
+            split("https://a.example/cb?namespace=x%2Fy"),
+            (other, Some("x/y".to_owned()))
+        );
+        let kept = "https://a.example/cb?b=1".to_owned();
+        assert_eq!(
+            split("https://a.example/cb?namespace=x&b=1"),
+            (kept, Some("x".to_owned()))
+        );
+    }
+}

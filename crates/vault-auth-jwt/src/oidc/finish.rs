@@ -1,0 +1,250 @@
+//! Who logged in at the issuer. Each login yields at most one token, however many nodes are asked.
+
+use axum::extract::{RawQuery, State};
+use jiff::Timestamp;
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
+use conclave_vault::{address::Address, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, query, logins::{LoggedIn, issue, names, networks, refused, standing}};
+use super::{super::{config::Config, login::{configured, unanswered}, role::Role, who::who}, NAMESPACE, Way, pending::PendingLogin};
+use conclave_api::{Answer, Edge};
+use conclave_identity::jwt::{Attempt, Client, FlowError, Tokens};
+use conclave_service::operations::{Caller, OperationError};
+
+const LOG_TARGET: &str = "conclave::api::vault::logins::jwt::oidc::finish";
+
+pub(super) async fn callback(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    RawQuery(query): RawQuery,
+) -> Result<Answer, Refusal> {
+    let said = |name| query::parameter(query.as_deref(), name).unwrap_or_default();
+    let login = Login::find(edge, caller, address, &said("state")).await?;
+    let Way::Browser(attempt) = &login.begun.content.way else {
+        return Err(expired());
+    };
+    login.end().await?;
+    let error = said("error");
+    if !error.is_empty() {
+        let known = ERRORS
+            .into_iter()
+            .find(|known| *known == error.trim().to_lowercase());
+        let error = known.unwrap_or("an unknown error occurred at the issuer");
+        return Err(login.refused(failed(error)).await);
+    }
+    login.check_nonce(&said("client_nonce")).await?;
+    let code = said("code");
+    if code.is_empty() {
+        return Err(failed("No code or id_token received."));
+    }
+    login.finish(Some((attempt, &code)), None).await
+}
+
+pub(super) async fn poll(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let text = |name| {
+        Ok::<_, Refusal>(
+            fields
+                .string(name)?
+                .map(|text| text.to_string())
+                .unwrap_or_default(),
+        )
+    };
+    let mut login = Login::find(edge, caller, address, &text("state")?).await?;
+    let Way::Device(code) = &login.begun.content.way else {
+        return Err(expired());
+    };
+    if let Err(refusal) = login.check_nonce(&text("client_nonce")?).await {
+        login.end().await?;
+        return Err(refusal);
+    }
+    let config = configured(&login.edge, &login.address, login.deadline).await?;
+    let at = config.published()?;
+    let client = client(&config, &at)?;
+    let providers = login.edge.identifier.providers();
+    let exchanged = client.exchange_device(providers, code, login.deadline).await;
+    // The token endpoint may have used up the request's time.
+    login.deadline = login.edge.deadline();
+    match exchanged {
+        // Programs know these words, and ask again.
+        Err(FlowError::Refused(pending @ ("authorization_pending" | "slow_down"))) => Err(invalid(pending)),
+        Err(FlowError::Provider(_)) => Err(unanswered()),
+        Err(error) => {
+            login.end().await?;
+            Err(login
+                .refused(invalid(format!("authorization failed: {error}")))
+                .await)
+        }
+        Ok(tokens) => {
+            login.end().await?;
+            login.finish(None, Some(tokens)).await
+        }
+    }
+}
+
+/// What an issuer says to a browser whose user is not logged in.
+const ERRORS: [&str; 7] = [
+    "access_denied",
+    "invalid_request",
+    "invalid_scope",
+    "server_error",
+    "temporarily_unavailable",
+    "unauthorized_client",
+    "unsupported_response_type",
+];
+
+/// A login that somebody wants to finish.
+struct Login {
+    edge: Arc<Edge>,
+    caller: Caller,
+    address: Address,
+    deadline: Instant,
+    begun: PendingLogin,
+}
+
+impl Login {
+    async fn find(edge: Arc<Edge>, caller: Caller, address: Address, state: &str) -> Result<Self, Refusal> {
+        let deadline = edge.deadline();
+        let state = state.split_once(NAMESPACE).map_or(state, |(state, _)| state);
+        let found = PendingLogin::find(&edge, &address, state, deadline).await?;
+        let is_here = |begun: &PendingLogin| begun.content.mount == address.mounted.mount.accessor;
+        Ok(Self {
+            begun: found.filter(is_here).ok_or_else(expired)?,
+            edge,
+            caller,
+            address,
+            deadline,
+        })
+    }
+
+    /// Revokes the login's lease, so that no other request can use it.
+    async fn end(&self) -> Result<(), Refusal> {
+        let revoking = self.begun.revoke_lease(&self.edge, &self.caller, self.deadline);
+        revoking.await?.then_some(()).ok_or_else(expired)
+    }
+
+    async fn check_nonce(&self, said: &str) -> Result<(), Refusal> {
+        let expected = &self.begun.content.client_nonce;
+        if expected.is_empty() || expected == said {
+            return Ok(());
+        }
+        Err(self.refused(invalid("invalid client_nonce")).await)
+    }
+
+    async fn refused(&self, refusal: Refusal) -> Refusal {
+        let role = &self.begun.content.role;
+        refused(&self.edge, &self.caller, &self.address, role, refusal).await
+    }
+
+    /// With a code that is still to be exchanged, or with what was given for one.
+    async fn finish(
+        &self,
+        code: Option<(&Attempt, &str)>,
+        tokens: Option<Tokens>,
+    ) -> Result<Answer, Refusal> {
+        let (edge, home, name) = (&self.edge, self.address.home(), &self.begun.content.role);
+        let config = configured(edge, &self.address, self.deadline).await?;
+        let record = names::record(&self.address, name);
+        let role = standing::find::<Role>(edge, home, record, self.deadline).await?;
+        let role = role.ok_or_else(|| failed("Role could not be found"))?;
+        match self.who(&config, &role.record, code, tokens).await {
+            Ok(who) => {
+                let marking = self
+                    .begun
+                    .mark_completed(edge, &self.caller, &self.address, self.deadline);
+                if !marking.await? {
+                    return Err(expired());
+                }
+                let mut caller = self.caller.clone();
+                caller.basis = role.basis(edge, home, None);
+                issue(edge, &caller, &self.address, who).await
+            }
+            Err(refusal @ Refusal::Provider(_)) => Err(refusal),
+            Err(refusal) => Err(self.refused(refusal).await),
+        }
+    }
+
+    async fn who(
+        &self,
+        config: &Config,
+        role: &Role,
+        code: Option<(&Attempt, &str)>,
+        tokens: Option<Tokens>,
+    ) -> Result<LoggedIn, Refusal> {
+        if !networks::include(&role.parameters.bound_cidrs, self.caller.remote.ip()) {
+            return Err(OperationError::Denied.into());
+        }
+        let (providers, deadline) = (self.edge.identifier.providers(), self.deadline);
+        let at = config.published()?;
+        let client = client(config, &at)?;
+        let wrong = |error: FlowError| match error {
+            FlowError::Provider(_) => unanswered(),
+            FlowError::Refused(_) => failed(&format!("Error exchanging oidc code: {error}")),
+            FlowError::Token(_) => failed(&error.to_string()),
+        };
+        let tokens = match (code, tokens) {
+            (Some((attempt, code)), None) => client
+                .exchange(providers, attempt, code, deadline)
+                .await
+                .map_err(wrong)?,
+            (_, tokens) => tokens.ok_or_else(expired)?,
+        };
+        let attempt = code.map(|(attempt, _)| attempt);
+        // The token endpoint may have used up the request's time.
+        let deadline = self.edge.deadline();
+        let now = (Timestamp::now().as_second(), deadline);
+        let verified = client
+            .verify(providers, &tokens, attempt, &role.bound_audiences, now)
+            .await;
+        let mut claims = verified.map_err(wrong)?;
+        let subject = claims.text("sub").unwrap_or_default().to_owned();
+        if !role.bound_subject.is_empty() && role.bound_subject != subject {
+            return Err(failed("sub claim does not match bound subject"));
+        }
+        claims.remove("nonce");
+        // Without it the token says enough, or a claim is missing.
+        match client
+            .user_info(providers, &tokens.access_token, &subject, deadline)
+            .await
+        {
+            Ok(Some(more)) => claims.extend(more),
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "an issuer says nothing more of a user who logged in")
+            }
+        }
+        let kept = role.oauth2_metadata.iter().map(|name| {
+            let token = match name.as_str() {
+                "id_token" => &tokens.id_token,
+                "refresh_token" => &tokens.refresh_token,
+                _ => &tokens.access_token,
+            };
+            (format!("oauth2_{name}"), token.clone())
+        });
+        who(
+            &self.begun.content.role,
+            role,
+            &claims,
+            kept.collect::<BTreeMap<_, _>>(),
+        )
+    }
+}
+
+fn client<'a>(config: &'a Config, at: &'a conclave_identity::jwt::Published) -> Result<Client<'a>, Refusal> {
+    config
+        .client(at)
+        .ok_or_else(|| failed("OIDC login is not configured for this mount"))
+}
+
+fn expired() -> Refusal {
+    failed("Expired or missing OAuth state.")
+}
+
+fn failed(why: &str) -> Refusal {
+    invalid(format!("login failed. {why}"))
+}

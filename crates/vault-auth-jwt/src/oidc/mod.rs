@@ -1,0 +1,104 @@
+//! Logins at an issuer of OpenID Connect. Any node can complete a pending login, and only once (see `pending`).
+//!
+//! With a browser: the program asks for the address of the login (`auth_url`), the issuer sends the browser back to the
+//! program with a code, and that gives the code here (`callback`). Without one: the program asks (`poll`) until somebody has
+//! agreed elsewhere.
+
+mod begin;
+mod finish;
+mod pending;
+
+use serde::{Deserialize, Serialize};
+use conclave_vault::routes::{At, Kind, Terms, field};
+use conclave_cluster::model::Action;
+use conclave_identity::jwt::Attempt;
+use conclave_service::leases::Kept;
+
+/// Its paths.
+pub(super) fn routes() -> [(&'static str, At); 3] {
+    let state = field("state", Kind::Text, "Which login it is, as `auth_url` began it.");
+    let client_nonce = field("client_nonce", Kind::Text, "What the program said to `auth_url`.");
+    let begin = At::new("Begins a login at the issuer, and says where somebody goes for it.")
+        .write(Action::Login, begin::auth_url)
+        .fields(&[
+            field(
+                "role",
+                Kind::Text,
+                "As which role; else as the mount's default one.",
+            ),
+            field(
+                "redirect_uri",
+                Kind::Text,
+                "Where the browser is to be sent back to.",
+            ),
+            field(
+                "client_nonce",
+                Kind::Text,
+                "What the program will say again, so that nobody else can finish the login.",
+            ),
+        ])
+        .on(Terms::LOGIN);
+    let callback = At::new(
+        "Finishes a login with what the issuer gave to the browser: `state`, `code` and `client_nonce`.",
+    )
+    .read(Action::Login, finish::callback)
+    .fields(&[
+        state.in_query(),
+        client_nonce.in_query(),
+        field("code", Kind::Text, "The authorization code from the provider.").in_query(),
+        field(
+            "error",
+            Kind::Text,
+            "The provider's error code, if the login failed there.",
+        )
+        .in_query(),
+        field(
+            "id_token",
+            Kind::Text,
+            "Only the authorization code flow is implemented.",
+        )
+        .rejected()
+        .in_query(),
+    ])
+    .on(Terms::LOGIN);
+    let poll = At::new("Finishes the login of a device once somebody has agreed to it.")
+        .write(Action::Login, finish::poll)
+        .fields(&[state, client_nonce])
+        .on(Terms::LOGIN);
+    [
+        ("/jwt/oidc/auth_url", begin),
+        ("/jwt/oidc/callback", callback),
+        ("/jwt/oidc/poll", poll),
+    ]
+}
+
+/// A login that was begun, and not finished yet.
+#[derive(Serialize, Deserialize)]
+struct Begun {
+    /// The accessor of its mount.
+    mount: String,
+    role: String,
+    /// What has to be said again; perhaps nothing.
+    client_nonce: String,
+    way: Way,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Way {
+    Browser(Attempt),
+    /// By which the issuer knows the device.
+    Device(String),
+}
+
+impl Kept for Begun {
+    const KIND: &'static str = "oidc login";
+}
+
+/// How long somebody has for it, in milliseconds.
+const TIME_MS: u64 = 10 * 60 * 1000;
+
+/// What a state begins with.
+const PREFIX: &str = "st_";
+/// What may follow it, for programs that have to know the namespace again.
+const NAMESPACE: &str = ",ns=";

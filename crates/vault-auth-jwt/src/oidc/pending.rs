@@ -1,0 +1,282 @@
+//! The state of an OIDC login between `auth_url` and its completion.
+//!
+//! Anyone can call `auth_url`, and every lease costs audit entries. A pending login is therefore a lease only
+//! while the budget for unauthenticated callers lasts. Otherwise it is encrypted into the `state` parameter, and
+//! nothing is stored until the provider has identified the user.
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+use super::{Begun, PREFIX, TIME_MS};
+use conclave_vault::address::Address;
+use conclave_api::Edge;
+use conclave_cluster::{apply::CHECKED_RETENTION, model::{Action, Sealed, Token}};
+use conclave_raft::{codec, identity::ClusterId};
+use conclave_seal::Keyring;
+use conclave_service::{leases::{By, Kept, Lease, Names, NewLease}, operations::{Caller, OperationError}};
+use conclave_types::{name::NamespacePath, plaintext};
+
+/// Begins a `state` that holds the encrypted login.
+const ENCRYPTED_PREFIX: &str = "sts_";
+/// Stands in for the lease ID in the ciphertext's associated data.
+const NO_LEASE: [u8; 16] = [0; 16];
+/// A lease is audited when it is granted and when it is revoked.
+const AUDIT_ENTRIES_PER_LEASE: u32 = 2;
+
+/// A login whose `state` is chosen, but which is not stored yet.
+pub(super) struct NewLogin {
+    pub(super) state: String,
+    /// `None` if `state` holds the login.
+    lease: Option<(Names, Begun)>,
+}
+
+/// A login that can be completed.
+pub(super) struct PendingLogin {
+    pub(super) content: Arc<Begun>,
+    storage: Storage,
+}
+
+enum Storage {
+    Lease(Lease<Begun>),
+    Encrypted { id: String },
+}
+
+/// The plaintext of an encrypted `state`.
+#[derive(Serialize, Deserialize)]
+struct EncryptedLogin {
+    id: String,
+    /// A restore gives the cluster a new ID, which revokes pending logins.
+    cluster: Option<ClusterId>,
+    expires_ms: u64,
+    login: Begun,
+}
+
+/// A lease that marks an encrypted `state` as used until that state has expired.
+#[derive(Serialize, Deserialize)]
+struct CompletedLogin {}
+
+impl Kept for CompletedLogin {
+    const KIND: &'static str = "completed oidc login";
+}
+
+impl NewLogin {
+    pub(super) async fn new(
+        edge: &Edge,
+        address: &Address,
+        login: Begun,
+        deadline: Instant,
+    ) -> Result<Self, OperationError> {
+        let names = Names::random(PREFIX);
+        // Nodes of earlier versions cannot complete an encrypted login.
+        if edge.cluster.rules_in_force() < CHECKED_RETENTION
+            || edge.operations.take_anonymous_entries(AUDIT_ENTRIES_PER_LEASE)
+        {
+            return Ok(Self {
+                state: names.bearer.to_string(),
+                lease: Some((names, login)),
+            });
+        }
+        let login = EncryptedLogin {
+            id: names.handle.to_string(),
+            cluster: edge.cluster.cluster_id(),
+            expires_ms: edge.cluster.read_barrier(deadline).await?.now_ms() + TIME_MS,
+            login,
+        };
+        let keyring = edge.sealer.keyring()?;
+        Ok(Self {
+            state: login.encrypt(&keyring, address.home()),
+            lease: None,
+        })
+    }
+
+    /// Grants the lease, or counts the request in an aggregated audit entry.
+    pub(super) async fn store(
+        self,
+        edge: &Edge,
+        caller: &Caller,
+        address: &Address,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let Some((names, login)) = self.lease else {
+            let detail = format!("{}oidc/auth_url", address.mount_path());
+            edge.operations.count_anonymous(caller, Action::Login, &detail);
+            return Ok(());
+        };
+        grant(edge, caller, address, names, login, deadline).await
+    }
+}
+
+impl PendingLogin {
+    /// Returns `None` if the login is unknown, has expired or was completed.
+    pub(super) async fn find(
+        edge: &Edge,
+        address: &Address,
+        state: &str,
+        deadline: Instant,
+    ) -> Result<Option<Self>, OperationError> {
+        let (leases, home) = (&edge.leases, address.home());
+        if !state.starts_with(ENCRYPTED_PREFIX) {
+            let lease = leases.find_now::<Begun>(home, By::Bearer(state.as_bytes()), deadline);
+            return Ok(lease.await?.map(|lease| Self {
+                content: lease.content.clone(),
+                storage: Storage::Lease(lease),
+            }));
+        }
+        let barrier = edge.cluster.read_barrier(deadline).await?;
+        // Another node may have encrypted it with a key that was only just added.
+        let keyring = edge.sealer.keyring_as_of(barrier.index, deadline).await?;
+        let decrypted = EncryptedLogin::decrypt(&keyring, home, state);
+        let Some(EncryptedLogin { id, login, .. }) =
+            decrypted.filter(|login| login.is_valid(edge.cluster.cluster_id(), barrier.now_ms()))
+        else {
+            return Ok(None);
+        };
+        let completed = leases
+            .find_now::<CompletedLogin>(home, By::Handle(&id), deadline)
+            .await?;
+        Ok(completed.is_none().then(|| Self {
+            content: Arc::new(login),
+            storage: Storage::Encrypted { id },
+        }))
+    }
+
+    /// Revokes the lease, if there is one, before the caller is authenticated. Returns false if it was gone.
+    pub(super) async fn revoke_lease(
+        &self,
+        edge: &Edge,
+        caller: &Caller,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        let Storage::Lease(lease) = &self.storage else {
+            return Ok(true);
+        };
+        match edge.leases.revoke(caller, lease, false, deadline).await {
+            Err(OperationError::NotFound) => Ok(false),
+            revoked => revoked.map(|()| true),
+        }
+    }
+
+    /// Uses up an encrypted login after the caller is authenticated. Returns false if another request was first.
+    pub(super) async fn mark_completed(
+        &self,
+        edge: &Edge,
+        caller: &Caller,
+        address: &Address,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        let Storage::Encrypted { id } = &self.storage else {
+            return Ok(true);
+        };
+        let names = Names {
+            handle: Zeroizing::new(id.clone()),
+            ..Names::random("")
+        };
+        match grant(edge, caller, address, names, CompletedLogin {}, deadline).await {
+            Err(OperationError::AlreadyExists) => Ok(false),
+            granted => granted.map(|()| true),
+        }
+    }
+}
+
+impl EncryptedLogin {
+    fn encrypt(&self, keyring: &Keyring, home: &NamespacePath) -> String {
+        let sealed = keyring.seal_lease(NO_LEASE, Self::domain(keyring, home), &plaintext::json(self));
+        format!(
+            "{ENCRYPTED_PREFIX}{}",
+            URL_SAFE_NO_PAD.encode(codec::encode(&sealed))
+        )
+    }
+
+    fn decrypt(keyring: &Keyring, home: &NamespacePath, state: &str) -> Option<Self> {
+        let bytes = URL_SAFE_NO_PAD
+            .decode(state.strip_prefix(ENCRYPTED_PREFIX)?)
+            .ok()?;
+        let sealed: Sealed = codec::decode(&bytes).ok()?;
+        let json = keyring.open_lease(NO_LEASE, Self::domain(keyring, home), &sealed);
+        serde_json::from_slice(&json.ok()?).ok()
+    }
+
+    fn is_valid(&self, cluster: Option<ClusterId>, now_ms: u64) -> bool {
+        self.cluster == cluster && now_ms < self.expires_ms
+    }
+
+    /// Separates these ciphertexts from all leases, and from those of other namespaces.
+    fn domain(keyring: &Keyring, home: &NamespacePath) -> Token {
+        keyring.lease_store("encrypted oidc login", home)
+    }
+}
+
+async fn grant<T: Kept>(
+    edge: &Edge,
+    caller: &Caller,
+    address: &Address,
+    names: Names,
+    content: T,
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    let new = NewLease {
+        parent: address.mounted.mount.anchor,
+        lifetime_ms: Some(TIME_MS),
+        last_ms: Some(TIME_MS),
+        uses: None,
+        content,
+    };
+    let granting = edge
+        .leases
+        .grant_as(caller, Action::Grant, address.home(), names, new, deadline);
+    granting.await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::Way, *};
+
+    const CLUSTER: Option<ClusterId> = Some(ClusterId([1; 16]));
+
+    fn login() -> EncryptedLogin {
+        EncryptedLogin {
+            id: "id".to_owned(),
+            cluster: CLUSTER,
+            expires_ms: 1_000,
+            login: Begun {
+                mount: "auth_jwt_1".to_owned(),
+                role: "people".to_owned(),
+                client_nonce: "nonce".to_owned(),
+                way: Way::Device("code".to_owned()),
+            },
+        }
+    }
+
+    #[test]
+    fn a_state_decrypts_only_unchanged_and_in_its_namespace() {
+        let (keyring, root) = (Keyring::generate(), NamespacePath::root());
+        let state = login().encrypt(&keyring, &root);
+        let decrypted = EncryptedLogin::decrypt(&keyring, &root, &state).unwrap();
+        assert_eq!(decrypted.login.role, "people");
+        let other = NamespacePath::new("team").unwrap();
+        assert!(EncryptedLogin::decrypt(&keyring, &other, &state).is_none());
+        assert!(EncryptedLogin::decrypt(&Keyring::generate(), &root, &state).is_none());
+        for at in 0..state.len() {
+            let replacement = if state.as_bytes()[at] == b'A' { "B" } else { "A" };
+            let mut changed = state.clone();
+            changed.replace_range(at..=at, replacement);
+            assert!(
+                EncryptedLogin::decrypt(&keyring, &root, &changed).is_none(),
+                "{at}"
+            );
+            assert!(
+                EncryptedLogin::decrypt(&keyring, &root, &state[..at]).is_none(),
+                "{at}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_state_expires_and_does_not_survive_a_restore() {
+        assert!(login().is_valid(CLUSTER, 999));
+        assert!(!login().is_valid(CLUSTER, 1_000));
+        assert!(!login().is_valid(Some(ClusterId([2; 16])), 999));
+    }
+}

@@ -1,0 +1,99 @@
+//! Whom a JWT that counts makes its holder, by what a role says.
+
+use serde_json::Value;
+use std::collections::BTreeMap;
+use conclave_vault::{errors::{Refusal, invalid}, logins::LoggedIn};
+use super::{role::Role, template::Template};
+use conclave_identity::jwt::{Claims, each};
+
+/// Who it is. `more`: what else is said of the token.
+pub(super) fn who(
+    name: &str,
+    role: &Role,
+    claims: &Claims,
+    more: BTreeMap<String, String>,
+) -> Result<LoggedIn, Refusal> {
+    let user = if role.is_user_claim_a_place {
+        claims.get(&role.user_claim)
+    } else {
+        claims.named(&role.user_claim)
+    };
+    let user = user.ok_or_else(|| invalid(format!("claim {:?} not found in token", role.user_claim)))?;
+    let user = user.as_str().filter(|user| !user.is_empty()).ok_or_else(|| {
+        invalid(format!(
+            "claim {:?} could not be converted to string",
+            role.user_claim
+        ))
+    })?;
+    let mut said = BTreeMap::from([("role".to_owned(), name.to_owned())]);
+    for (claim, key) in &role.claim_mappings {
+        match claims.get(claim) {
+            None => {}
+            Some(Value::String(text)) => {
+                said.insert(key.clone(), text.clone());
+            }
+            Some(_) => return Err(invalid(format!("error converting claim '{claim}' to string"))),
+        }
+    }
+    let groups = groups(role, claims)?;
+    check_bound(role, claims)?;
+    let mut parameters = role.parameters.clone();
+    if role.are_policies_templates {
+        let filled = parameters.policies.iter().map(|policy| {
+            let template = Template::parse(policy).map_err(|error| invalid(error.to_string()))?;
+            let missing = || {
+                invalid(format!(
+                    "failed to template policy {policy:?}: a claim is missing"
+                ))
+            };
+            template.filled(claims).ok_or_else(missing)
+        });
+        parameters.policies = filled.collect::<Result<_, Refusal>>()?;
+        parameters.policies.retain(|policy| !policy.is_empty());
+    }
+    let metadata = said.clone().into_iter().chain(more).collect();
+    Ok(LoggedIn {
+        alias: user.to_owned(),
+        alias_metadata: said,
+        role: name.to_owned(),
+        display_name: user.to_owned(),
+        metadata,
+        parameters,
+        groups,
+    })
+}
+
+fn groups(role: &Role, claims: &Claims) -> Result<Vec<String>, Refusal> {
+    let name = &role.groups_claim;
+    if name.is_empty() {
+        return Ok(Vec::new());
+    }
+    let missing = || {
+        invalid(format!(
+            "failed to fetch groups: {name:?} claim not found in token"
+        ))
+    };
+    let groups = each(claims.get(name).ok_or_else(missing)?).iter().map(|group| {
+        let group = group.as_str().map(str::to_owned);
+        group.ok_or_else(|| invalid(format!("{name:?} claim could not be converted to string list")))
+    });
+    let mut groups = groups.collect::<Result<Vec<_>, _>>()?;
+    groups.retain(|group| !group.is_empty());
+    Ok(groups)
+}
+
+fn check_bound(role: &Role, claims: &Claims) -> Result<(), Refusal> {
+    for (claim, wanted) in &role.bound_claims {
+        let Some(said) = claims.get(claim) else {
+            return Err(invalid(format!(
+                "error validating claims: claim {claim:?} is missing"
+            )));
+        };
+        if !role.comparison().finds(wanted, said) {
+            return Err(invalid(format!(
+                "error validating claims: claim {claim:?} does not match any associated bound claim values"
+            )));
+        }
+    }
+    Ok(())
+}

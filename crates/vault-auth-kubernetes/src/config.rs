@@ -1,0 +1,371 @@
+//! Which cluster a mount is for.
+//!
+//! What is not given, a node in a pod of that cluster has in its own files: the cluster's authority, and a JWT of its own to
+//! ask with. That JWT goes only where the cluster's own authority vouches for the address: who may configure a mount has
+//! it sent nowhere else.
+
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::{path::Path, sync::Arc};
+use tokio::time::Instant;
+use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
+use conclave_vault::{address::Address, body::Body, envelope, errors::{Refusal, invalid}, fields::{Fields, Kind, Setting, Table, codec::{Flag, Text, Texts}, field, setting}, holder::Holder, routes::At, logins::{names, standing}};
+use conclave_api::{Answer, Edge};
+use conclave_catalog::registry::Record;
+use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
+use conclave_files::{pem, text};
+use conclave_identity::jwt::{KeyError, PublicKey, Site, SiteError};
+use conclave_service::operations::OperationError;
+use conclave_types::{credential, plaintext};
+
+/// Its path.
+pub(super) fn route() -> (&'static str, At) {
+    let at = At::new("Which cluster the service accounts are of.")
+        .read(Action::Info, read)
+        .write(Action::Configure, write)
+        .fields(&SETTINGS.fields());
+    ("/kubernetes/config", at)
+}
+
+const SETTINGS: Table<Config> = Table::new(&[
+    setting!(
+        "disable_iss_validation",
+        Flag,
+        Config.ignores_issuer,
+        "Whether `issuer` is not checked. Default: true."
+    ),
+    setting!(
+        "disable_local_ca_jwt",
+        Flag,
+        Config.ignores_own_files,
+        "Whether a node in a pod does not use its own service account's CA and token."
+    ),
+    setting!(
+        "issuer",
+        Text,
+        Config.issuer,
+        "The issuer (`iss`) that a JWT must have."
+    ),
+    setting!(
+        "kubernetes_ca_cert",
+        Text,
+        Config.authority,
+        "The API server's CA in PEM. Default: the pod's CA, or the system's CAs with `disable_local_ca_jwt`."
+    ),
+    setting!(
+        "kubernetes_host",
+        Text,
+        Config.host,
+        "The API server's URL. Without it, only `pem_keys` verify a JWT."
+    ),
+    setting!(
+        "pem_keys",
+        Texts,
+        Config.public_keys,
+        "The cluster's signing keys, as public keys or certificates in PEM."
+    ),
+    Setting::<Config>::new(
+        field(
+            "token_reviewer_jwt",
+            Kind::Text,
+            "The token for requests to the API server. Default: the JWT of the login.",
+        ),
+        |config, fields, name| {
+            let token = fields.string(name)?.unwrap_or_default();
+            config.reviewer = Reviewer(credential::trim(&token).to_owned());
+            Ok(())
+        },
+        |_| Value::Null,
+    )
+    .write_only(),
+    setting!(
+        "use_annotations_as_alias_metadata",
+        Flag,
+        Config.uses_annotations,
+        "Whether the service account's `vault.hashicorp.com/alias-metadata-*` annotations become alias metadata."
+    ),
+]);
+
+/// The configuration of a mount. What a later build adds has a default.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Config {
+    host: String,
+    authority: String,
+    reviewer: Reviewer,
+    public_keys: Vec<String>,
+    issuer: String,
+    ignores_issuer: bool,
+    ignores_own_files: bool,
+    pub(super) uses_annotations: bool,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
+#[serde(transparent)]
+struct Reviewer(String);
+
+impl Record for Config {
+    const KIND: &'static str = "kubernetes config";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+/// Where a cluster is asked, and with what.
+pub(super) struct Asked {
+    pub(super) site: Site,
+    /// `None`: with the JWT that it is asked about.
+    pub(super) reviewer: Option<Zeroizing<String>>,
+}
+
+impl Config {
+    /// That of a mount.
+    pub(super) async fn of(
+        edge: &Edge,
+        address: &Address,
+        deadline: Instant,
+    ) -> Result<Option<Arc<Self>>, OperationError> {
+        let found = standing::find::<Self>(edge, address.home(), record(address), deadline).await?;
+        Ok(found.map(|found| found.record))
+    }
+
+    /// By which the cluster signs; none: it has to be asked.
+    pub(super) fn keys(&self) -> Result<Vec<PublicKey>, KeyError> {
+        self.public_keys
+            .iter()
+            .map(|key| PublicKey::from_pem(key))
+            .collect()
+    }
+
+    /// Who has to have made a JWT out; empty: that is all one.
+    pub(super) fn issuer(&self) -> &str {
+        if self.ignores_issuer { "" } else { &self.issuer }
+    }
+
+    /// How the cluster is asked. `None`: it is not, its keys decide.
+    pub(super) fn asked(&self, own: &OwnFiles<'_>) -> Result<Option<Asked>, Refusal> {
+        if self.host.is_empty() {
+            return Ok(None);
+        }
+        let host = match self.host.contains("://") {
+            true => self.host.clone(),
+            false => format!("https://{}", self.host),
+        };
+        let own_authority = match self.ignores_own_files {
+            true => None,
+            false => own.authority(),
+        };
+        let authority = match (self.authority.trim(), &own_authority) {
+            ("", Some(own)) => own,
+            (given, _) => given,
+        };
+        if authority.is_empty() && host.starts_with("https://") && !self.ignores_own_files {
+            let reason = "it is required because this node does not run in a pod; to use the system's CA certificates, \
+                          set disable_local_ca_jwt=true";
+            return Err(Refusal::field("kubernetes_ca_cert", reason));
+        }
+        let site = Site::new(&host, authority).map_err(|error| {
+            let field = match error {
+                SiteError::Address => "kubernetes_host",
+                SiteError::Authority => "kubernetes_ca_cert",
+            };
+            Refusal::field(field, error)
+        })?;
+        let is_own_cluster = site.is_encrypted()
+            && own_authority
+                .as_deref()
+                .is_some_and(|own| is_same_bundle(own, authority));
+        let reviewer = match credential::trim(&self.reviewer.0) {
+            "" if is_own_cluster => own.jwt(),
+            "" => None,
+            given => Some(Zeroizing::new(given.to_owned())),
+        };
+        Ok(Some(Asked { site, reviewer }))
+    }
+
+    fn from(fields: &Fields) -> Result<Self, Refusal> {
+        let mut config = Self {
+            ignores_issuer: true,
+            ..Self::default()
+        };
+        SETTINGS.update(&mut config, fields)?;
+        if config.host.is_empty() && config.public_keys.is_empty() {
+            return Err(invalid("no host provided"));
+        }
+        if config.uses_annotations && config.host.is_empty() {
+            return Err(Refusal::field(
+                "use_annotations_as_alias_metadata",
+                "it requires kubernetes_host",
+            ));
+        }
+        Site::check_ca_bundle(&config.authority)
+            .map_err(|fault| Refusal::field("kubernetes_ca_cert", fault))?;
+        config.keys().map_err(|error| Refusal::field("pem_keys", error))?;
+        config.asked(&OwnFiles::OF_PODS).map(|_| config)
+    }
+}
+
+fn is_same_bundle(one: &str, other: &str) -> bool {
+    one.trim() == other.trim()
+        || pem::parse_certificates(one).is_ok_and(|one| pem::parse_certificates(other) == Ok(one))
+}
+
+/// What a pod has of its service account.
+pub(super) struct OwnFiles<'a> {
+    authority: &'a str,
+    jwt: &'a str,
+}
+
+impl OwnFiles<'static> {
+    /// Where Kubernetes puts them.
+    pub(super) const OF_PODS: Self = Self {
+        authority: "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt",
+        jwt: "/var/run/secrets/kubernetes.io/serviceaccount/token",
+    };
+}
+
+impl OwnFiles<'_> {
+    /// They are replaced as time goes on, and read each time.
+    fn authority(&self) -> Option<String> {
+        text::read(Path::new(self.authority), FILE_BYTES_MAX).ok()
+    }
+
+    fn jwt(&self) -> Option<Zeroizing<String>> {
+        let jwt = text::read(Path::new(self.jwt), FILE_BYTES_MAX)
+            .ok()
+            .map(Zeroizing::new)?;
+        Some(Zeroizing::new(credential::trim(&jwt).to_owned()))
+    }
+}
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+fn record(address: &Address) -> String {
+    names::record(address, "config")
+}
+
+async fn read(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+) -> Result<Answer, Refusal> {
+    let what = format!("{} {}", Config::KIND, record(&address));
+    edge.operations
+        .look_at_records(&caller, &what, edge.deadline())
+        .await?;
+    let config = Config::of(&edge, &address, edge.deadline()).await?;
+    let config = config.ok_or(Refusal::Nothing)?;
+    let mut shown = SETTINGS.render(&config);
+    shown.insert(
+        "token_reviewer_jwt_set",
+        Value::Bool(!config.reviewer.0.is_empty()),
+    );
+    Ok(envelope::answer(&caller, &shown))
+}
+
+async fn write(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let config = Config::from(&fields)?;
+    let mut warnings = PublicKey::check_pem_entries(&config.public_keys)
+        .map_err(|fault| Refusal::field("pem_keys", fault))?;
+    let (operations, deadline) = (&edge.operations, edge.deadline());
+    if config.uses_annotations {
+        // Nodes of an older release would log in without the metadata, which a deny rule may depend on.
+        operations
+            .wait_briefly_for_rules(CHECKED_RETENTION, deadline)
+            .await?;
+    }
+    let change = |_: Result<Option<Arc<Config>>, _>| Ok(Some(config.clone()));
+    operations
+        .change_record::<Config>(&caller, address.home(), &record(&address), &change, deadline)
+        .await?;
+    warnings.extend(fields.warnings(&SETTINGS.fields()));
+    if config.host.starts_with("http://") {
+        let warning = "the cluster is asked without TLS: whoever sits between can log in as anybody";
+        warnings.push(warning.to_owned());
+    }
+    Ok(envelope::done(&caller, &warnings))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use std::fs;
+
+    fn made(body: serde_json::Value) -> Result<Config, Refusal> {
+        Config::from(&Fields::read(body.to_string().as_bytes())?)
+    }
+
+    fn authority() -> String {
+        let own = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
+        own.cert.pem()
+    }
+
+    #[test]
+    fn a_cluster_is_asked_or_its_keys_are_known() {
+        let authority = authority();
+        let host = "https://10.0.0.1:6443/";
+        let config = made(json!({"kubernetes_host": host, "kubernetes_ca_cert": authority}));
+        assert_eq!(config.unwrap_or_else(|refusal| panic!("{refusal:?}")).host, host);
+        assert!(made(json!({"kubernetes_host": "10.0.0.1:6443", "kubernetes_ca_cert": authority})).is_ok());
+        assert!(made(json!({"kubernetes_host": host, "disable_local_ca_jwt": true})).is_ok());
+        assert!(made(json!({"pem_keys": [authority]})).is_ok());
+        for refused in [
+            json!({}),
+            json!({"kubernetes_host": ""}),
+            json!({"kubernetes_host": host, "kubernetes_ca_cert": "no certificate"}),
+            json!({"kubernetes_host": "file:///a", "kubernetes_ca_cert": authority}),
+            json!({"kubernetes_host": host, "kubernetes_ca_cert": authority, "pem_keys": "no key"}),
+        ] {
+            assert!(made(refused.clone()).is_err(), "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_nodes_own_jwt_goes_only_to_its_own_cluster() {
+        let folder = tempfile::tempdir().unwrap();
+        let paths = ["ca.crt", "token"].map(|name| folder.path().join(name).display().to_string());
+        let own = OwnFiles {
+            authority: &paths[0],
+            jwt: &paths[1],
+        };
+        let (ours, other) = (authority(), authority());
+        fs::write(&paths[0], &ours).unwrap();
+        fs::write(&paths[1], "own\n").unwrap();
+        for (given, scheme, ignores_own_files, asks_with) in [
+            ("", "https", false, Some("own")),
+            (ours.as_str(), "https", false, Some("own")),
+            (other.as_str(), "https", false, None),
+            ("", "https", true, None),
+            (ours.as_str(), "http", false, None),
+            (ours.as_str(), "https", true, None),
+        ] {
+            let config = Config {
+                host: format!("{scheme}://10.0.0.1"),
+                authority: given.to_owned(),
+                ignores_own_files,
+                ..Config::default()
+            };
+            let asked = config.asked(&own).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            let reviewer = asked.unwrap().reviewer;
+            assert_eq!(
+                reviewer.as_deref().map(String::as_str),
+                asks_with,
+                "{scheme} {ignores_own_files}"
+            );
+        }
+    }
+}

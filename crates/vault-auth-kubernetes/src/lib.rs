@@ -1,0 +1,50 @@
+//! Logins by Kubernetes' service accounts: a pod shows the JWT that its cluster gave it.
+//!
+//! | file        | idea                                                                     |
+//! |-------------|---------------------------------------------------------------------------|
+//! | `config`    | which cluster it is, and how it is asked                                  |
+//! | `role`      | which service accounts of which namespaces it is for                      |
+//! | `selector`  | namespaces by their labels                                                |
+//! | `account`   | whose JWT it is                                                           |
+//! | `cluster`   | what the cluster says of a JWT, and of a namespace                        |
+//! | `login`     | all of that together                                                      |
+//!
+//! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+
+mod account;
+mod cluster;
+mod config;
+mod login;
+mod role;
+mod selector;
+
+use futures::future::BoxFuture;
+use role::Role;
+use conclave_vault::{logins::{method_roles, login_field}, address::Address, backend::{AuthMethod, Backend}, fields::Fields, routes::At};
+use conclave_api::Edge;
+use conclave_service::{mounts::Engine, operations::OperationError};
+
+/// The Kubernetes auth method.
+pub static BACKEND: Backend = Backend {
+    auth: Some(AuthMethod {
+        login_role: Some(login_role),
+        ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
+    }),
+    ..Backend::new(Engine::Kubernetes, "kubernetes", routes)
+};
+
+fn routes() -> Vec<(&'static str, At)> {
+    let paths = ["/kubernetes/role", "/kubernetes/role/", "/kubernetes/role/{name}"];
+    let mut routes = method_roles::routes::<Role>(paths);
+    routes.extend([config::route(), login::route()]);
+    routes
+}
+
+/// The role that a login names.
+fn login_role<'a>(
+    _: &'a Edge,
+    _: &'a Address,
+    fields: &'a Fields,
+) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
+    Box::pin(async move { Ok(login_field(fields, "role")) })
+}

@@ -1,0 +1,226 @@
+//! Logins with the JWT of a service account. The cluster's keys say that it signed it, and the cluster itself that it still
+//! counts; where only the keys are known, a JWT counts until its end.
+
+use axum::extract::State;
+use jiff::Timestamp;
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
+use conclave_vault::{address::Address, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, routes::{At, Kind, Terms, field}, logins::{LoggedIn, issue, names, networks, refused, standing}};
+use super::{account::Account, cluster, config::{Config, OwnFiles}, role::{AliasSource, Allowed, Role}};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_identity::jwt::{Algorithm, Claims, Expected, Jwt, JwtError, ProviderError};
+use conclave_service::operations::OperationError;
+use conclave_types::credential;
+
+const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::login";
+
+/// Its path.
+pub(super) fn route() -> (&'static str, At) {
+    let at = At::new("Gives a token to whoever has the JWT of a service account.")
+        .write(Action::Login, login)
+        .fields(&[
+            field("jwt", Kind::Text, "The JWT."),
+            field("role", Kind::Text, "As which role."),
+        ])
+        .on(Terms::LOGIN);
+    ("/kubernetes/login", at)
+}
+
+const ANNOTATION_PREFIX: &str = "vault.hashicorp.com/alias-metadata-";
+/// Metadata that the login sets itself. Policies rely on it, so an annotation must not replace it.
+const RESERVED_KEYS: [&str; 4] = [
+    "service_account_uid",
+    "service_account_name",
+    "service_account_namespace",
+    "service_account_secret_name",
+];
+
+/// By what clusters sign.
+const ALGORITHMS: [Algorithm; 5] = [
+    Algorithm::Rs256,
+    Algorithm::Rs384,
+    Algorithm::Rs512,
+    Algorithm::Es256,
+    Algorithm::Es384,
+];
+
+async fn login(
+    State(edge): State<Arc<Edge>>,
+    Holder(mut caller): Holder,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
+    let said = |name: &'static str| {
+        let said = fields.string(name)?.filter(|said| !said.is_empty());
+        said.ok_or_else(|| invalid(format!("missing {name}")))
+    };
+    let (name, jwt) = (said("role")?, said("jwt")?);
+    // A login that begins after something was changed is judged by that.
+    edge.cluster
+        .read_barrier(deadline)
+        .await
+        .map_err(OperationError::from)?;
+    let record = names::record(&address, &name.to_lowercase());
+    let role = standing::find::<Role>(&edge, address.home(), record, deadline).await?;
+    let role = role.ok_or_else(|| invalid(format!("invalid role name {:?}", *name)))?;
+    let config = Config::of(&edge, &address, deadline).await?;
+    let config = config.ok_or_else(|| invalid("could not load backend configuration"))?;
+    let proved = async {
+        if !networks::include(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
+            return Err(OperationError::Denied.into());
+        }
+        account(&edge, &config, &role.record, credential::trim(&jwt), deadline).await
+    };
+    match proved.await {
+        Ok(account) => {
+            let who = who(&name, &role.record, account);
+            caller.basis = role.basis(&edge, address.home(), None);
+            issue(&edge, &caller, &address, who).await
+        }
+        Err(refusal @ Refusal::Provider(_)) => Err(refusal),
+        Err(refusal) => Err(refused(&edge, &caller, &address, &name, refusal).await),
+    }
+}
+
+fn who(name: &str, role: &Role, account: Account) -> LoggedIn {
+    let display_name = format!("{}-{}", account.namespace, account.name);
+    let alias = match role.alias {
+        AliasSource::Uid => account.uid.clone(),
+        AliasSource::Name => format!("{}/{}", account.namespace, account.name),
+    };
+    let said = BTreeMap::from([
+        ("service_account_uid".to_owned(), account.uid),
+        ("service_account_name".to_owned(), account.name),
+        ("service_account_namespace".to_owned(), account.namespace),
+        ("service_account_secret_name".to_owned(), account.secret),
+    ]);
+    let mut metadata = said.clone();
+    metadata.insert("role".to_owned(), name.to_owned());
+    LoggedIn {
+        alias,
+        alias_metadata: account.annotated_metadata.into_iter().chain(said).collect(),
+        role: name.to_lowercase(),
+        display_name,
+        metadata,
+        parameters: role.parameters.clone(),
+        groups: Vec::new(),
+    }
+}
+
+/// The service account whose JWT this is, if the role is for it.
+async fn account(
+    edge: &Edge,
+    config: &Config,
+    role: &Role,
+    jwt: &str,
+    deadline: Instant,
+) -> Result<Account, Refusal> {
+    let asked = config.asked(&OwnFiles::OF_PODS)?;
+    let claims = claims(config, role, jwt, asked.is_some())?;
+    let account = Account::of(&claims);
+    let mut account = account.ok_or_else(|| forbidden("the token is no service account's"))?;
+    if !role.is_for(&account) {
+        return Err(forbidden("service account name not authorized"));
+    }
+    let not_authorized = || forbidden("namespace not authorized");
+    let allowed = role.allows_namespace(&account);
+    if matches!(allowed, Allowed::No) {
+        return Err(not_authorized());
+    }
+    let Some(asked) = asked else {
+        return match allowed {
+            Allowed::Yes => Ok(account),
+            _ => Err(not_authorized()),
+        };
+    };
+    let calls = edge.identifier.providers().calls();
+    let audiences = match &*role.audience {
+        "" => claims
+            .audiences()
+            .unwrap_or_default()
+            .into_iter()
+            .map(str::to_owned)
+            .collect(),
+        audience => vec![audience.to_owned()],
+    };
+    let about = (&account, &*audiences);
+    if !cluster::confirms(calls, &asked, jwt, about, deadline)
+        .await
+        .map_err(unanswered)?
+    {
+        return Err(OperationError::Denied.into());
+    }
+    if let Allowed::WithLabels(selector) = allowed {
+        let labels = cluster::labels(calls, &asked, &account.namespace, deadline)
+            .await
+            .map_err(unanswered)?;
+        if !labels.is_some_and(|labels| selector.selects(&labels)) {
+            return Err(not_authorized());
+        }
+    }
+    if config.uses_annotations {
+        let annotations = cluster::annotations(calls, &asked, jwt, &account, deadline)
+            .await
+            .map_err(unanswered)?;
+        let missing = || {
+            forbidden(
+                "failed to get the service account; use_annotations_as_alias_metadata needs `get` on serviceaccounts",
+            )
+        };
+        account.annotated_metadata = alias_metadata(annotations.ok_or_else(missing)?)?;
+    }
+    Ok(account)
+}
+
+/// Selects the annotations that become alias metadata.
+fn alias_metadata(annotations: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, Refusal> {
+    let mut metadata = BTreeMap::new();
+    for (name, value) in annotations {
+        let Some(key) = name.strip_prefix(ANNOTATION_PREFIX) else {
+            continue;
+        };
+        if RESERVED_KEYS.contains(&key) {
+            return Err(invalid(format!(
+                "the service account's annotation {name:?} names a reserved metadata key"
+            )));
+        }
+        metadata.insert(key.to_owned(), value);
+    }
+    Ok(metadata)
+}
+
+/// What a JWT says. Who signed it is left to the cluster where its keys are not known.
+fn claims(config: &Config, role: &Role, jwt: &str, is_cluster_asked: bool) -> Result<Claims, Refusal> {
+    let keys = config.keys().map_err(|error| invalid(error.to_string()))?;
+    let read = Jwt::read(jwt).and_then(|jwt| match &*keys {
+        [] if is_cluster_asked => jwt.unverified(),
+        keys => jwt.verify(keys, &ALGORITHMS),
+    });
+    let claims = read.map_err(|error| match error {
+        JwtError::Signature | JwtError::UnknownKey => OperationError::Denied.into(),
+        error => forbidden(&error.to_string()),
+    })?;
+    let audiences = [role.audience.clone()];
+    let expected = Expected {
+        issuer: config.issuer(),
+        audiences: if role.audience.is_empty() { &[] } else { &audiences },
+        may_be_timeless: is_cluster_asked,
+        ..Expected::default()
+    };
+    let checked = expected.check(&claims, Timestamp::now().as_second());
+    checked.map_err(|error| forbidden(&error.to_string()))?;
+    Ok(claims)
+}
+
+fn forbidden(why: &str) -> Refusal {
+    Refusal::Forbidden(why.to_owned())
+}
+
+fn unanswered(error: ProviderError) -> Refusal {
+    tracing::warn!(target: LOG_TARGET, %error, "a Kubernetes cluster could not be asked about a service account");
+    Refusal::Provider(
+        "the Kubernetes cluster cannot be asked now, or gives no answer that can be used".to_owned(),
+    )
+}

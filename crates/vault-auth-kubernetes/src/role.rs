@@ -1,0 +1,234 @@
+//! A role: which service accounts of which namespaces may log in by it, and which tokens they get.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use zeroize::Zeroizing;
+use conclave_vault::{errors::{Refusal, invalid}, fields::{Field, Fields, Kind, Setting, Table, codec::{Codec, Text, Texts}, field, setting}, logins::{Former, TokenParameters, method_roles::MethodRole}};
+use super::{account::Account, selector::Selector};
+use conclave_catalog::registry::Record;
+use conclave_identity::jwt::matches_glob;
+use conclave_types::plaintext;
+
+/// What is said of a role. What a later build adds has a default.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Role {
+    pub(super) parameters: TokenParameters,
+    names: Vec<String>,
+    namespaces: Vec<String>,
+    /// By labels; perhaps nothing.
+    selector: String,
+    /// For whom a JWT has to be made out; empty: that is all one.
+    pub(super) audience: String,
+    pub(super) alias: AliasSource,
+}
+
+/// By what a service account is known.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum AliasSource {
+    /// Its id: one that is made anew is another.
+    #[default]
+    Uid,
+    /// Its namespace and name.
+    Name,
+}
+
+const NAMES: &str = "bound_service_account_names";
+const NAMESPACES: &str = "bound_service_account_namespaces";
+const SELECTOR: &str = "bound_service_account_namespace_selector";
+const ALIAS: &str = "alias_name_source";
+
+const SETTINGS: Table<Role> = Table::new(&[
+    setting!(
+        NAMES,
+        Texts,
+        Role.names,
+        "Patterns for the names of service accounts; `*` matches all."
+    ),
+    setting!(
+        NAMESPACES,
+        Texts,
+        Role.namespaces,
+        "Patterns for their namespaces."
+    ),
+    setting!(
+        SELECTOR,
+        Text,
+        Role.selector,
+        "Further namespaces, selected by labels: `{\"matchLabels\": {\"team\": \"a\"}}`."
+    ),
+    setting!(
+        "audience",
+        Text,
+        Role.audience,
+        "The audience (`aud`) that a JWT must have."
+    )
+    .omitted_if_empty(),
+    setting!(
+        ALIAS,
+        AliasSource,
+        Role.alias,
+        "The alias name: `serviceaccount_uid` or `serviceaccount_name`."
+    ),
+    Setting::unstored(
+        field("name", Kind::Text, "The role's name, which is part of the path.").informational(),
+    ),
+]);
+
+impl Codec for AliasSource {
+    type Stored = Self;
+
+    const KIND: Kind = Kind::Text;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self>, Refusal> {
+        match fields.string(name)?.as_deref().map(String::as_str) {
+            None => Ok(None),
+            Some("serviceaccount_uid") => Ok(Some(Self::Uid)),
+            Some("serviceaccount_name") => Ok(Some(Self::Name)),
+            Some(_) => Err(invalid(format!(
+                "invalid {name}, must be one of: serviceaccount_uid, serviceaccount_name"
+            ))),
+        }
+    }
+
+    fn render(stored: &Self) -> Value {
+        match stored {
+            Self::Uid => json!("serviceaccount_uid"),
+            Self::Name => json!("serviceaccount_name"),
+        }
+    }
+}
+
+const FORMER: [Former; 6] = [
+    Former::BoundCidrs,
+    Former::MaxTtl,
+    Former::NumUses,
+    Former::Period,
+    Former::Policies,
+    Former::Ttl,
+];
+
+impl Record for Role {
+    const KIND: &'static str = "kubernetes role";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+/// Whether a service account's namespace is one that a role is for.
+pub(super) enum Allowed {
+    Yes,
+    /// If it has the right labels.
+    WithLabels(Selector),
+    No,
+}
+
+impl Role {
+    /// Whether it is for service accounts of this name.
+    pub(super) fn is_for(&self, account: &Account) -> bool {
+        self.names.iter().any(|name| matches_glob(name, &account.name))
+    }
+
+    /// Whether it is for this namespace.
+    pub(super) fn allows_namespace(&self, account: &Account) -> Allowed {
+        if self
+            .namespaces
+            .iter()
+            .any(|namespace| matches_glob(namespace, &account.namespace))
+        {
+            return Allowed::Yes;
+        }
+        let selector = Some(&self.selector).filter(|selector| !selector.is_empty());
+        let selector = selector.and_then(|selector| Selector::parse(selector));
+        selector.map_or(Allowed::No, Allowed::WithLabels)
+    }
+
+    fn check(&self) -> Result<(), Refusal> {
+        if self.names.is_empty() {
+            return Err(invalid(format!("{NAMES:?} can not be empty")));
+        }
+        if self.namespaces.is_empty() && self.selector.is_empty() {
+            return Err(invalid(format!(
+                "{NAMESPACES:?} can not be empty if {SELECTOR:?} is not set"
+            )));
+        }
+        let is_mixed = |names: &[String]| names.len() > 1 && names.iter().any(|name| name == "*");
+        if is_mixed(&self.names) || is_mixed(&self.namespaces) {
+            return Err(invalid("can not mix \"*\" with values"));
+        }
+        if !self.selector.is_empty() && Selector::parse(&self.selector).is_none() {
+            return Err(invalid(format!("invalid {SELECTOR:?} configured")));
+        }
+        Ok(())
+    }
+}
+
+impl MethodRole for Role {
+    fn fields() -> Vec<Field> {
+        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
+    }
+
+    fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal> {
+        self.parameters.update(fields, &FORMER)?;
+        // A write that omits the selector removes it.
+        self.selector.clear();
+        SETTINGS.update(self, fields)?;
+        self.check().map(|()| Vec::new())
+    }
+
+    fn shown(&self) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.shown();
+        shown.extend(SETTINGS.render(self));
+        shown
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_role_is_for_somebody() {
+        let updated = |body: Value| {
+            let mut role = Role::default();
+            let fields =
+                Fields::read(body.to_string().as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            role.update(&fields).map(|_| role)
+        };
+        let role = updated(json!({NAMES: "web,api-*", NAMESPACES: ["team-*"]}));
+        let role = role.unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let account = |namespace: &str, name: &str| Account {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            ..Account::default()
+        };
+        assert!(role.is_for(&account("team-a", "api-1")) && !role.is_for(&account("team-a", "other")));
+        assert!(matches!(
+            role.allows_namespace(&account("team-a", "web")),
+            Allowed::Yes
+        ));
+        assert!(matches!(
+            role.allows_namespace(&account("ateam-a", "web")),
+            Allowed::No
+        ));
+        for refused in [
+            json!({}),
+            json!({NAMES: "a"}),
+            json!({NAMESPACES: "a"}),
+            json!({NAMES: "a,*", NAMESPACES: "a"}),
+            json!({NAMES: "a", NAMESPACES: "*,b"}),
+            json!({NAMES: "a", SELECTOR: "team=a"}),
+            json!({NAMES: "a", NAMESPACES: "a", ALIAS: "pod"}),
+        ] {
+            assert!(updated(refused.clone()).is_err(), "{refused}");
+        }
+    }
+}

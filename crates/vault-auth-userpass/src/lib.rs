@@ -1,0 +1,103 @@
+//! Logins by name and password. Whoever has a token for it makes the users.
+//!
+//! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+
+mod passwords;
+mod users;
+
+use axum::extract::State;
+use futures::future::join;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep_until};
+use users::User;
+use conclave_vault::{logins::{LoggedIn, issue, lockout, names, networks, refused, standing}, address::Address, backend::{AuthMethod, Backend}, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, paths::Rest, routes::{At, Kind, Terms, field}};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_service::{mounts::Engine, operations::OperationError};
+
+/// The userpass auth method.
+pub static BACKEND: Backend = Backend {
+    auth: Some(AuthMethod {
+        renewal_requires_same_policies: true,
+        ..AuthMethod::new(|renewal| renewal.parameters_of(|user: &User| &user.parameters))
+    }),
+    ..Backend::new(Engine::Userpass, "userpass", routes)
+};
+
+fn routes() -> Vec<(&'static str, At)> {
+    let mut routes = users::routes();
+    routes.push((
+        "/userpass/login/{name}",
+        At::new("Gives a token to whoever knows a user's password.")
+            .write(Action::Login, login)
+            .fields(&[field("password", Kind::Text, "The user's password.")])
+            .on(Terms::LOGIN),
+    ));
+    routes
+}
+
+/// Failures are answered after a multiple of this: else it would show whether there is such a user, for not all hashes take
+/// as long.
+const FAILED: Duration = Duration::from_millis(500);
+
+async fn login(
+    State(edge): State<Arc<Edge>>,
+    Holder(mut caller): Holder,
+    address: Address,
+    name: Rest,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let (came, deadline) = (Instant::now(), edge.deadline());
+    let password = Fields::read(&body)?.string("password")?;
+    let password = password.filter(|password| !password.is_empty());
+    let password = password.ok_or_else(|| invalid("missing password"))?;
+    let (name, home) = (name.as_str().to_lowercase(), address.home());
+    let tried = lockout::Name::new(&address, &name);
+    let queue = tried.queue();
+    let is_locked_out = tried.is_locked_out(&edge, deadline).await?;
+    queue.close(is_locked_out);
+    let denied = || OperationError::Denied.into();
+    if is_locked_out {
+        return Err(refused(&edge, &caller, &address, &name, denied()).await);
+    }
+    let user = standing::find::<User>(&edge, home, names::record(&address, &name), deadline).await?;
+    let kept = user.as_ref().map(|user| user.record.password.clone());
+    let comparing = passwords::is_right(&caller, queue.clone(), password, kept, deadline);
+    let (place, is_right) = join(queue.place(), comparing).await;
+    let user = user.filter(|_| matches!(is_right, Ok(true)));
+    is_right?;
+    let counted = match user {
+        Some(_) => tried.succeed(&edge, &caller, deadline).await?,
+        None => tried.fail(&edge, &caller, deadline).await?,
+    };
+    queue.close(counted.is_err());
+    drop(place);
+    let user = match (user, counted) {
+        (Some(user), Ok(())) => user,
+        (_, counted) => {
+            let refusal = match counted {
+                Ok(()) => invalid("invalid username or password"),
+                Err(lockout::LockedOut) => denied(),
+            };
+            let refusal = refused(&edge, &caller, &address, &name, refusal).await;
+            let multiples = came.elapsed().as_millis() / FAILED.as_millis() + 1;
+            sleep_until(came + FAILED * u32::try_from(multiples).unwrap_or(1)).await;
+            return Err(refusal);
+        }
+    };
+    let parameters = user.record.parameters.clone();
+    if !networks::include(&parameters.bound_cidrs, caller.remote.ip()) {
+        return Err(refused(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
+    }
+    caller.basis = user.basis(&edge, home, None);
+    let who = LoggedIn {
+        alias: name.clone(),
+        alias_metadata: BTreeMap::new(),
+        role: name.clone(),
+        display_name: name.clone(),
+        metadata: BTreeMap::from([("username".to_owned(), name)]),
+        parameters,
+        groups: Vec::new(),
+    };
+    issue(&edge, &caller, &address, who).await
+}

@@ -1,0 +1,181 @@
+//! Passwords. Of each only a hash is kept that takes long to compute, by bcrypt, for that is what others bring along. It is
+//! computed away from the threads that answer requests, and only a few at once: who wants many waits.
+
+use serde::{Deserialize, Serialize};
+use std::{num::NonZero, sync::LazyLock, thread::available_parallelism};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+use conclave_vault::{errors::Refusal, fields::Fields, logins::lockout::Queue};
+use conclave_service::operations::{Caller, OperationError, Turns};
+
+/// What is kept of a password.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct PasswordHash(String);
+
+/// How long computing one of ours takes: one more doubles it.
+const COST: u32 = 10;
+/// The same of hashes that somebody brings along: they were meant to last, and must not keep this node busy.
+const COSTS_TAKEN: std::ops::RangeInclusive<u32> = 5..=12;
+/// The function looks at no more.
+const PASSWORD_BYTES_MAX: usize = 72;
+
+const PASSWORD: &str = "password";
+const PASSWORD_HASH: &str = "password_hash";
+
+impl PasswordHash {
+    /// That of the password that a request sets, or the hash that it brings along. `None`: it says nothing of either.
+    pub(super) async fn given(
+        caller: &Caller,
+        fields: &Fields,
+        deadline: Instant,
+    ) -> Result<Option<Self>, Refusal> {
+        let said = |name| Ok::<_, Refusal>(fields.string(name)?.filter(|said| !said.is_empty()));
+        match (said(PASSWORD)?, said(PASSWORD_HASH)?) {
+            (None, None) => Ok(None),
+            (Some(_), Some(_)) => {
+                let reason = "only one of password or password_hash may be provided";
+                Err(Refusal::field(PASSWORD_HASH, reason))
+            }
+            (None, Some(hash)) => Self::taken(&hash).map(Some),
+            (Some(password), None) => {
+                if password.len() > PASSWORD_BYTES_MAX {
+                    let reason = format!("it has more than {PASSWORD_BYTES_MAX} bytes");
+                    return Err(Refusal::field(PASSWORD, reason));
+                }
+                let hashed = away(caller, deadline, move || bcrypt::hash(password.as_bytes(), COST));
+                let hash = hashed.await?;
+                let hash = hash.map_err(|error| OperationError::Damaged(error.to_string()))?;
+                Ok(Some(Self(hash)))
+            }
+        }
+    }
+
+    fn taken(hash: &str) -> Result<Self, Refusal> {
+        let wrong = |reason: String| Refusal::field(PASSWORD_HASH, reason);
+        let parts: bcrypt::HashParts = hash
+            .parse()
+            .map_err(|_| wrong("it is not a valid bcrypt hash".to_owned()))?;
+        if COSTS_TAKEN.contains(&parts.get_cost()) {
+            return Ok(Self(hash.to_owned()));
+        }
+        let (least, most) = COSTS_TAKEN.into_inner();
+        let reason = format!(
+            "a bcrypt cost of {} is not from {least} to {most}",
+            parts.get_cost()
+        );
+        Err(wrong(reason))
+    }
+}
+
+/// Whether a password is the one of which that is kept. `None`: nobody is called so, which takes as long to find out. It is
+/// none either where nobody can log in any more when its turn comes.
+pub(super) async fn is_right(
+    caller: &Caller,
+    queue: Queue,
+    password: Zeroizing<String>,
+    kept: Option<PasswordHash>,
+    deadline: Instant,
+) -> Result<bool, OperationError> {
+    let compare = move || match kept {
+        _ if queue.is_closed() => false,
+        Some(PasswordHash(hash)) => {
+            let is_right = bcrypt::verify(password.as_bytes(), &hash).unwrap_or(false);
+            is_right && password.len() <= PASSWORD_BYTES_MAX
+        }
+        None => {
+            let _ = std::hint::black_box(bcrypt::hash(password.as_bytes(), COST));
+            false
+        }
+    };
+    away(caller, deadline, compare).await
+}
+
+/// Does something that takes long once it is the caller's turn.
+async fn away<T: Send + 'static>(
+    caller: &Caller,
+    deadline: Instant,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, OperationError> {
+    static TURNS: LazyLock<Turns> = LazyLock::new(|| {
+        let cores = available_parallelism().map_or(1, NonZero::get);
+        Turns::new((cores / 2).max(1))
+    });
+    let turn = TURNS.take(caller.account(), deadline).await?;
+    let working = tokio::task::spawn_blocking(move || {
+        // Also where nobody waits for it any more.
+        let _turn = turn;
+        work()
+    });
+    working.await.map_err(|_| OperationError::Stopping)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_service::operations::Dialect;
+    use futures::poll;
+    use std::{pin::pin, time::Duration};
+
+    #[test]
+    fn hashes_are_taken_that_hold_and_are_soon_computed() {
+        let hash = |cost: u32| bcrypt::hash("secret", cost).unwrap();
+        let cheap = hash(5);
+        assert!(PasswordHash::taken(&cheap).is_ok());
+        assert!(PasswordHash::taken(&cheap.replacen("$2b$", "$2y$", 1)).is_ok());
+        let refused = |hash: &str| {
+            matches!(
+                PasswordHash::taken(hash),
+                Err(Refusal::Field {
+                    name: PASSWORD_HASH,
+                    ..
+                })
+            )
+        };
+        for wrong in [
+            hash(4),
+            cheap.replacen("$05$", "$13$", 1),
+            cheap.replacen("$2b$", "$1$", 1),
+            "secret".to_owned(),
+        ] {
+            assert!(refused(&wrong), "{wrong}");
+        }
+    }
+
+    /// On the thread that answers requests a first poll would do all the work.
+    #[tokio::test]
+    async fn they_are_hashed_away_from_whoever_answers_requests() {
+        let caller = Caller {
+            principal: "address:192.0.2.7".parse().unwrap(),
+            account: None,
+            device: None,
+            grants: Default::default(),
+            basis: Default::default(),
+            remote: "192.0.2.7:4711".parse().unwrap(),
+            api: Dialect::Vault,
+            request_id: "r-1".into(),
+            decision: None,
+            asked: None,
+        };
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let fields = Fields::read(br#"{"password":"right"}"#).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let mut hashing = pin!(PasswordHash::given(&caller, &fields, deadline));
+        assert!(poll!(&mut hashing).is_pending());
+        let hash = hashing.await.unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        for (password, kept, expected) in [
+            ("right", &hash, true),
+            ("wrong", &hash, false),
+            ("right", &None, false),
+        ] {
+            let password = Zeroizing::new(password.to_owned());
+            let mut comparing = pin!(is_right(
+                &caller,
+                Queue::of("p/a"),
+                password,
+                kept.clone(),
+                deadline
+            ));
+            assert!(poll!(&mut comparing).is_pending());
+            assert_eq!(comparing.await.unwrap(), expected);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The users: made, changed, shown and taken away.
+
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, paths::Rest, routes::{At, Field, Kind, Terms, field}, logins::{Former, TokenParameters, names::named, records}};
+use super::passwords::PasswordHash;
+use conclave_api::Answer;
+use conclave_catalog::registry::Record;
+use conclave_cluster::model::Action;
+use conclave_types::plaintext;
+
+/// Their paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    let all = || At::new("The names of all users.").list(List, records::list::<User>);
+    vec![
+        ("/userpass/users", all()),
+        ("/userpass/users/", all()),
+        (
+            "/userpass/users/{name}",
+            At::new("A user, who logs in by a password.")
+                .read(Info, read)
+                .write(Put, write)
+                .delete(Delete, delete)
+                .fields(&user_fields())
+                .on(Terms::making(records::is_there::<User>)),
+        ),
+        (
+            "/userpass/users/{name}/password",
+            At::new("Gives a user another password.")
+                .write(Put, write_password)
+                .fields(&[PASSWORD, PASSWORD_HASH]),
+        ),
+        (
+            "/userpass/users/{name}/policies",
+            At::new("Replaces the policies of a user's tokens.")
+                .write(Put, write_policies)
+                .fields(&[
+                    field("token_policies", Kind::Texts, "Their names."),
+                    field("policies", Kind::Texts, "The former name of that."),
+                ]),
+        ),
+    ]
+}
+
+const PASSWORD: Field = field("password", Kind::Text, "The user's password.");
+const PASSWORD_HASH: Field = field(
+    "password_hash",
+    Kind::Text,
+    "The bcrypt hash of it, in its place.",
+);
+/// The names without `token_` that are known here too.
+const FORMER: [Former; 4] = [Former::BoundCidrs, Former::MaxTtl, Former::Policies, Former::Ttl];
+
+fn user_fields() -> Vec<Field> {
+    let username = field("username", Kind::Text, "Not read: the path names the user.").informational();
+    let mut fields = vec![PASSWORD, PASSWORD_HASH, username];
+    fields.extend(TokenParameters::fields(&FORMER));
+    fields
+}
+
+/// A user. What a later build adds has a default.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct User {
+    pub(super) password: PasswordHash,
+    #[serde(default)]
+    pub(super) parameters: TokenParameters,
+}
+
+impl Record for User {
+    const KIND: &'static str = "userpass user";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let user = records::look::<User>(&call, &named(&name)?).await?;
+    Ok(envelope::answer(&call.caller, &user.parameters.shown()))
+}
+
+async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    TokenParameters::default().update(&fields, &FORMER)?;
+    TokenParameters::require_upgraded_nodes(&call, &fields).await?;
+    let password = PasswordHash::given(&call.caller, &fields, call.deadline()).await?;
+    let made = |present: Option<&User>| {
+        let mut user = match (present, &password) {
+            (Some(present), None) => present.clone(),
+            (Some(present), Some(password)) => User {
+                password: password.clone(),
+                ..present.clone()
+            },
+            (None, Some(password)) => User {
+                password: password.clone(),
+                parameters: TokenParameters::default(),
+            },
+            (None, None) => return Err(invalid("must provide either password or password_hash")),
+        };
+        user.parameters.update(&fields, &FORMER)?;
+        Ok(user)
+    };
+    records::change(&call, &named(&name)?, made).await?;
+    Ok(envelope::done(&call.caller, &fields.warnings(&user_fields())))
+}
+
+async fn write_password(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let password = PasswordHash::given(&call.caller, &fields, call.deadline()).await?;
+    let password = password.ok_or_else(|| invalid("must provide either password or password_hash"))?;
+    let made = |present: Option<&User>| {
+        Ok(User {
+            password: password.clone(),
+            ..existing(present)?.clone()
+        })
+    };
+    records::change(&call, &named(&name)?, made).await?;
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+async fn write_policies(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    TokenParameters::default().update_policies(&fields)?;
+    let made = |present: Option<&User>| {
+        let mut user = existing(present)?.clone();
+        user.parameters.update_policies(&fields)?;
+        Ok(user)
+    };
+    records::change(&call, &named(&name)?, made).await?;
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    records::delete::<User>(&call, &named(&name)?).await
+}
+
+fn existing(present: Option<&User>) -> Result<&User, Refusal> {
+    present.ok_or_else(|| invalid("username does not exist"))
+}

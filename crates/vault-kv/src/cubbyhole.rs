@@ -1,0 +1,267 @@
+//! A cubbyhole: objects at names, which only the holder of one token reads, and which go with it.
+
+use axum::extract::{RawQuery, State};
+use hyper::HeaderMap;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeSet, sync::Arc};
+use conclave_vault::{address::Address, backend::Backend, body::Body, envelope, errors::{Refusal, invalid}, fields::SNAPSHOT_FIELDS, holder::{self, Holder}, judge::Bearer, query, routes::At};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::{Action, LeaseId, LeaseRecord};
+use conclave_service::{leases::{Kept, Within}, mounts::Engine, operations::{Caller, OperationError}};
+use conclave_types::object::{Object, ObjectError};
+
+/// The cubbyhole engine.
+pub static BACKEND: Backend = Backend {
+    trailing_slash_is_significant: true,
+    ..Backend::new(Engine::Cubbyhole, "cubbyhole", routes)
+};
+
+fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Grant, List, Redeem, Revoke};
+    let all = || {
+        At::new("What lies in the cubbyhole of the token that is presented.")
+            .list(List, list)
+            .scan(List, scan)
+    };
+    vec![
+        ("/cubbyhole", all()),
+        ("/cubbyhole/", all()),
+        (
+            "/cubbyhole/{*path}",
+            At::new("An object that only the holder of this token reads, and that goes with it.")
+                .read(Redeem, read)
+                .list(List, list)
+                .scan(List, scan)
+                .write(Grant, write)
+                .delete(Revoke, delete)
+                .fields(&SNAPSHOT_FIELDS)
+                .with_data_body(),
+        ),
+    ]
+}
+
+/// The most bytes of an object.
+const OBJECT_BYTES_MAX: usize = 1024 * 1024;
+/// The longest path.
+const PATH_BYTES_MAX: usize = 1024;
+
+/// What is kept at a name.
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    #[serde(with = "objects")]
+    object: Object,
+}
+
+impl Kept for Entry {
+    const KIND: &'static str = "cubbyhole entry";
+}
+
+async fn read(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    headers: HeaderMap,
+) -> Result<Answer, Refusal> {
+    let (within, name) = (within(&edge, &bearer, &headers)?, name(&address)?);
+    let found = edge
+        .leases
+        .get_within::<Entry>(&caller, within, name, edge.deadline());
+    let entry = found.await?.ok_or(Refusal::Nothing)?;
+    Ok(envelope::answer(&caller, &envelope::AsItIs::new(&entry.object)))
+}
+
+async fn write(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let (within, name) = (within(&edge, &bearer, &headers)?, name(&address)?);
+    if name.ends_with('/') {
+        return Err(Refusal::WriteToFolder);
+    }
+    let is_deepest = |depth| depth >= LeaseRecord::DEPTH_MAX;
+    if bearer.token.as_ref().is_some_and(|token| is_deepest(token.depth)) {
+        return Err(invalid("this token hangs on too many others to have a cubbyhole"));
+    }
+    let entry = Entry {
+        object: written(&body)?,
+    };
+    edge.leases
+        .put_within(&caller, within, name, entry, edge.deadline())
+        .await?;
+    Ok(envelope::done(&caller, &[]))
+}
+
+async fn delete(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    headers: HeaderMap,
+) -> Result<Answer, Refusal> {
+    let (within, name) = (within(&edge, &bearer, &headers)?, name(&address)?);
+    edge.leases
+        .delete_within::<Entry>(&caller, within, name, edge.deadline())
+        .await?;
+    Ok(envelope::done(&caller, &[]))
+}
+
+/// What lies directly in a folder.
+async fn list(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    headers: HeaderMap,
+    RawQuery(query): RawQuery,
+) -> Result<Answer, Refusal> {
+    let within = within(&edge, &bearer, &headers)?;
+    let names = names(&edge, &caller, within).await?;
+    let keys = in_folder(&names, address.rest(), true);
+    let keys = shown(keys, &bearer, query.as_deref())?;
+    if keys.is_empty() {
+        return Err(Refusal::Nothing);
+    }
+    Ok(envelope::answer(&caller, &Keys { keys }))
+}
+
+/// All that lies below a folder.
+async fn scan(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    headers: HeaderMap,
+    RawQuery(query): RawQuery,
+) -> Result<Answer, Refusal> {
+    let within = within(&edge, &bearer, &headers)?;
+    let names = names(&edge, &caller, within).await?;
+    let keys = in_folder(&names, address.rest(), false);
+    let keys = shown(keys, &bearer, query.as_deref())?;
+    Ok(envelope::answer(&caller, &Keys { keys }))
+}
+
+#[derive(Serialize)]
+struct Keys {
+    /// Never an empty list, as where other stores are scanned.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    keys: Vec<String>,
+}
+
+async fn names(edge: &Edge, caller: &Caller, within: Within) -> Result<Vec<String>, Refusal> {
+    let names = edge.leases.names_within::<Entry>(caller, within, edge.deadline());
+    Ok(names.await?)
+}
+
+/// What a folder holds of these names, in their order: with what lies deeper as folders, or in full.
+fn in_folder(names: &[String], path: &str, with_folders: bool) -> BTreeSet<String> {
+    let folder = match path.trim_end_matches('/') {
+        "" => String::new(),
+        folder => format!("{folder}/"),
+    };
+    let keys = names.iter().filter_map(|name| name.strip_prefix(&folder));
+    let key = |name: &str| match name.split_once('/') {
+        Some((folder, _)) if with_folders => format!("{folder}/"),
+        _ => name.to_owned(),
+    };
+    keys.map(key).collect()
+}
+
+/// The part of a list that was asked for, and may be shown.
+fn shown(keys: BTreeSet<String>, bearer: &Bearer, query: Option<&str>) -> Result<Vec<String>, Refusal> {
+    let limit = query::number_in(query, "limit")?.unwrap_or(0);
+    let limit = usize::try_from(limit).ok().filter(|&limit| limit > 0);
+    let after = query::parameter(query, "after").unwrap_or_default();
+    let keys = keys.into_iter().filter(|key| *key > after);
+    let mut keys = keys.take(limit.unwrap_or(usize::MAX)).collect();
+    bearer.retain_shown(&mut keys);
+    Ok(keys)
+}
+
+/// Whose cubbyhole it is.
+fn within(edge: &Edge, bearer: &Bearer, headers: &HeaderMap) -> Result<Within, Refusal> {
+    Ok(match &bearer.token {
+        Some(token) => Within {
+            lease: token.id,
+            is_lease: true,
+        },
+        None => {
+            let keyring = edge.sealer.keyring().map_err(OperationError::from)?;
+            let presented = holder::token(headers).unwrap_or_default();
+            Within {
+                lease: LeaseId(keyring.lease_id(presented)),
+                is_lease: false,
+            }
+        }
+    })
+}
+
+fn name(address: &Address) -> Result<&str, Refusal> {
+    let name = address.rest();
+    let refuse = |reason: &str| Err(Refusal::field("path", reason));
+    if name.len() > PATH_BYTES_MAX {
+        return refuse("it has more than 1024 bytes");
+    }
+    if name.contains(char::is_control) {
+        return refuse("it contains a control character");
+    }
+    Ok(name)
+}
+
+fn written(body: &[u8]) -> Result<Object, Refusal> {
+    let object = match Object::parse(body) {
+        Ok(object) => Some(object).filter(|object| object.fields().next().is_some()),
+        Err(ObjectError::Empty) => None,
+        Err(error) => return Err(Refusal::Json(error)),
+    };
+    let object = object.ok_or_else(|| invalid("missing data fields"))?;
+    let size_bytes = object.as_str().len();
+    if size_bytes > OBJECT_BYTES_MAX {
+        let too_large = OperationError::TooLarge {
+            size_bytes,
+            limit_bytes: OBJECT_BYTES_MAX,
+        };
+        return Err(too_large.into());
+    }
+    Ok(object)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_shows_what_lies_in_it() {
+        let names = ["a", "a/b", "a/b/c", "a/d", "ab"].map(str::to_owned);
+        for (path, with_folders, keys) in [
+            ("", true, &["a", "a/", "ab"][..]),
+            ("a", true, &["b", "b/", "d"]),
+            ("a/", true, &["b", "b/", "d"]),
+            ("a/b/", true, &["c"]),
+            ("nowhere/", true, &[]),
+            ("", false, &["a", "a/b", "a/b/c", "a/d", "ab"]),
+            ("a/", false, &["b", "b/c", "d"]),
+        ] {
+            let found = in_folder(&names, path, with_folders);
+            assert!(found.iter().eq(keys), "{path}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn what_is_written_is_an_object_that_says_something() {
+        assert_eq!(written(br#"{"a": 1}"#).unwrap().as_str(), r#"{"a":1}"#);
+        for wrong in ["", "{}", "[]", "{", r#"{"a":1,"a":2}"#] {
+            assert!(written(wrong.as_bytes()).is_err(), "{wrong:?}");
+        }
+        let large = format!(r#"{{"a":"{}"}}"#, "x".repeat(OBJECT_BYTES_MAX));
+        let refused = written(large.as_bytes());
+        assert!(matches!(
+            refused,
+            Err(Refusal::Operation(OperationError::TooLarge { .. }))
+        ));
+    }
+}

@@ -1,0 +1,241 @@
+//! Key/value stores: objects at names. Version 1 has one object at each, version 2 keeps former ones.
+//!
+//! Both lie in the same kind of store, so that what the first wrote is what the second finds, with one version.
+//!
+//! | file          | idea                                                                     |
+//! |---------------|--------------------------------------------------------------------------|
+//! | `named`       | which secret or folder a path names                                      |
+//! | `listing`     | which secrets there are                                                  |
+//! | `v1`          | objects without versions                                                 |
+//! | `data`        | values                                                                   |
+//! | `subkeys`     | their structure without them                                             |
+//! | `versions`    | deleting, undeleting and destroying versions                             |
+//! | `metadata`    | what is said of a secret                                                 |
+//! | `rules`       | what a request says of the rules for versions                            |
+//! | `store_config`| rules for all secrets of a store                                         |
+//! | `cubbyhole`   | a third engine: objects that only one token can read                     |
+//! | `astray`      | paths of version 1 where version 2 lies                                  |
+//!
+//! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+
+mod astray;
+pub mod cubbyhole;
+mod data;
+mod listing;
+mod metadata;
+mod named;
+mod rules;
+mod store_config;
+mod subkeys;
+mod v1;
+mod versions;
+
+use conclave_vault::{backend::Backend, fields::{Field, Kind, SNAPSHOT_FIELDS, field}, routes::{At, Terms}};
+use conclave_cluster::model::Action;
+use conclave_service::mounts::Engine;
+
+/// Version 1 of the KV engine.
+pub static V1: Backend = Backend {
+    secret_name: v1_secret_name,
+    trailing_slash_is_significant: true,
+    ..Backend::new(Engine::KvV1, "kv1", first_version)
+};
+
+/// Version 2 of the KV engine.
+pub static V2: Backend = Backend {
+    secret_name: v2_secret_name,
+    // A response with metadata only has no inner `data`.
+    has_secret_value: |response| {
+        response
+            .object_in("data")
+            .is_some_and(|data| data.object_in("data").is_some())
+    },
+    trailing_slash_is_significant: true,
+    ..Backend::new(Engine::KvV2, "kv2", second_version)
+};
+
+fn v1_secret_name(path: &str) -> Option<&str> {
+    (!path.is_empty()).then_some(path)
+}
+
+fn v2_secret_name(path: &str) -> Option<&str> {
+    let (route, name) = path.split_once('/')?;
+    (SECRETS.contains(&route) && !name.is_empty()).then_some(name)
+}
+
+/// Below these, paths of version 2 name secrets.
+const SECRETS: [&str; 7] = [
+    "data",
+    "metadata",
+    "detailed-metadata",
+    "subkeys",
+    "delete",
+    "undelete",
+    "destroy",
+];
+
+/// Some clients repeat the secret's name in the body.
+const PATH: Field = field("path", Kind::Any, "Ignored: the URL names the secret.").informational();
+const VERSION: Field = field(
+    "version",
+    Kind::Integer,
+    "The version that a read returns; 0 for the current one.",
+)
+.in_query();
+const SUBKEYS: [Field; 2] = [
+    VERSION,
+    field(
+        "depth",
+        Kind::Integer,
+        "How many levels of fields are returned; 0 for all.",
+    )
+    .in_query(),
+];
+const DATA: [Field; 4] = [
+    PATH,
+    VERSION,
+    field(
+        "data",
+        Kind::Object,
+        "The object that is written, or the patch to the current one.",
+    ),
+    field(
+        "options",
+        Kind::Object,
+        "Perhaps `cas`: the version that has to be current, or 0 for none.",
+    ),
+];
+const VERSIONS: [Field; 2] = [
+    PATH,
+    field("versions", Kind::Versions, "The numbers of the versions."),
+];
+
+fn first_version() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Get, List, Put};
+    let all = || {
+        At::new("Which secrets there are.")
+            .read(Get, v1::nothing)
+            .list(List, listing::folder)
+            .scan(List, listing::all)
+    };
+    vec![
+        ("/kv1", all()),
+        ("/kv1/", all()),
+        (
+            "/kv1/{*path}",
+            At::new("A secret: any object. A write replaces the former one, which is destroyed.")
+                .read(Get, v1::read)
+                .list(List, listing::folder)
+                .scan(List, listing::all)
+                .write(Put, v1::write)
+                .delete(Delete, v1::delete)
+                .fields(&SNAPSHOT_FIELDS)
+                .with_data_body()
+                .on(Terms::MAKES_SECRETS),
+        ),
+    ]
+}
+
+fn second_version() -> Vec<(&'static str, At)> {
+    use Action::{Configure, Delete, DeleteVersion, Get, Info, List, Put, Restore};
+    let all = |at: At| {
+        at.list(List, listing::folder)
+            .scan(List, listing::all)
+            .fields(&[listing::EXCLUDE_DELETED])
+    };
+    let which = "Which secrets there are.";
+    let all_in_detail = || {
+        At::new("Which secrets there are, and what is said of each.")
+            .list(Info, listing::folder_in_detail)
+            .scan(Info, listing::all_in_detail)
+            .fields(&[listing::EXCLUDE_DELETED])
+    };
+    vec![
+        (
+            "/kv2/data/{*path}",
+            At::new("A secret's value: an object. Each write makes a version.")
+                .read(Get, data::read)
+                .write(Put, data::write)
+                .patch(Put, data::patch)
+                .delete(DeleteVersion, data::delete)
+                .fields(&DATA)
+                .with_data_body()
+                .on(Terms::MAKES_SECRETS),
+        ),
+        (
+            "/kv2/subkeys/{*path}",
+            At::new("Which fields a secret's value has, without what is in them.").read(Get, subkeys::read).fields(&SUBKEYS),
+        ),
+        (
+            "/kv2/delete/{*path}",
+            At::new("Deletes versions, until they are undeleted.")
+                .write(DeleteVersion, versions::delete)
+                .fields(&VERSIONS),
+        ),
+        (
+            "/kv2/undelete/{*path}",
+            At::new("Undeletes versions.")
+                .write(Restore, versions::undelete)
+                .fields(&VERSIONS),
+        ),
+        (
+            "/kv2/destroy/{*path}",
+            At::new("Destroys versions for good.")
+                .write(DeleteVersion, versions::destroy)
+                .fields(&VERSIONS),
+        ),
+        (
+            "/kv2/metadata",
+            all(At::anything(which, Info, astray::at_the_root)),
+        ),
+        ("/kv2/metadata/", all(At::new(which).read(Info, v1::nothing))),
+        (
+            "/kv2/metadata/{*path}",
+            At::new("What is said of a secret and its versions, and the rules for them. Deleting it destroys all versions.")
+                .read(Info, metadata::read)
+                .list(List, listing::folder)
+                .scan(List, listing::all)
+                .write(Configure, metadata::write)
+                .patch(Configure, metadata::patch)
+                .delete(Delete, metadata::delete)
+                .fields(&metadata::FIELDS)
+                .on(Terms::MAKES_SECRETS),
+        ),
+        ("/kv2/detailed-metadata", all_in_detail()),
+        ("/kv2/detailed-metadata/", all_in_detail()),
+        ("/kv2/detailed-metadata/{*path}", all_in_detail()),
+        (
+            "/kv2/config",
+            At::new("Rules for all secrets of the store.")
+                .read(Info, store_config::read)
+                .write(Configure, store_config::write)
+                .fields(&store_config::SETTINGS.fields()),
+        ),
+        (
+            "/kv2/{*path}",
+            At::anything("Nothing: paths of version 1 of this API are no paths here.", Info, astray::elsewhere)
+                .write(Info, astray::written)
+                .on(Terms::UNRECORDED),
+        ),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_names_a_secret() {
+        for (backend, path, secret) in [
+            (&V1, "data/a", Some("data/a")),
+            (&V1, "", None),
+            (&V2, "data/a/b", Some("a/b")),
+            (&V2, "metadata/a", Some("a")),
+            (&V2, "metadata/", None),
+            (&V2, "config", None),
+            (&V2, "a/b", None),
+        ] {
+            assert_eq!((backend.secret_name)(path), secret, "{:?} {path}", backend.engine);
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Which secrets there are: directly in a folder, or all below it; perhaps with what is said of each.
+
+use futures::future::try_join_all;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use conclave_vault::{call::Call, envelope, errors::{Refusal, invalid}, fields::{Field, Kind, field}, listing, paths, query};
+use super::{metadata::Metadata, named::Named};
+use conclave_api::{Answer, Edge};
+use conclave_service::operations::{Caller, Depth, OperationError, Section};
+use conclave_types::name::SecretName;
+
+pub(super) const EXCLUDE_DELETED: Field = field(
+    "exclude_deleted",
+    Kind::Flag,
+    "Whether a list leaves out secrets whose current version is deleted.",
+)
+.in_query();
+
+#[derive(Serialize)]
+struct Keys<'a> {
+    /// Never an empty list: a scan that finds nothing answers without one, and a list that there is nothing.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    keys: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_info: Option<BTreeMap<&'a str, Info>>,
+}
+
+/// What is said of a key.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Info {
+    OfSecret(Metadata),
+    /// Of a folder, or of what is gone by now.
+    Nothing {},
+}
+
+/// What lies directly in a folder.
+pub(super) async fn folder(call: Call, named: Named) -> Result<Answer, Refusal> {
+    let keys = keys(&call, &named, Depth::Folder).await?;
+    Ok(shown(&call, &keys, None))
+}
+
+/// All secrets below a folder.
+pub(super) async fn all(call: Call, named: Named) -> Result<Answer, Refusal> {
+    let keys = keys(&call, &named, Depth::All).await?;
+    Ok(shown(&call, &keys, None))
+}
+
+/// What lies directly in a folder, and what is said of it.
+pub(super) async fn folder_in_detail(call: Call, named: Named) -> Result<Answer, Refusal> {
+    in_detail(&call, &named, Depth::Folder).await
+}
+
+/// All secrets below a folder, and what is said of each.
+pub(super) async fn all_in_detail(call: Call, named: Named) -> Result<Answer, Refusal> {
+    in_detail(&call, &named, Depth::All).await
+}
+
+async fn in_detail(call: &Call, named: &Named, depth: Depth) -> Result<Answer, Refusal> {
+    let keys = keys(call, named, depth).await?;
+    let infos = infos(&call.edge, &call.caller, named, &keys).await?;
+    Ok(shown(call, &keys, Some(infos)))
+}
+
+fn shown(call: &Call, keys: &[String], infos: Option<Vec<Info>>) -> Answer {
+    let names = keys.iter().map(String::as_str);
+    let infos = infos.filter(|infos| !infos.is_empty());
+    let key_info = infos.map(|infos| names.zip(infos).collect());
+    envelope::answer(&call.caller, &Keys { keys, key_info })
+}
+
+async fn keys(call: &Call, named: &Named, depth: Depth) -> Result<Vec<String>, Refusal> {
+    let limit = listing::limit(call)?.unwrap_or(usize::MAX);
+    let mut after = query::parameter(call.query(), "after").unwrap_or_default();
+    let excludes_deleted = query::flag_in(call.query(), EXCLUDE_DELETED.name)?;
+    let mut keys = Vec::new();
+    loop {
+        let section = Section {
+            folder: named.folder(),
+            depth,
+            after,
+            limit: limit - keys.len(),
+        };
+        let operations = &call.edge.operations;
+        let (caller, store, deadline) = (&call.caller, &named.store, call.deadline());
+        let page = match excludes_deleted {
+            true => {
+                operations
+                    .page_without_deleted(caller, store, section, deadline)
+                    .await?
+            }
+            false => operations.page(caller, store, section, deadline).await?,
+        };
+        after = page.entries.last().cloned().unwrap_or_default();
+        keys.extend(page.entries.iter().filter(|entry| has_path(entry)).cloned());
+        if keys.len() >= limit || !page.has_more {
+            break;
+        }
+    }
+    call.bearer.retain_shown(&mut keys);
+    if keys.is_empty() && depth == Depth::Folder {
+        return Err(Refusal::Nothing);
+    }
+    Ok(keys)
+}
+
+/// Other APIs make names that no path of this one leads to.
+fn has_path(entry: &str) -> bool {
+    let name = entry.strip_suffix('/').unwrap_or(entry);
+    name.split('/').all(paths::is_name)
+}
+
+/// The most keys of which one request is told everything: each look is recorded.
+const INFOS_MAX: usize = 1_000;
+const LOOKS_AT_ONCE: usize = 32;
+
+async fn infos(edge: &Edge, caller: &Caller, named: &Named, keys: &[String]) -> Result<Vec<Info>, Refusal> {
+    if keys.len() > INFOS_MAX {
+        return Err(invalid(format!(
+            "{} keys lie there, and details are given of {INFOS_MAX} at once: ask with `limit`, and go on with `after`",
+            keys.len()
+        )));
+    }
+    let mut infos = Vec::with_capacity(keys.len());
+    for some in keys.chunks(LOOKS_AT_ONCE) {
+        infos.extend(try_join_all(some.iter().map(|key| info(edge, caller, named, key))).await?);
+    }
+    Ok(infos)
+}
+
+async fn info(edge: &Edge, caller: &Caller, named: &Named, key: &str) -> Result<Info, Refusal> {
+    if key.ends_with('/') {
+        return Ok(Info::Nothing {});
+    }
+    let name = SecretName::new(named.folder() + key).map_err(|error| Refusal::field("path", error))?;
+    let name = named.store.secret(name);
+    match edge.operations.look(caller, &name, edge.deadline()).await {
+        Ok(seen) => Ok(Info::OfSecret(Metadata::from(&seen))),
+        Err(OperationError::NotFound) => Ok(Info::Nothing {}),
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_with_a_path_are_listed() {
+        for name in ["a", "a/", "a/b", "..a/.b"] {
+            assert!(has_path(name), "{name}");
+        }
+        for name in ["", "/", "a//b", "a/../b", "./", "a/b//"] {
+            assert!(!has_path(name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,468 @@
+//! `metadata/`: what is said of a secret and its versions, and the rules for them.
+
+use axum::extract::State;
+use serde::Serialize;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use conclave_vault::{body::Body, envelope::{self, custom_metadata, deletion_time, is_destroyed}, errors::Refusal, fields::{Field, Fields, Kind, Pairs, field}, holder::Holder, times};
+use super::{PATH, listing::EXCLUDE_DELETED, named::Named, rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, WantedRules}};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::{EndAction, Version};
+use conclave_service::operations::{Caller, Change, Configuration, OperationError, SecretFacts, SecretMetadata, Seen, VersionFacts};
+
+/// What is said of a secret.
+#[derive(Serialize)]
+pub(super) struct Metadata {
+    cas_required: bool,
+    created_time: String,
+    current_metadata_version: u64,
+    current_version: u32,
+    custom_metadata: Option<BTreeMap<String, String>>,
+    delete_version_after: String,
+    max_versions: u32,
+    metadata_cas_required: bool,
+    oldest_version: u32,
+    updated_time: String,
+    versions: BTreeMap<u32, OneVersion>,
+}
+
+#[derive(Serialize)]
+struct OneVersion {
+    created_time: String,
+    deletion_time: String,
+    destroyed: bool,
+}
+
+pub(super) async fn read(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    named: Named,
+) -> Result<Answer, Refusal> {
+    let seen = edge
+        .operations
+        .look(&caller, &named.secret()?, edge.deadline())
+        .await?;
+    Ok(envelope::answer(&caller, &Metadata::from(&seen)))
+}
+
+/// Replaces what is given, and makes the secret where there is none.
+pub(super) async fn write(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    named: Named,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    configure(&edge, &caller, &named, &fields, Custom::Replaced).await
+}
+
+/// Replaces what is given, and of the custom pairs only those that are.
+pub(super) async fn patch(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    named: Named,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    configure(&edge, &caller, &named, &fields, Custom::Merged).await
+}
+
+/// Destroys the secret with all its versions.
+pub(super) async fn delete(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    named: Named,
+) -> Result<Answer, Refusal> {
+    edge.operations
+        .delete(&caller, &named.secret()?, edge.deadline())
+        .await?;
+    Ok(envelope::done(&caller, &[]))
+}
+
+async fn configure(
+    edge: &Edge,
+    caller: &Caller,
+    named: &Named,
+    fields: &Fields,
+    custom: Custom,
+) -> Result<Answer, Refusal> {
+    let name = named.secret_to_write()?;
+    let wanted = Wanted::read(fields, custom)?;
+    if wanted.changes_something() {
+        let configure = |present: Option<&SecretFacts>| {
+            let mut made = wanted.made_of(present, custom)?;
+            let before = present.map(|present| &present.metadata.custom);
+            let decides = |key: &str| edge.crud.decides_by(key);
+            keep_decisive(before, &mut made.metadata.custom, decides)?;
+            Ok(made)
+        };
+        let change = Change::Configure(&configure);
+        edge.operations
+            .change(caller, &name, change, edge.deadline())
+            .await?;
+    }
+    let mut warnings = fields.warnings(&FIELDS);
+    if wanted.rules.check_and_set_required == Some(false) {
+        let store = edge
+            .operations
+            .store_settings(caller, &named.store, edge.deadline());
+        // The change is done, whatever becomes of this question.
+        if store.await.is_ok_and(|store| store.check_and_set_required) {
+            warnings.push(
+                "\"cas_required\" is false here, but the store's `config` requires it for all secrets"
+                    .to_owned(),
+            );
+        }
+    }
+    Ok(envelope::done(caller, &warnings))
+}
+
+/// Leaves the pairs as they were by which somebody else decides who may do what: a right to change metadata is none to the value.
+fn keep_decisive(
+    before: Option<&BTreeMap<String, String>>,
+    after: &mut BTreeMap<String, String>,
+    decides: impl Fn(&str) -> bool,
+) -> Result<(), OperationError> {
+    let was = |key: &str| before.and_then(|before| before.get(key));
+    if let Some((key, _)) = after
+        .iter()
+        .find(|(key, value)| decides(key) && was(key) != Some(*value))
+    {
+        let reason = format!(
+            "{CUSTOM_METADATA}: {key:?} decides here who may do what: only the CRUD secrets API sets it"
+        );
+        return Err(OperationError::Invalid(reason));
+    }
+    for (key, value) in before.into_iter().flatten().filter(|(key, _)| decides(key)) {
+        after.insert(key.clone(), value.clone());
+    }
+    Ok(())
+}
+
+/// What a request can say.
+pub(super) const FIELDS: [Field; 8] = [
+    PATH,
+    EXCLUDE_DELETED,
+    RULES[0],
+    RULES[1],
+    RULES[2],
+    field(
+        CUSTOM_METADATA,
+        Kind::Pairs,
+        "Pairs of texts of the caller's own.",
+    ),
+    field(
+        METADATA_CAS,
+        Kind::Integer,
+        "How often the metadata has to have been changed so far: else nothing is.",
+    ),
+    field(
+        METADATA_CAS_REQUIRED,
+        Kind::Flag,
+        "Whether each change of the metadata has to say that.",
+    ),
+];
+
+const CUSTOM_METADATA: &str = "custom_metadata";
+const METADATA_CAS: &str = "metadata_cas";
+
+/// What becomes of custom pairs that are not given.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Custom {
+    Replaced,
+    Merged,
+}
+
+/// What a request says of a secret.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+struct Wanted {
+    rules: WantedRules,
+    custom: Option<Pairs>,
+    check_and_set_required: Option<bool>,
+    /// How often it is to have been changed so far.
+    follows: Option<i64>,
+}
+
+impl Wanted {
+    fn read(fields: &Fields, custom: Custom) -> Result<Self, Refusal> {
+        let mut pairs = fields.pairs(CUSTOM_METADATA)?;
+        if custom == Custom::Replaced {
+            // There nothing can be taken away by name.
+            for value in pairs.iter_mut().flatten().flat_map(BTreeMap::values_mut) {
+                value.get_or_insert_default();
+            }
+        }
+        if let Some(Some(pairs)) = &pairs {
+            check_pairs(pairs)?;
+        }
+        Ok(Self {
+            rules: WantedRules::read(fields)?,
+            custom: pairs,
+            check_and_set_required: fields.flag(METADATA_CAS_REQUIRED)?,
+            follows: fields.integer(METADATA_CAS)?,
+        })
+    }
+
+    fn changes_something(&self) -> bool {
+        let nothing = Self {
+            follows: self.follows,
+            ..Self::default()
+        };
+        *self != nothing
+    }
+
+    fn made_of(
+        &self,
+        present: Option<&SecretFacts>,
+        custom: Custom,
+    ) -> Result<Configuration, OperationError> {
+        let mut made = match present {
+            Some(present) => Configuration::of(present),
+            None if custom == Custom::Merged => return Err(OperationError::NotFound),
+            None => Configuration::default(),
+        };
+        self.check(&made.metadata)?;
+        made.metadata.changes += 1;
+        if let Some(required) = self.check_and_set_required {
+            made.metadata.check_and_set_required = required;
+        }
+        if let Some(keep_versions) = self.rules.keep_versions {
+            made.metadata.keep_versions = keep_versions;
+        }
+        if let Some(required) = self.rules.check_and_set_required {
+            made.settings.check_and_set_required = required;
+        }
+        if let Some(lifetime_ms) = self.rules.lifetime_ms {
+            made.settings.default_lifetime_ms = lifetime_ms;
+            // Clients send `0s` by default, which must not change a rule that they did not set.
+            if lifetime_ms.is_some() {
+                made.settings.default_on_end = EndAction::Delete;
+            }
+        }
+        if let Some(pairs) = &self.custom {
+            let said = &mut made.metadata.custom;
+            // In a patch `{}` says nothing, and `null` takes all away.
+            if custom == Custom::Replaced || pairs.is_none() {
+                said.clear();
+            }
+            for (key, value) in pairs.iter().flatten() {
+                match value {
+                    Some(value) => drop(said.insert(key.clone(), value.clone())),
+                    None => drop(said.remove(key)),
+                }
+            }
+            if said.len() > PAIRS_MAX {
+                return Err(OperationError::Invalid(too_many_pairs(said.len())));
+            }
+        }
+        Ok(made)
+    }
+
+    /// Whether the request follows what is said now, where that matters.
+    fn check(&self, present: &SecretMetadata) -> Result<(), OperationError> {
+        let refused = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
+        match self.follows {
+            None if present.check_and_set_required => {
+                refused("metadata check-and-set parameter required for this call")
+            }
+            None => Ok(()),
+            Some(changes) if u64::try_from(changes) == Ok(present.changes) => Ok(()),
+            Some(_) if present.changes == 0 => refused("metadata_cas must be 0 when creating new metadata"),
+            Some(_) => refused("metadata check-and-set parameter does not match the current version"),
+        }
+    }
+}
+
+const PAIRS_MAX: usize = 64;
+const KEY_BYTES_MAX: usize = 128;
+const VALUE_BYTES_MAX: usize = 512;
+
+fn too_many_pairs(pairs: usize) -> String {
+    format!("{CUSTOM_METADATA}: it has {pairs} keys; at most {PAIRS_MAX} are allowed")
+}
+
+fn check_pairs(pairs: &BTreeMap<String, Option<String>>) -> Result<(), Refusal> {
+    let refused = |reason: String| Err(Refusal::field(CUSTOM_METADATA, reason));
+    if pairs.len() > PAIRS_MAX {
+        return refused(format!(
+            "it has {} keys; at most {PAIRS_MAX} are allowed",
+            pairs.len()
+        ));
+    }
+    for (key, value) in pairs {
+        if !(1..=KEY_BYTES_MAX).contains(&key.len()) || key.contains(char::is_control) {
+            return refused(format!(
+                "each key must have 1 to {KEY_BYTES_MAX} bytes, without control characters"
+            ));
+        }
+        let fits = |value: &String| {
+            (1..=VALUE_BYTES_MAX).contains(&value.len()) && !value.contains(char::is_control)
+        };
+        if !value.as_ref().is_none_or(fits) {
+            return refused(format!(
+                "the value of {key:?} must have 1 to {VALUE_BYTES_MAX} bytes, without control characters"
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl From<&Seen> for Metadata {
+    fn from(Seen { secret, versions, .. }: &Seen) -> Self {
+        // As long as the first is there, none is gone.
+        let oldest = versions.first().map(|version| version.version);
+        Self {
+            cas_required: secret.settings.check_and_set_required,
+            created_time: times::time(secret.made_ms),
+            current_metadata_version: secret.metadata.changes,
+            current_version: secret.active.map_or(0, Version::get),
+            custom_metadata: custom_metadata(secret),
+            delete_version_after: times::written(Duration::from_millis(
+                secret.settings.default_lifetime_ms.unwrap_or(0),
+            )),
+            max_versions: secret.metadata.keep_versions.unwrap_or(0),
+            metadata_cas_required: secret.metadata.check_and_set_required,
+            oldest_version: oldest
+                .filter(|oldest| *oldest > Version::FIRST)
+                .map_or(0, Version::get),
+            updated_time: times::time(secret.changed_ms),
+            versions: versions
+                .iter()
+                .map(|version| (version.version.get(), OneVersion::from(version)))
+                .collect(),
+        }
+    }
+}
+
+impl From<&VersionFacts> for OneVersion {
+    fn from(version: &VersionFacts) -> Self {
+        Self {
+            created_time: times::time(version.made_ms),
+            deletion_time: deletion_time(version),
+            destroyed: is_destroyed(version),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_cluster::model::SecretId;
+    use conclave_types::name::FullName;
+
+    fn wanted(body: &str, custom: Custom) -> Result<Wanted, Refusal> {
+        Wanted::read(&Fields::read(body.as_bytes()).expect("an object"), custom)
+    }
+
+    #[test]
+    fn pairs_are_bounded() {
+        for value in ["\"x\"", r#"{"":"x"}"#, r#"{"a":null}"#, r#"{"a":"b\n"}"#] {
+            let refused = wanted(&format!(r#"{{"custom_metadata":{value}}}"#), Custom::Replaced);
+            assert!(
+                matches!(&refused, Err(Refusal::Field { name, .. }) if *name == CUSTOM_METADATA),
+                "{value}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_change_follows_the_one_that_it_says() {
+        let present = |changes: u64, check_and_set_required: bool| {
+            let mut metadata = SecretMetadata::default();
+            (metadata.changes, metadata.check_and_set_required) = (changes, check_and_set_required);
+            metadata
+        };
+        let check =
+            |body: &str, present: SecretMetadata| wanted(body, Custom::Replaced).unwrap().check(&present);
+        assert!(check("{}", present(3, false)).is_ok());
+        assert!(check("{}", present(3, true)).is_err());
+        for (number, follows) in [
+            ("3", true),
+            ("\"3\"", true),
+            ("2", false),
+            ("0", false),
+            ("-1", false),
+        ] {
+            let body = format!(r#"{{"metadata_cas":{number}}}"#);
+            assert_eq!(check(&body, present(3, true)).is_ok(), follows, "{number}");
+        }
+        assert!(check(r#"{"metadata_cas":0}"#, present(0, false)).is_ok());
+        assert!(
+            !wanted(r#"{"metadata_cas":1}"#, Custom::Merged)
+                .unwrap()
+                .changes_something()
+        );
+    }
+
+    #[test]
+    fn nobody_becomes_an_owner_by_changing_metadata() {
+        let pairs = |text: &str| -> BTreeMap<String, String> {
+            let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
+            pairs
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect()
+        };
+        for (before, after, expected) in [
+            (Some("owner=ann a=1"), "a=2", Some("owner=ann a=2")),
+            (Some("owner=ann"), "owner=ann a=2", Some("owner=ann a=2")),
+            (Some("owner=ann"), "owner=eve", None),
+            (Some("a=1"), "owner=eve", None),
+            (None, "owner=eve", None),
+            (None, "a=1", Some("a=1")),
+        ] {
+            let (before, mut made) = (before.map(pairs), pairs(after));
+            let kept = keep_decisive(before.as_ref(), &mut made, |key| key == "owner");
+            assert_eq!(kept.ok().map(|()| made), expected.map(pairs), "{after}");
+        }
+    }
+
+    #[test]
+    fn pairs_are_replaced_or_merged() {
+        let made = |first: &str, then: &str, custom: Custom| {
+            let mut configuration = wanted(first, Custom::Replaced)
+                .unwrap()
+                .made_of(None, Custom::Replaced)
+                .ok()
+                .unwrap();
+            let facts = SecretFacts {
+                secret: SecretId([1; 16]),
+                name: FullName::setec("a").unwrap(),
+                active: None,
+                highest: None,
+                made_ms: 0,
+                changed_ms: 0,
+                revision: 1,
+                deletion: None,
+                settings: configuration.settings.clone(),
+                metadata: configuration.metadata.clone(),
+            };
+            configuration = wanted(then, custom)
+                .unwrap()
+                .made_of(Some(&facts), custom)
+                .ok()
+                .unwrap();
+            let pairs = configuration.metadata.custom.into_iter();
+            pairs
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        let first = r#"{"custom_metadata":{"a":"1","b":"2"}}"#;
+        let then = r#"{"custom_metadata":{"b":"3"}}"#;
+        assert_eq!(made(first, then, Custom::Replaced), "b=3");
+        assert_eq!(made(first, then, Custom::Merged), "a=1 b=3");
+        assert_eq!(
+            made(first, r#"{"custom_metadata":{"a":null}}"#, Custom::Merged),
+            "b=2"
+        );
+        assert_eq!(made(first, r#"{"custom_metadata":null}"#, Custom::Merged), "");
+        // `vault kv metadata patch` always sends it.
+        let nothing = r#"{"max_versions":5,"custom_metadata":{}}"#;
+        assert_eq!(made(first, nothing, Custom::Merged), "a=1 b=2");
+        assert_eq!(made(first, nothing, Custom::Replaced), "");
+        assert_eq!(made(first, r#"{"cas_required":true}"#, Custom::Merged), "a=1 b=2");
+        let absent = wanted(then, Custom::Merged)
+            .unwrap()
+            .made_of(None, Custom::Merged);
+        assert!(matches!(absent, Err(OperationError::NotFound)));
+    }
+}

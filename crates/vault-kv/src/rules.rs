@@ -1,0 +1,137 @@
+//! What a request says of the rules for versions: of one secret, or of all.
+
+use serde_json::{Value, json};
+use std::time::Duration;
+use conclave_vault::{errors::Refusal, fields::{Field, Fields, Kind, codec::Codec, field}, times};
+
+/// The fields of a body that say it.
+pub(super) const FIELDS: [Field; 3] = [
+    field(
+        MAX_VERSIONS,
+        Kind::Integer,
+        "How many versions are kept; 0 for nothing said.",
+    ),
+    field(
+        CAS_REQUIRED,
+        Kind::Flag,
+        "Whether each write has to say which version it follows.",
+    ),
+    field(
+        DELETE_VERSION_AFTER,
+        Kind::Duration,
+        "After how long a version is deleted; 0 for never.",
+    ),
+];
+
+const MAX_VERSIONS: &str = "max_versions";
+const CAS_REQUIRED: &str = "cas_required";
+const DELETE_VERSION_AFTER: &str = "delete_version_after";
+pub(super) const METADATA_CAS_REQUIRED: &str = "metadata_cas_required";
+
+/// Rules that a request sets.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(super) struct WantedRules {
+    /// Inner `None`: nobody says how many.
+    pub(super) keep_versions: Option<Option<u32>>,
+    pub(super) check_and_set_required: Option<bool>,
+    pub(super) lifetime_ms: Option<Option<u64>>,
+}
+
+impl WantedRules {
+    pub(super) fn read(fields: &Fields) -> Result<Self, Refusal> {
+        Ok(Self {
+            keep_versions: VersionLimit::parse(fields, MAX_VERSIONS)?,
+            check_and_set_required: fields.flag(CAS_REQUIRED)?,
+            lifetime_ms: Lifetime::parse(fields, DELETE_VERSION_AFTER)?,
+        })
+    }
+}
+
+/// A number of versions, where 0 means that none is set.
+pub(super) struct VersionLimit;
+
+impl Codec for VersionLimit {
+    type Stored = Option<u32>;
+
+    const KIND: Kind = Kind::Integer;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Option<u32>>, Refusal> {
+        match fields.integer(name)?.map(u32::try_from) {
+            None => Ok(None),
+            Some(Ok(number)) => Ok(Some((number > 0).then_some(number))),
+            Some(Err(_)) => Err(Refusal::field(name, "it must be a number from 0 to 4294967295")),
+        }
+    }
+
+    fn render(stored: &Option<u32>) -> Value {
+        json!(stored.unwrap_or(0))
+    }
+}
+
+/// A version's lifetime in milliseconds, where 0 means that none is set. Rendered as Go writes durations.
+pub(super) struct Lifetime;
+
+impl Codec for Lifetime {
+    type Stored = Option<u64>;
+
+    const KIND: Kind = Kind::Duration;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Option<u64>>, Refusal> {
+        match fields.duration(name)? {
+            None => Ok(None),
+            Some((true, _)) => Err(Refusal::field(name, "it must not be negative")),
+            Some((false, lifetime)) => {
+                let ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
+                Ok(Some((ms > 0).then_some(ms)))
+            }
+        }
+    }
+
+    fn render(stored: &Option<u64>) -> Value {
+        json!(times::written(Duration::from_millis(stored.unwrap_or(0))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_are_read_and_bounded() {
+        let read = |body: &str| {
+            let fields = Fields::read(body.as_bytes()).expect("an object");
+            WantedRules::read(&fields)
+        };
+        let all = r#"{"max_versions":3,"cas_required":true,"delete_version_after":"90s"}"#;
+        let rules = WantedRules {
+            keep_versions: Some(Some(3)),
+            check_and_set_required: Some(true),
+            lifetime_ms: Some(Some(90_000)),
+        };
+        assert_eq!(read(all).unwrap(), rules);
+        let none = WantedRules {
+            keep_versions: Some(None),
+            check_and_set_required: None,
+            lifetime_ms: Some(None),
+        };
+        assert_eq!(
+            read(r#"{"max_versions":0,"delete_version_after":"0s"}"#).unwrap(),
+            none
+        );
+        assert_eq!(read("{}").unwrap(), WantedRules::default());
+        for (field, value) in [
+            (MAX_VERSIONS, "-1"),
+            (MAX_VERSIONS, "\"many\""),
+            (CAS_REQUIRED, "\"perhaps\""),
+            (DELETE_VERSION_AFTER, "\"-1s\""),
+            (DELETE_VERSION_AFTER, "\"soon\""),
+            (DELETE_VERSION_AFTER, "[1]"),
+        ] {
+            let refused = read(&format!(r#"{{"{field}":{value}}}"#));
+            assert!(
+                matches!(&refused, Err(Refusal::Field { name, .. }) if *name == field),
+                "{field} {value}"
+            );
+        }
+    }
+}

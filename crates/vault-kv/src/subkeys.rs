@@ -1,0 +1,40 @@
+//! `subkeys/`: which fields a value has, without what is in them.
+
+use axum::extract::{RawQuery, State};
+use serde::Serialize;
+use std::sync::Arc;
+use conclave_vault::{envelope::{self, AsItIs, VersionMetadata}, errors::Refusal, holder::Holder, query};
+use super::{data, named::Named};
+use conclave_api::{Answer, Edge};
+use conclave_types::object::Object;
+
+#[derive(Serialize)]
+struct Subkeys<'a> {
+    metadata: VersionMetadata,
+    subkeys: Option<AsItIs<'a>>,
+}
+
+pub(super) async fn read(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    named: Named,
+    RawQuery(query): RawQuery,
+) -> Result<Answer, Refusal> {
+    let query = query.as_deref();
+    // 0 and less stand for all of them.
+    let depth = query::number_in(query, "depth")?.unwrap_or(0);
+    let levels = usize::try_from(depth).ok().filter(|&levels| levels > 0);
+    let found = data::fetch(&edge, &caller, &named.secret()?, query).await?;
+    let metadata = VersionMetadata::new(&found.secret, &found.version);
+    let keys = found
+        .value
+        .map(|value| Object::of_value(&value).keys_alone(levels));
+    let subkeys = keys.as_ref().map(AsItIs::new);
+    let is_gone = subkeys.is_none();
+    let answer = Subkeys { metadata, subkeys };
+    Ok(if is_gone {
+        envelope::gone(&caller, &answer)
+    } else {
+        envelope::answer(&caller, &answer)
+    })
+}

@@ -1,0 +1,140 @@
+//! Version 1: one object at each name. Who writes another destroys it.
+
+use axum::extract::State;
+use std::{sync::Arc, time::Duration};
+use conclave_vault::{address::Address, body::Body, envelope, errors::{Refusal, invalid}, holder::Holder, times};
+use super::named::Named;
+use conclave_api::{Answer, Edge};
+use conclave_cluster::command::Which;
+use conclave_service::{mounts::Config, operations::{New, Rules}};
+use conclave_types::object::{self, Object, ObjectError};
+
+/// How a value is written.
+const RULES: Rules = Rules::activating(Some(1));
+
+pub(super) async fn read(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    named: Named,
+) -> Result<Answer, Refusal> {
+    let name = named.secret()?;
+    let found = edge
+        .operations
+        .get(&caller, &name, Which::Active, edge.deadline())
+        .await?;
+    let object = Object::of_value(&found.value);
+    let lease = lease(&object, &address.mounted.mount.config);
+    Ok(envelope::answer_for(
+        &caller,
+        &envelope::AsItIs::new(&object),
+        lease,
+    ))
+}
+
+/// The store itself is no secret.
+pub(super) async fn nothing() -> Refusal {
+    Refusal::Nothing
+}
+
+pub(super) async fn write(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    named: Named,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let name = named.secret_to_write()?;
+    let object = written(&body)?;
+    let value = New::Value(object.into_value());
+    edge.operations
+        .write(&caller, &name, value, &RULES, edge.deadline())
+        .await?;
+    Ok(envelope::done(&caller, &[]))
+}
+
+pub(super) async fn delete(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    named: Named,
+) -> Result<Answer, Refusal> {
+    edge.operations
+        .delete(&caller, &named.secret()?, edge.deadline())
+        .await?;
+    Ok(envelope::done(&caller, &[]))
+}
+
+fn written(body: &[u8]) -> Result<Object, Refusal> {
+    let object = match Object::parse(body) {
+        Ok(object) => Some(object).filter(|object| object.fields().next().is_some()),
+        Err(ObjectError::Empty) => None,
+        // Go's clients write so what has no fields.
+        Err(ObjectError::NotAnObject) if body.trim_ascii() == b"null" => None,
+        Err(error) => return Err(Refusal::Json(error)),
+    };
+    object.ok_or_else(|| invalid("missing data fields"))
+}
+
+/// After how many seconds a reader should look again: as the object says, or else what holds for its mount.
+fn lease(object: &Object, config: &Config) -> Duration {
+    let said = object.field("ttl").or_else(|| object.field("lease"));
+    let said = said.and_then(|said| match object::text_of(said) {
+        Some(said) => times::duration(&said),
+        None => times::duration(said),
+    });
+    match said {
+        Some((false, lease)) => lease,
+        _ if config.default_lease_ttl > 0 => Duration::from_secs(config.default_lease_ttl),
+        _ => DEFAULT_LEASE,
+    }
+}
+
+/// Where nobody says anything.
+const DEFAULT_LEASE: Duration = Duration::from_secs(32 * 24 * 3_600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_is_as_long_as_the_object_says() {
+        let lease = |object: &str, default_lease_ttl: u64| {
+            let config = Config {
+                default_lease_ttl,
+                ..Config::default()
+            };
+            lease(&Object::parse(object.as_bytes()).unwrap(), &config).as_secs()
+        };
+        for (object, seconds) in [
+            (r#"{"ttl":"1h"}"#, 3_600),
+            (r#"{"ttl":90}"#, 90),
+            (r#"{"ttl":"90"}"#, 90),
+            (r#"{"lease":"2m"}"#, 120),
+            (r#"{"lease":"2m","ttl":"1m"}"#, 60),
+            (r#"{"a":"b"}"#, 7),
+            // Nobody can look again before the answer came.
+            (r#"{"ttl":"-1s"}"#, 7),
+            (r#"{"ttl":"soon"}"#, 7),
+            (r#"{"ttl":["1h"]}"#, 7),
+            (r#"{"ttl":null}"#, 7),
+        ] {
+            assert_eq!(lease(object, 7), seconds, "{object}");
+        }
+        assert_eq!(lease("{}", 0), 2_764_800);
+    }
+
+    #[test]
+    fn any_object_with_a_field_is_written() {
+        assert_eq!(
+            written(br#"{"data": {"a": 1}}"#).unwrap().as_str(),
+            r#"{"data":{"a":1}}"#
+        );
+        for nothing in ["", " ", "{}", "null"] {
+            let refused = written(nothing.as_bytes());
+            assert!(matches!(refused, Err(Refusal::Operation(_))), "{nothing:?}");
+        }
+        for malformed in ["[]", "\"a\"", "{", r#"{"a":1,"a":2}"#] {
+            let refused = written(malformed.as_bytes());
+            assert!(matches!(refused, Err(Refusal::Json(_))), "{malformed}");
+        }
+    }
+}

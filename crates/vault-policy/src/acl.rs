@@ -1,0 +1,870 @@
+//! Somebody's policies as one, and what it says to a request. The most specific rule decides alone; only rules for the
+//! very same path add up, and there alone `deny` wins.
+
+use super::{
+    Policy,
+    identity::{Filling, Identity},
+    keys_filter::KeysFilter,
+    parameters::Parameters,
+    pattern::{Pattern, Weight, Wildcards},
+    permissions::Rule,
+    request::{Allowed, Operation, Request},
+    rules::PathRule,
+    spelling,
+};
+use conclave_types::name::NamespacePath;
+use std::{
+    borrow::Cow,
+    collections::BTreeMap,
+    ops::Bound::{Included, Unbounded},
+};
+
+/// What somebody may do.
+pub struct Acl(Rights);
+
+/// A policy that somebody has.
+#[derive(Clone, Copy)]
+pub struct Granted<'a> {
+    pub policy: &'a Policy,
+    /// Where it lies: its paths begin there.
+    pub namespace: &'a NamespacePath,
+    pub filling: Filling,
+}
+
+enum Rights {
+    /// Everything in a namespace, and in those below it.
+    Root(NamespacePath),
+    Ruled(Rules),
+}
+
+#[derive(Default)]
+struct Rules {
+    exact: ByPath,
+    prefixes: ByPath,
+    /// Of those that match, the first decides.
+    wildcards: Vec<(Wildcards, Rule)>,
+    valid_until_ms: Option<u64>,
+    /// The same for paths with names in which capitals make no difference. `None`: no rule has any there.
+    folded: Option<Box<Self>>,
+}
+
+type ByPath = BTreeMap<String, Rule>;
+
+impl Acl {
+    /// That of the policy `root`, which goes with no other.
+    pub fn root(namespace: &NamespacePath) -> Self {
+        Self(Rights::Root(namespace.clone()))
+    }
+
+    /// That of somebody who has these policies now. Paths that cannot be filled for them, or are over, are left out.
+    pub fn of<'a>(policies: impl IntoIterator<Item = Granted<'a>>, identity: &Identity, now_ms: u64) -> Self {
+        let mut found = Vec::new();
+        for Granted {
+            policy,
+            namespace,
+            filling,
+        } in policies
+        {
+            for rule in &policy.rules {
+                if rule.until_ms.is_some_and(|until_ms| until_ms < now_ms) {
+                    continue;
+                }
+                if let Some(path) = rule.path.filled(identity, namespace, filling) {
+                    let path = below(namespace, path.strip_prefix('/').unwrap_or(&path));
+                    found.push((path.into_owned(), rule));
+                }
+            }
+        }
+        let mut rules = Rules::of(found.iter().map(|(path, rule)| (path.as_str(), *rule)));
+        let folded = found.iter().map(|(path, rule)| (spelling::folded(path), *rule));
+        let folded: Vec<_> = folded.collect();
+        if folded.iter().any(|(path, _)| matches!(path, Cow::Owned(_))) {
+            let folded = folded.iter().map(|(path, rule)| (&**path, *rule));
+            rules.folded = Some(Rules::of(folded).into());
+        }
+        Self(Rights::Ruled(rules))
+    }
+
+    /// The last millisecond in which it holds. After it, a path is over.
+    pub fn valid_until_ms(&self) -> Option<u64> {
+        match &self.0 {
+            Rights::Root(_) => None,
+            Rights::Ruled(rules) => rules.valid_until_ms,
+        }
+    }
+
+    /// Whether an operation may be allowed, if the rest of the request is right. For those who have not read it yet.
+    pub fn might(&self, namespace: &NamespacePath, path: &str, operation: Operation) -> bool {
+        match (&self.0, operation.capability()) {
+            (Rights::Root(root), _) => is_within(root, namespace),
+            (Rights::Ruled(_), None) => true,
+            (Rights::Ruled(rules), Some(needed)) => {
+                let (rules, path) = rules.about(namespace, path);
+                let rule = rules.decisive(&path, operation.is_listing());
+                let second = rules.second_list_rule(&path).filter(|_| operation.is_listing());
+                let permits = |rule: &Rule| rule.capabilities().contains(needed);
+                rule.is_some_and(permits) && second.is_none_or(permits)
+            }
+        }
+    }
+
+    /// How a request may be done. `None`: not at all.
+    pub fn decide(&self, request: &Request<'_>) -> Option<Allowed<'_>> {
+        let rules = match &self.0 {
+            Rights::Root(root) => return is_within(root, request.namespace).then_some(Allowed::EVERYTHING),
+            Rights::Ruled(_) if request.operation == Operation::Help => return Some(Allowed::EVERYTHING),
+            Rights::Ruled(rules) => rules,
+        };
+        let (rules, path) = rules.about(request.namespace, request.path);
+        let is_listing = request.operation.is_listing();
+        let allowed = rules.decisive(&path, is_listing)?.decide(request)?;
+        match rules.second_list_rule(&path).filter(|_| is_listing) {
+            Some(second) => Some(allowed.and(second.decide(request)?)),
+            None => Some(allowed),
+        }
+    }
+
+    /// What may be done on a path, as Vault's API names it: `deny` for nothing, `root` for everything.
+    pub fn capabilities(&self, namespace: &NamespacePath, path: &str) -> Vec<&'static str> {
+        match &self.0 {
+            Rights::Root(root) if is_within(root, namespace) => vec!["root"],
+            Rights::Root(_) => vec![Rule::DENY],
+            Rights::Ruled(rules) => {
+                let (rules, path) = rules.about(namespace, path);
+                let mut granted = names(rules.decisive(&path, true));
+                if let Some(second) = rules.second_list_rule(&path) {
+                    let also = second.capabilities().names();
+                    granted.retain(|name| !matches!(*name, "list" | "scan") || also.contains(name));
+                }
+                if granted.is_empty() {
+                    vec![Rule::DENY]
+                } else {
+                    granted
+                }
+            }
+        }
+    }
+
+    /// What may be done on each path that is named as it is, and on all that begin with each, by their beginnings. `None`:
+    /// everything everywhere.
+    pub fn named(&self) -> Option<[BTreeMap<&str, Vec<&'static str>>; 2]> {
+        let Rights::Ruled(rules) = &self.0 else {
+            return None;
+        };
+        Some([&rules.exact, &rules.prefixes].map(|rules| {
+            let named = rules
+                .iter()
+                .map(|(path, rule)| (path.as_str(), names(Some(rule))));
+            named.collect()
+        }))
+    }
+
+    /// Whether anything may be done on a mount's path, or on some path below it. Both end in a slash.
+    pub fn reaches(&self, namespace: &NamespacePath, mount: &str) -> bool {
+        let rules = match &self.0 {
+            Rights::Root(root) => return is_within(root, namespace),
+            Rights::Ruled(rules) => rules,
+        };
+        let (rules, mount) = rules.about(namespace, mount);
+        let mount: &str = &mount;
+        let allows = |rule: &Rule| !rule.capabilities().is_empty();
+        let allow_below = |rules: &ByPath| {
+            let from = rules.range::<str, _>((Included(mount), Unbounded));
+            let mut below = from.take_while(|(path, _)| path.starts_with(mount));
+            below.any(|(_, rule)| allows(rule))
+        };
+        let wildcards = &rules.wildcards;
+        rules.decisive(mount, true).is_some_and(allows)
+            || allow_below(&rules.exact)
+            || allow_below(&rules.prefixes)
+            || wildcards
+                .iter()
+                .any(|(pattern, rule)| allows(rule) && pattern.reaches(mount))
+    }
+
+    /// Whether a key of a list is shown, where [`Allowed::keys`] filters them: whether it could be read, or listed.
+    pub fn shows(&self, keys: &KeysFilter, list: &Request<'_>, key: &str) -> bool {
+        let operation = if key.ends_with('/') {
+            Operation::List
+        } else {
+            Operation::Read
+        };
+        let request = Request {
+            namespace: list.namespace,
+            path: &keys.path_of(list.path, key),
+            operation,
+            parameters: Parameters::None,
+            wrap_for: None,
+        };
+        self.decide(&request).is_some()
+    }
+}
+
+/// What a rule allows, as it is shown.
+fn names(rule: Option<&Rule>) -> Vec<&'static str> {
+    let names = rule.map_or_else(Vec::new, |rule| rule.capabilities().names());
+    if names.is_empty() { vec![Rule::DENY] } else { names }
+}
+
+fn below<'p>(namespace: &NamespacePath, path: &'p str) -> Cow<'p, str> {
+    match namespace.as_str() {
+        "" => path.into(),
+        namespace => format!("{namespace}/{path}").into(),
+    }
+}
+
+fn is_within(root: &NamespacePath, namespace: &NamespacePath) -> bool {
+    let below = namespace.as_str().strip_prefix(root.as_str());
+    below.is_some_and(|below| root.as_str().is_empty() || below.is_empty() || below.starts_with('/'))
+}
+
+impl Rules {
+    /// Those for these paths.
+    fn of<'a>(paths: impl Iterator<Item = (&'a str, &'a PathRule)>) -> Self {
+        let (mut rules, mut wildcards) = (Self::default(), ByPath::new());
+        for (path, PathRule { rule, until_ms, .. }) in paths {
+            let (by_path, path) = match Pattern::of(path) {
+                Pattern::Exact(path) => (&mut rules.exact, path),
+                Pattern::Prefix(path) => (&mut rules.prefixes, path),
+                Pattern::Wildcards(path) => (&mut wildcards, path),
+            };
+            match by_path.get_mut(path) {
+                Some(known) => known.add(rule),
+                None => {
+                    by_path.insert(path.to_owned(), rule.clone());
+                }
+            }
+            rules.valid_until_ms = match (rules.valid_until_ms, *until_ms) {
+                (Some(one), Some(other)) => Some(one.min(other)),
+                (one, other) => one.or(other),
+            };
+        }
+        let wildcards = wildcards.into_iter();
+        rules.wildcards = wildcards
+            .map(|(path, rule)| (Wildcards::of(&path), rule))
+            .collect();
+        rules
+            .wildcards
+            .sort_by(|(one, _), (other, _)| (other.weight(), other.path()).cmp(&(one.weight(), one.path())));
+        rules
+    }
+
+    /// Those that decide on a path, and the path as they have it.
+    fn about<'p>(&self, namespace: &NamespacePath, path: &'p str) -> (&Self, Cow<'p, str>) {
+        let path = path.trim_start_matches('/');
+        let whole = below(namespace, path);
+        if !spelling::has_name(path) {
+            return (self, whole);
+        }
+        let folded = spelling::folded(&whole).into_owned();
+        (self.folded.as_deref().unwrap_or(self), folded.into())
+    }
+
+    /// The rule that decides on a path. A list's path may be given with its slash or without.
+    fn decisive(&self, path: &str, is_listing: bool) -> Option<&Rule> {
+        let bare = path.strip_suffix('/').filter(|_| is_listing);
+        let exact = |path: &str| self.exact.get(path);
+        exact(path)
+            .or_else(|| exact(bare?))
+            .or_else(|| Some(self.inexact(path)?.1))
+            .or_else(|| Some(self.inexact(bare?)?.1))
+    }
+
+    /// A rule that a list must satisfy in addition to the decisive one: a more specific pattern that matches only without the
+    /// trailing slash, such as `kv/+/private` compared with `kv/*`.
+    fn second_list_rule(&self, path: &str) -> Option<&Rule> {
+        let bare = path.strip_suffix('/')?;
+        if self.exact.contains_key(path) || self.exact.contains_key(bare) {
+            return None;
+        }
+        let (first_weight, _) = self.inexact(path)?;
+        let (weight, rule) = self.inexact(bare)?;
+        (weight > first_weight).then_some(rule)
+    }
+
+    fn inexact(&self, path: &str) -> Option<(Weight, &Rule)> {
+        let prefix = self.longest_prefix(path);
+        let least = prefix.map(|(prefix, _)| Weight::of_prefix(prefix.len()));
+        let weightier = self
+            .wildcards
+            .iter()
+            .take_while(|(pattern, _)| Some(pattern.weight()) > least);
+        let mut matching = weightier.filter(|(pattern, _)| pattern.matches(path));
+        matching
+            .next()
+            .map(|(pattern, rule)| (pattern.weight(), rule))
+            .or(least.zip(prefix.map(|(_, rule)| rule)))
+    }
+
+    fn longest_prefix(&self, path: &str) -> Option<(&str, &Rule)> {
+        let mut path = path;
+        loop {
+            let mut up_to_path = self.prefixes.range::<str, _>((Unbounded, Included(path)));
+            let (nearest, rule) = up_to_path.next_back()?;
+            if path.starts_with(nearest.as_str()) {
+                return Some((nearest, rule));
+            }
+            // Other prefixes of the path lie before this one, and so are prefixes of it too.
+            let common = nearest
+                .chars()
+                .zip(path.chars())
+                .take_while(|(one, other)| one == other);
+            let length: usize = common.map(|(one, _)| one.len_utf8()).sum();
+            path = &path[..length];
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Operation::{Create, Delete, Help, List, Patch, Read, Scan, Update};
+    use proptest::prelude::*;
+    use std::{
+        hint::black_box,
+        sync::LazyLock,
+        time::{Duration, Instant},
+    };
+    use super::*;
+    use crate::DEFAULT;
+    use conclave_types::object::Object;
+
+    static ROOT: LazyLock<NamespacePath> = LazyLock::new(NamespacePath::root);
+
+    fn acl_at(now_ms: u64, namespace: &NamespacePath, texts: &[&str]) -> Acl {
+        let read = |text: &&str| Policy::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+        let policies: Vec<Policy> = texts.iter().map(read).collect();
+        let granted = policies.iter().map(|policy| Granted {
+            policy,
+            namespace,
+            filling: Filling::default(),
+        });
+        Acl::of(granted, &Identity::default(), now_ms)
+    }
+
+    fn acl(texts: &[&str]) -> Acl {
+        acl_at(0, &ROOT, texts)
+    }
+
+    fn request(operation: Operation, path: &str) -> Request<'_> {
+        Request {
+            namespace: &ROOT,
+            path,
+            operation,
+            parameters: Parameters::None,
+            wrap_for: None,
+        }
+    }
+
+    fn allows(acl: &Acl, operation: Operation, path: &str) -> bool {
+        acl.decide(&request(operation, path)).is_some()
+    }
+
+    #[test]
+    fn capitals_make_no_difference_in_names() {
+        let text = r#"
+            path "auth/approle/role/MyApp/secret-id"  { capabilities = ["update"] }
+            path "auth/jwt/role/*"                    { capabilities = ["update"] }
+            path "auth/jwt/role/Admin"                { capabilities = ["deny"] }
+            path "sys/policies/acl/Team-*"            { capabilities = ["read"] }
+            path "secret/data/App"                    { capabilities = ["read"] }
+            path "team/auth/approle/role/Web"         { capabilities = ["read"] }
+        "#;
+        let acl = acl(&[text]);
+        for (operation, path, is_allowed) in [
+            (Update, "auth/approle/role/myapp/secret-id", true),
+            (Update, "auth/approle/role/MYAPP/secret-id", true),
+            (Update, "auth/Approle/role/myapp/secret-id", false),
+            (Update, "auth/jwt/role/Web", true),
+            (Update, "auth/jwt/role/ADMIN", false),
+            (Update, "auth/jwt/role/admin", false),
+            (Read, "sys/policies/acl/team-a", true),
+            (Read, "secret/data/App", true),
+            (Read, "secret/data/app", false),
+        ] {
+            assert_eq!(allows(&acl, operation, path), is_allowed, "{path}");
+        }
+        let team = NamespacePath::new("team").unwrap();
+        assert_eq!(acl.capabilities(&team, "auth/approle/role/WEB"), ["read"]);
+    }
+
+    #[test]
+    fn the_most_specific_path_decides_alone() {
+        let team = r#"
+            path "dev/*"               { policy = "sudo" }
+            path "stage/*"             { policy = "write" }
+            path "stage/aws/*"         { policy = "read" capabilities = ["update", "sudo"] }
+            path "prod/*"              { policy = "read" }
+            path "prod/aws/*"          { policy = "deny" }
+            path "/foo/bar"            { capabilities = ["read", "create", "sudo"] }
+            path "foo/nothing"         { }
+            path "foo/*"               { capabilities = ["read", "scan"] }
+            path "1/2/*"               { capabilities = ["create"] }
+            path "1/2/+"               { capabilities = ["read"] }
+            path "1/2/+/+"             { capabilities = ["update"] }
+        "#;
+        let more = r#"
+            path "dev/hide/*"          { policy = "deny" }
+            path "stage/aws/*"         { capabilities = ["patch"] }
+            path "foo/bar"             { capabilities = ["deny"] }
+            path "prod/aws/*"          { policy = "write" }
+        "#;
+        let (one, both) = (acl(&[team]), acl(&[team, more]));
+        for (operation, path, by_one, by_both) in [
+            (Read, "root", false, false),
+            (Help, "root", true, true),
+            (Read, "dev/foo", true, true),
+            (Read, "dev/hide/foo", true, false),
+            (Update, "dev", false, false),
+            (List, "dev", false, false),
+            (List, "dev/", true, true),
+            (Delete, "stage/foo", true, true),
+            (Delete, "stage/aws/foo", false, false),
+            (Patch, "stage/aws/foo", false, true),
+            (Update, "stage/aws/foo", true, true),
+            (Read, "prod/foo", true, true),
+            (Read, "prod/aws/foo", false, false),
+            (Create, "foo/bar", true, false),
+            (Update, "foo/bar", false, false),
+            (Read, "foo/bars", true, true),
+            (Scan, "foo/bars/", true, true),
+            (Read, "foo/nothing", false, false),
+            (Read, "1/2/3", true, true),
+            (Create, "1/2/3", false, false),
+            (Update, "1/2/3/4", true, true),
+            (Create, "1/2/3/4/5", true, true),
+        ] {
+            for (acl, is_allowed) in [(&one, by_one), (&both, by_both)] {
+                assert_eq!(allows(acl, operation, path), is_allowed, "{operation:?} {path}");
+                assert_eq!(
+                    acl.might(&ROOT, path, operation),
+                    is_allowed,
+                    "{operation:?} {path}"
+                );
+            }
+        }
+        let with_sudo = |path| one.decide(&request(Read, path)).map(|allowed| allowed.with_sudo);
+        assert_eq!(
+            [with_sudo("foo/bar"), with_sudo("prod/foo")],
+            [Some(true), Some(false)]
+        );
+    }
+
+    #[test]
+    fn of_several_wildcards_the_weightiest_decides() {
+        for (less, more, path) in [
+            ("+/*", "*", "foo/bar/bar/baz"),
+            ("+/*", "foo/+/*", "foo/bar/bar/baz"),
+            ("foo/+/+/*", "foo/+/bar/baz", "foo/bar/bar/baz"),
+            ("foo/+/+/baz", "foo/+/bar/baz", "foo/bar/bar/baz"),
+            ("foo/+/(ar/baz", "foo/(ar/+/baz", "foo/(ar/(ar/baz"),
+            ("foo/bar/+/baz*", "foo/bar/+/baz", "foo/bar/bar/baz"),
+            ("foo/bar/+/b*", "foo/bar/+/ba*", "foo/bar/bar/baz"),
+            ("foo/*", "foo/+", "foo/bar"),
+            ("foo/+", "foo/b*", "foo/bar"),
+            ("secret/+/+/foo/*", "secret/*", "secret/a/b/foo/c"),
+            ("+/+/a", "+/a/+", "a/a/a"),
+        ] {
+            let rules = [(less, "read"), (more, "update")]
+                .map(|(path, capability)| format!("path \"{path}\" {{ capabilities = [\"{capability}\"] }}"));
+            let acl = acl(&[&rules[0], &rules[1]]);
+            assert_eq!(
+                acl.capabilities(&ROOT, path),
+                ["update"],
+                "{less} and {more} on {path}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_list_is_decided_with_its_slash_first() {
+        let acl = acl(&[r#"
+            path "foo/metadata/*"                 { capabilities = ["list", "scan"] }
+            path "foo/metadata/private/*"         { capabilities = ["deny"] }
+            path "foo/metadata/private/granted/*" { capabilities = ["list", "scan"] }
+            path "bar"                            { capabilities = ["list", "read"] }
+            path "baz/+"                          { capabilities = ["list"] }
+        "#]);
+        for (path, is_allowed) in [
+            ("foo/", false),
+            ("foo/metadata/", true),
+            ("foo/metadata/test/", true),
+            ("foo/metadata/private/", false),
+            ("foo/metadata/private/internal/", false),
+            ("foo/metadata/private/granted/", true),
+            ("foo/metadata/private/granted/test/", true),
+            ("bar/", true),
+            ("baz/", true),
+            ("baz/a/", true),
+            ("baz/a/b/", false),
+        ] {
+            assert_eq!(allows(&acl, List, path), is_allowed, "{path}");
+        }
+        assert!(!allows(&acl, Read, "bar/"));
+    }
+
+    #[test]
+    fn a_list_must_also_satisfy_a_more_specific_pattern_without_the_slash() {
+        let acl = acl(&[r#"
+            path "kv/*"           { capabilities = ["list", "scan"] }
+            path "kv/+/private"   { capabilities = ["deny"] }
+            path "kv/+/readable"  { capabilities = ["read"] }
+            path "kv/+/paged"     { capabilities = ["list"] pagination_limit = 5 }
+            path "kv/b/private/*" { capabilities = ["list"] }
+        "#]);
+        for (path, is_allowed) in [
+            ("kv/a/private/", false),
+            ("kv/a/readable/", false),
+            ("kv/a/other/", true),
+            ("kv/b/private/", true),
+        ] {
+            assert_eq!(allows(&acl, List, path), is_allowed, "{path}");
+            assert_eq!(acl.might(&ROOT, path, List), is_allowed, "{path}");
+            assert_eq!(
+                acl.capabilities(&ROOT, path).contains(&"list"),
+                is_allowed,
+                "{path}"
+            );
+        }
+        assert!(!allows(&acl, Scan, "kv/a/private/"));
+        let paged = acl.decide(&request(List, "kv/a/paged/"));
+        assert_eq!(paged.and_then(|allowed| allowed.limit), Some(5));
+    }
+
+    #[test]
+    fn writes_keep_to_their_parameters() {
+        let acl = acl(&[r#"
+            path "free"     { policy = "write" allowed_parameters = {} denied_parameters = {} }
+            path "zip"      { policy = "write" allowed_parameters = { "zip" = [] } }
+            path "both"     { policy = "write" allowed_parameters = { "a" = [] } denied_parameters = { "a" = [] } }
+            path "none"     { policy = "write" allowed_parameters = { "*" = [] } denied_parameters = { "*" = [] } }
+            path "but"      { policy = "write" allowed_parameters = { "*" = [] "Bar" = [false] } denied_parameters = { "foo" = ["bad*"] } }
+            path "required" { policy = "write" required_parameters = ["Foo"] }
+            path "merged"   { policy = "write" allowed_parameters = { "a" = ["x"], "b" = ["x"] } }
+            path "merged"   { allowed_parameters = { "a" = ["y"], "b" = [] } }
+            path "later"    { policy = "write" }
+            path "later"    { allowed_parameters = { "a" = [] } }
+        "#]);
+        for (path, body, is_allowed) in [
+            ("free", r#"{"four": 4}"#, true),
+            ("zip", r#"{"zip": 1}"#, true),
+            ("zip", r#"{"ZIP": 1}"#, true),
+            ("zip", r#"{"zip": 1, "zap": 1}"#, false),
+            ("zip", "{}", true),
+            ("both", r#"{"a": 1}"#, false),
+            ("none", r#"{"one": 1}"#, false),
+            ("none", "{}", true),
+            ("but", r#"{"one": 1, "bar": false}"#, true),
+            ("but", r#"{"bar": true}"#, false),
+            ("but", r#"{"foo": "good"}"#, true),
+            ("but", r#"{"Foo": "bad glob"}"#, false),
+            ("required", r#"{"bar": 1}"#, false),
+            ("required", r#"{"foo": null, "bar": 1}"#, true),
+            ("merged", r#"{"a": "x", "b": "z"}"#, true),
+            ("merged", r#"{"a": "y"}"#, true),
+            ("merged", r#"{"a": "z"}"#, false),
+            ("later", r#"{"b": 1}"#, false),
+        ] {
+            let body = Object::parse(body.as_bytes()).unwrap();
+            for operation in [Create, Update] {
+                let mut request = request(operation, path);
+                request.parameters = Parameters::Body(&body);
+                assert_eq!(
+                    acl.decide(&request).is_some(),
+                    is_allowed,
+                    "{path} {}",
+                    body.as_str()
+                );
+            }
+            assert_eq!(allows(&acl, Update, path), path != "required");
+            assert!(allows(&acl, Delete, path));
+        }
+    }
+
+    #[test]
+    fn answers_are_wrapped_as_long_as_they_must_be() {
+        let acl = acl(&[r#"
+            path "a" { policy = "read" min_wrapping_ttl = 300 max_wrapping_ttl = "400s" }
+            path "b" { policy = "read" max_wrapping_ttl = 400 }
+            path "c" { policy = "read" min_wrapping_ttl = 300 }
+            path "c" { max_wrapping_ttl = 200 }
+        "#]);
+        for (path, wrap_for, is_allowed) in [
+            ("a", None, false),
+            ("a", Some(299), false),
+            ("a", Some(300), true),
+            ("a", Some(401), false),
+            ("b", None, false),
+            ("b", Some(1), true),
+            ("c", Some(250), false),
+        ] {
+            let mut request = request(Read, path);
+            request.wrap_for = wrap_for.map(Duration::from_secs);
+            assert_eq!(acl.decide(&request).is_some(), is_allowed, "{path} {wrap_for:?}");
+        }
+    }
+
+    #[test]
+    fn pages_are_no_longer_than_they_may_be() {
+        let acl = acl(&[r#"
+            path "free/"  { capabilities = ["list"] }
+            path "paged/" { capabilities = ["list"] pagination_limit = 20 }
+            path "paged/" { pagination_limit = 10 }
+            path "must/"  { capabilities = ["list"] pagination_limit = 10 required_parameters = ["limit"] }
+        "#]);
+        for (path, query, limit) in [
+            ("free/", "", Some(None)),
+            ("free/", "limit=100", Some(None)),
+            ("free/", "limit=max", Some(Some(0))),
+            ("paged/", "", Some(Some(10))),
+            ("paged/", "limit=0", Some(Some(10))),
+            ("paged/", "limit=max", Some(Some(10))),
+            ("paged/", "limit=10", Some(None)),
+            ("paged/", "limit=11", None),
+            ("paged/", "limit=-1", None),
+            ("paged/", "limit=all", None),
+            ("must/", "after=a", None),
+            ("must/", "limit=max", Some(Some(10))),
+        ] {
+            let mut request = request(List, path);
+            request.parameters = Parameters::Query(query);
+            let decided = acl.decide(&request).map(|allowed| allowed.limit);
+            assert_eq!(decided, limit, "{path} {query}");
+        }
+    }
+
+    #[test]
+    fn of_a_list_only_what_may_be_read_is_shown() {
+        let acl = acl(&[r#"
+            path "kv/metadata/*"   { capabilities = ["list"] list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}" }
+            path "kv/metadata/a"   { capabilities = ["read"] }
+            path "kv/metadata/b/*" { capabilities = ["deny"] }
+        "#]);
+        let list = request(List, "kv/metadata/");
+        let keys = acl
+            .decide(&list)
+            .and_then(|allowed| allowed.keys)
+            .expect("a filter");
+        let shown = ["a", "b", "b/", "c/"].map(|key| acl.shows(keys, &list, key));
+        assert_eq!(shown, [true, false, false, true]);
+        assert!(
+            acl.decide(&request(Read, "kv/metadata/a"))
+                .is_some_and(|allowed| allowed.keys.is_none())
+        );
+    }
+
+    #[test]
+    fn a_policy_reaches_no_further_than_its_namespace() {
+        let [root, team, below, teams] =
+            ["", "team", "team/a", "teams"].map(|path| NamespacePath::new(path).unwrap());
+        let ruled = acl_at(
+            0,
+            &team,
+            &[
+                "path \"secret/*\" { policy = \"read\" }",
+                "path \"a/secret/x\" { policy = \"sudo\" }",
+            ],
+        );
+        for (namespace, path, capabilities) in [
+            (&root, "secret/x", &["deny"][..]),
+            (&root, "/team/secret/x", &["list", "read"]),
+            (&team, "/secret/x", &["list", "read"]),
+            (
+                &below,
+                "secret/x",
+                &["create", "delete", "list", "read", "sudo", "update"],
+            ),
+            (&below, "secret/y", &["deny"]),
+            (&teams, "secret/x", &["deny"]),
+        ] {
+            assert_eq!(ruled.capabilities(namespace, path), capabilities, "{path}");
+        }
+        let everything = Acl::root(&team);
+        for (namespace, capabilities) in [
+            (&root, "deny"),
+            (&team, "root"),
+            (&below, "root"),
+            (&teams, "deny"),
+        ] {
+            assert_eq!(everything.capabilities(namespace, "any/path"), [capabilities]);
+            let may = capabilities == "root";
+            let request = Request {
+                namespace,
+                ..request(Update, "sys/mounts/foo")
+            };
+            assert_eq!(
+                everything
+                    .decide(&request)
+                    .is_some_and(|allowed| allowed.with_sudo),
+                may
+            );
+            assert_eq!(everything.might(namespace, "a", Read), may);
+            assert_eq!(everything.reaches(namespace, "secret/"), may);
+        }
+    }
+
+    #[test]
+    fn a_mount_is_reached_by_any_right_below_it() {
+        for (rules, mount, is_reached) in [
+            ("path \"secret/data/a\" { policy = \"read\" }", "secret/", true),
+            ("path \"secret/data/*\" { policy = \"read\" }", "secret/", true),
+            ("path \"sec*\" { policy = \"read\" }", "secret/", true),
+            ("path \"secret/*\" { policy = \"deny\" }", "secret/", false),
+            ("path \"secret/a\" {}", "secret/", false),
+            ("path \"secrets/a\" { policy = \"read\" }", "secret/", false),
+            ("path \"+\" { policy = \"read\" }", "foo/", true),
+            ("path \"+/*\" { policy = \"read\" }", "foo/", true),
+            ("path \"foo/+/+/*\" { policy = \"read\" }", "foo/bar/", true),
+            (
+                "path \"foo/+/+/baz\" { policy = \"read\" }",
+                "foo/bar/bar/baz/",
+                true,
+            ),
+            (
+                "path \"foo/bar/+/b*\" { policy = \"read\" }",
+                "foo/bar/bar/baz/",
+                true,
+            ),
+            ("path \"foo/+/data\" { policy = \"read\" }", "bar/", false),
+            ("path \"foo/+/data\" { policy = \"read\" }", "foo/a/b/", false),
+        ] {
+            assert_eq!(acl(&[rules]).reaches(&ROOT, mount), is_reached, "{rules} {mount}");
+        }
+    }
+
+    #[test]
+    fn what_is_over_gives_way_to_others() {
+        let text = r#"
+            path "a/*" { policy = "read" }
+            path "a/b" { policy = "write" expiration = 10 }
+            path "a/c" { policy = "write" expiration = 20 }
+        "#;
+        for (now_ms, capabilities, valid_until_ms) in [
+            (10_000, 5, Some(10_000)),
+            (10_001, 2, Some(20_000)),
+            (20_001, 2, None),
+        ] {
+            let acl = acl_at(now_ms, &ROOT, &[text]);
+            assert_eq!(acl.capabilities(&ROOT, "a/b").len(), capabilities);
+            assert_eq!(acl.valid_until_ms(), valid_until_ms);
+        }
+    }
+
+    /// A rule as the documents describe it: what it allows, or `None` where it denies.
+    type Plain = (String, Option<Vec<&'static str>>);
+
+    /// The capabilities on a path, by the documents' five criteria, each rule compared with each other one.
+    fn plainly(rules: &[Plain], path: &str) -> Vec<&'static str> {
+        let bare = path.strip_suffix('/').unwrap_or(path);
+        let has_wildcard = |pattern: &str| pattern.contains(['+', '*']);
+        let exact = |path: &str| {
+            rules
+                .iter()
+                .find(|(pattern, _)| pattern == path && !has_wildcard(pattern))
+        };
+        let specificity = |pattern: &str| {
+            let pluses = std::cmp::Reverse(pattern.matches('+').count());
+            (
+                pattern.find(['+', '*']),
+                !pattern.ends_with('*'),
+                pluses,
+                pattern.len(),
+            )
+        };
+        let inexact = |path: &str| {
+            let matching = rules.iter().filter(|(pattern, _)| {
+                has_wildcard(pattern) && plainly_matches(pattern.as_bytes(), path.as_bytes(), true)
+            });
+            matching.max_by_key(|(pattern, _)| (specificity(pattern), pattern.clone()))
+        };
+        let granted = |decisive: &str| -> Vec<&'static str> {
+            let same = || rules.iter().filter(|(pattern, _)| pattern == decisive);
+            if same().any(|(_, names)| names.is_none()) {
+                return Vec::new();
+            }
+            same().filter_map(|(_, names)| names.clone()).flatten().collect()
+        };
+        let Some((decisive, _)) = exact(path).or(exact(bare)).or(inexact(path)).or(inexact(bare)) else {
+            return vec!["deny"];
+        };
+        let mut names = granted(decisive);
+        if let Some((second, _)) = inexact(bare)
+            && has_wildcard(decisive)
+            && specificity(second) > specificity(decisive)
+            && !granted(second).contains(&"list")
+        {
+            names.retain(|name| *name != "list");
+        }
+        names.sort_unstable();
+        names.dedup();
+        if names.is_empty() { vec!["deny"] } else { names }
+    }
+
+    /// Byte by byte, trying each length of a part for a `+`.
+    fn plainly_matches(pattern: &[u8], path: &[u8], begins_part: bool) -> bool {
+        match pattern {
+            [] => path.is_empty(),
+            [b'*'] => true,
+            [b'+', rest @ ..] if begins_part => {
+                let part = path.iter().take_while(|byte| **byte != b'/').count();
+                (0..=part).any(|length| plainly_matches(rest, &path[length..], false))
+            }
+            [first, rest @ ..] => {
+                path.first() == Some(first) && plainly_matches(rest, &path[1..], *first == b'/')
+            }
+        }
+    }
+
+    fn rules() -> impl Strategy<Value = Vec<Plain>> {
+        let names = proptest::sample::subsequence(vec!["create", "list", "read"], 0..=3);
+        let pattern = "((a|b|ab|é|\\+)/){0,3}((a|b|ab|é)\\*?|\\+|\\*|)";
+        proptest::collection::vec((pattern, proptest::option::weighted(0.9, names)), 0..9)
+    }
+
+    proptest! {
+        #[test]
+        fn it_agrees_with_the_documents(rules in rules(), paths in proptest::collection::vec("((a|b|ab|é)/){0,4}(a|b|ab|è|)", 9)) {
+            let texts: Vec<String> = rules
+                .iter()
+                .map(|(pattern, names)| format!("path {pattern:?} {{ capabilities = {:?} }}", names.clone().unwrap_or(vec!["deny"])))
+                .collect();
+            let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
+            let acl = acl(&texts);
+            for path in paths {
+                prop_assert_eq!(acl.capabilities(&ROOT, &path), plainly(&rules, &path), "{}", path);
+            }
+        }
+    }
+
+    #[test]
+    #[ignore = "it measures, and asks for a quiet machine"]
+    fn a_million_decisions_a_second() {
+        let mut team = String::new();
+        for number in 0..100 {
+            team += &format!("path \"secret/data/team-{number}/*\" {{ policy = \"write\" }}\n");
+            team += &format!("path \"secret/metadata/team-{number}/app\" {{ policy = \"read\" }}\n");
+        }
+        for number in 0..10 {
+            team += &format!("path \"secret/+/shared-{number}/*\" {{ policy = \"read\" }}\n");
+        }
+        let acl = acl(&[DEFAULT, &team]);
+        let paths: Vec<String> = (0..1_000)
+            .map(|number| match number % 4 {
+                0 => format!("secret/data/team-{}/app/{number}", number % 100),
+                1 => format!("secret/metadata/team-{}/app", number % 100),
+                2 => format!("secret/data/shared-{}/x", number % 10),
+                _ => format!("other/{number}"),
+            })
+            .collect();
+        let (begin, mut allowed) = (Instant::now(), 0);
+        const ROUNDS: usize = 3_000;
+        for _ in 0..ROUNDS {
+            for path in &paths {
+                allowed += usize::from(allows(black_box(&acl), Read, black_box(path)));
+            }
+        }
+        let rate = (ROUNDS * paths.len()) as f64 / begin.elapsed().as_secs_f64();
+        assert_eq!(allowed, ROUNDS * paths.len() * 3 / 4);
+        println!("{rate:.0} decisions a second");
+        assert!(rate > 1e6);
+    }
+}

@@ -1,0 +1,229 @@
+//! Vault's policies: what their text says, and what it lets somebody do on a path. Pure: no clock, no store, no network.
+//!
+//! | file          | idea                                                                     |
+//! |---------------|--------------------------------------------------------------------------|
+//! | `lexer`       | the text as tokens: HCL in its first version, or JSON                    |
+//! | `parser`      | the tokens as a tree, the same one for both                              |
+//! | `rules`       | the tree as rules for paths, each key read as what it must be            |
+//! | `request`     | what somebody wants to do, and how they may                              |
+//! | `permissions` | what the rules for one path come to, and whether a request keeps them    |
+//! | `parameters`  | what a request says, compared with the values that a rule names          |
+//! | `values`      | allowed and denied values, matched as the handler will read them         |
+//! | `field_types` | the types of request fields, and how their values are read               |
+//! | `keys_filter` | which keys of a list its reader is shown                                 |
+//! | `identity`    | who asks, filled into paths that name them                               |
+//! | `spelling`    | names in which capitals make no difference                               |
+//! | `pattern`     | which paths a rule's path matches, and which of several rules decides    |
+//! | `acl`         | somebody's policies as one, and its decisions                            |
+//! | `built_in`    | the policies that are there from the start                               |
+//!
+//! The references are OpenBao 2.6.2 and Vault 2.0. The syntax of either is accepted, and the stricter decision applies.
+//! Differences are in `docs/api/vault-differences.md`.
+//!
+//! May depend on `conclave-types` only. The CLI uses it to import policies.
+
+mod acl;
+mod built_in;
+pub mod field_types;
+#[cfg(test)]
+mod fuzz;
+mod identity;
+mod keys_filter;
+mod lexer;
+mod outline;
+mod parameters;
+mod parser;
+mod pattern;
+mod permissions;
+mod request;
+mod rules;
+mod spelling;
+mod values;
+
+pub use acl::{Acl, Granted};
+pub use built_in::{DEFAULT, RESPONSE_WRAPPING};
+pub use identity::{Alias, Entity, Filling, Group, Identity};
+pub use keys_filter::KeysFilter;
+pub use outline::RuleOutline;
+pub use parameters::{Parameters, TypedBody};
+pub use request::{Allowed, Operation, Request};
+pub use {
+    lexer::Number,
+    parser::{Field, Node, Value},
+    rules::objects,
+};
+
+use rules::PathRule;
+use std::borrow::Cow;
+
+/// A policy's text, read.
+pub struct Policy {
+    rules: Vec<PathRule>,
+}
+
+/// Why a text is no policy. No message repeats anything of it.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum PolicyError {
+    /// It was not looked at.
+    #[error("the policy is longer than {} KiB", .limit_bytes / 1024)]
+    TooLong { limit_bytes: usize },
+    /// What is wrong, and where. Both are counted from 1, the column in characters.
+    #[error("line {line}, column {column}: {reason}")]
+    At {
+        line: usize,
+        column: usize,
+        reason: Cow<'static, str>,
+    },
+}
+
+/// What is wrong at which byte of the text.
+pub struct Fault {
+    at: usize,
+    reason: Cow<'static, str>,
+}
+
+/// The longest text.
+const TEXT_BYTES_MAX: usize = 1024 * 1024;
+
+impl Policy {
+    /// Reads a text, as editors save it: with or without a byte order mark, its lines ended in any of the three ways.
+    pub fn parse(text: &str) -> Result<Self, PolicyError> {
+        read_as(text, rules::read).map(|rules| Self { rules })
+    }
+
+    /// The number of `path` blocks.
+    pub(crate) fn rule_count(&self) -> usize {
+        self.rules.len()
+    }
+
+    /// Whether it depends on who asks.
+    pub fn is_templated(&self) -> bool {
+        self.rules.iter().any(|rule| rule.path.is_templated())
+    }
+
+    /// Whether it has `subscribe`, `subscribe_event_types` or `recover`. Nodes before state machine version 9 cannot parse these.
+    pub fn has_unsupported_grants(&self) -> bool {
+        self.rules.iter().any(|rule| rule.has_unsupported_grant)
+    }
+}
+
+/// Reads a text in the language of policies as whatever its fields say.
+pub fn read_as<T>(
+    text: &str,
+    read: impl FnOnce(Vec<Field>) -> Result<T, Fault>,
+) -> Result<T, PolicyError> {
+    if text.len() > TEXT_BYTES_MAX {
+        return Err(PolicyError::TooLong {
+            limit_bytes: TEXT_BYTES_MAX,
+        });
+    }
+    let text = plain(text);
+    let read = parser::parse(&text).and_then(read);
+    read.map_err(|fault| fault.shown_in(&text))
+}
+
+fn plain(text: &str) -> Cow<'_, str> {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    if text.contains('\r') {
+        text.replace("\r\n", "\n").replace('\r', "\n").into()
+    } else {
+        text.into()
+    }
+}
+
+impl Fault {
+    pub fn at(at: usize, reason: impl Into<Cow<'static, str>>) -> Self {
+        let reason = reason.into();
+        Self { at, reason }
+    }
+
+    fn shown_in(self, text: &str) -> PolicyError {
+        let before = &text[..self.at];
+        let line_at = before.rfind('\n').map_or(0, |end| end + 1);
+        let line = text[line_at..].lines().next().unwrap_or_default();
+        let reason = if line.contains(is_typographic_quote) {
+            let hint =
+                "this line has typographic quotation marks, but text stands between straight ones (\")";
+            format!("{}; {hint}", self.reason).into()
+        } else {
+            self.reason
+        };
+        PolicyError::At {
+            line: before.matches('\n').count() + 1,
+            column: text[line_at..self.at].chars().count() + 1,
+            reason,
+        }
+    }
+}
+
+/// What word processors and chats make of quotation marks.
+fn is_typographic_quote(character: char) -> bool {
+    matches!(character, '\u{2018}'..='\u{201f}' | '«' | '»')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn error(text: &str) -> String {
+        let error = Policy::parse(text).err();
+        error
+            .unwrap_or_else(|| panic!("this was read: {text}"))
+            .to_string()
+    }
+
+    #[test]
+    fn files_are_read_as_editors_save_them() {
+        let text = "# Team A\npath \"a\" {\n  capabilities = [\"read\"]\n}\n// end\n";
+        for saved in [
+            text.to_owned(),
+            format!("\u{feff}{text}"),
+            text.replace('\n', "\r\n"),
+            text.replace('\n', "\r"),
+        ] {
+            assert_eq!(Policy::parse(&saved).map(|policy| policy.rules.len()), Ok(1));
+        }
+    }
+
+    #[test]
+    fn a_fault_has_its_place() {
+        for (text, said) in [
+            ("path \"é\" [", "line 1, column 10: expected `=` or `{`"),
+            ("\u{feff}path \"a\" {\r\n  é: 1\r\n}", "line 2, column 4: "),
+            ("path \"a\" {", "line 1, column 11: expected a name"),
+            ("path \"a\" {}\n}", "line 2, column 1: expected a name"),
+            ("bad = 1", "line 1, column 1: unknown key"),
+        ] {
+            let error = error(text);
+            assert!(error.starts_with(said), "{error}");
+        }
+    }
+
+    #[test]
+    fn typographic_quotation_marks_are_named() {
+        for text in [
+            "path “a” {}",
+            "path \"a” { capabilities = [\"read\"] }",
+            "path \"a\" { capabilities = [‘read’] }",
+            "{„path“: {}}",
+        ] {
+            let error = error(text);
+            assert!(
+                error.contains("line 1") && error.contains("typographic"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_is_too_much_is_refused_quickly() {
+        let rules = |count: usize| "path \"a\" {}\n".repeat(count);
+        assert!(Policy::parse(&rules(rules::RULES_MAX)).is_ok());
+        assert!(error(&rules(rules::RULES_MAX + 1)).contains("more than 10000 paths"));
+        assert_eq!(error(&rules(1_000_000)), "the policy is longer than 1024 KiB");
+        for (begin, open) in [("", "{\"a\":"), ("", "path \"a\" {"), ("a = ", "["), ("", "a ")] {
+            let error = error(&format!("{begin}{}", open.repeat(100_000)));
+            assert!(error.contains("nested"), "{error}");
+        }
+    }
+}

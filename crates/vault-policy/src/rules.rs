@@ -1,0 +1,452 @@
+//! A policy's tree as rules for paths. Each key is read as what it must be, and an unknown one is refused: it may be a
+//! limit that is misspelt.
+
+use super::{
+    Fault, field_types,
+    identity::Template,
+    keys_filter::KeysFilter,
+    lexer::Number,
+    parser::{Field, Node, Value},
+    permissions::{Capability, Permissions, Rule, Values},
+};
+use jiff::Timestamp;
+use std::time::Duration;
+
+/// What a policy says of a path.
+pub(super) struct PathRule {
+    pub(super) path: Template,
+    /// The last millisecond in which it holds.
+    pub(super) until_ms: Option<u64>,
+    pub(super) rule: Rule,
+    /// It grants access to a feature of Vault that does not exist here.
+    pub(super) has_unsupported_grant: bool,
+}
+
+/// Capabilities for Vault's event notifications and snapshot recovery. They only grant access, so ignoring them is safe.
+const UNSUPPORTED_CAPABILITIES: [&str; 2] = ["subscribe", "recover"];
+
+/// The most of them in one policy.
+pub(super) const RULES_MAX: usize = 10_000;
+
+/// Reads a policy's fields.
+pub(super) fn read(fields: Vec<Field>) -> Result<Vec<PathRule>, Fault> {
+    let mut rules = Vec::new();
+    for Field { at, name, node } in fields {
+        match name.as_str() {
+            "path" => {
+                for path in objects(node)?.into_iter().flatten() {
+                    for said in objects(path.node)? {
+                        if rules.len() == RULES_MAX {
+                            return Err(Fault::at(
+                                path.at,
+                                format!("a policy has no more than {RULES_MAX} paths"),
+                            ));
+                        }
+                        rules.push(rule(path.at, &path.name, said)?);
+                    }
+                }
+            }
+            // It is stored under another one.
+            "name" => drop(text(node)?),
+            _ => return Err(Fault::at(at, "unknown key; known here are path and name")),
+        }
+    }
+    Ok(rules)
+}
+
+fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
+    if path.contains("+*") {
+        return Err(Fault::at(
+            at,
+            "`+*` means nothing: `+` is a whole part of a path, and `*` any end of it",
+        ));
+    }
+    let template = Template::parse(path).ok_or_else(|| Fault::at(at, "`{{` and `}}` do not match"))?;
+    let (mut permissions, mut is_denied, mut until_ms) = (Permissions::default(), false, None);
+    let mut has_unsupported_grant = false;
+    let mut add = |to: &mut Permissions, capability| match capability {
+        Some(capability) => to.capabilities.insert(capability),
+        None => is_denied = true,
+    };
+    for Field { at, name, node } in fields {
+        match name.as_str() {
+            "capabilities" => {
+                for node in list(node)? {
+                    if matches!(&node.value, Value::Text(name) if UNSUPPORTED_CAPABILITIES.contains(&name.as_str()))
+                    {
+                        has_unsupported_grant = true;
+                    } else {
+                        add(&mut permissions, capability(node)?);
+                    }
+                }
+            }
+            "subscribe_event_types" => {
+                for node in list(node)? {
+                    text(node)?;
+                }
+                has_unsupported_grant = true;
+            }
+            "policy" => {
+                for capability in shorthand(node)? {
+                    add(&mut permissions, *capability);
+                }
+            }
+            // Fields would be meant as rules.
+            "comment" if matches!(node.value, Value::Object(_)) => {
+                return Err(Fault::at(node.at, "expected text"));
+            }
+            "comment" => {}
+            "expiration" => until_ms = time_ms(node)?,
+            "allowed_parameters" => values(node, &mut permissions.allowed)?,
+            "denied_parameters" => values(node, &mut permissions.denied)?,
+            "required_parameters" => {
+                for node in list(node)? {
+                    permissions.required.insert(text(node)?.to_lowercase());
+                }
+            }
+            "min_wrapping_ttl" => permissions.wrap_min = duration(node)?,
+            "max_wrapping_ttl" => permissions.wrap_max = duration(node)?,
+            "pagination_limit" => permissions.page_max = page_max(node)?,
+            "list_scan_response_keys_filter_path" => permissions.keys = keys_filter(node)?,
+            "mfa_methods" => {
+                if !list(node)?.is_empty() {
+                    return Err(Fault::at(
+                        at,
+                        "there is no MFA here: the path would be open without it",
+                    ));
+                }
+            }
+            _ => {
+                return Err(Fault::at(
+                    at,
+                    format!("unknown key; known here are {}", KEYS.join(", ")),
+                ));
+            }
+        }
+    }
+    if let (Some(min), Some(max)) = (permissions.wrap_min, permissions.wrap_max)
+        && max < min
+    {
+        return Err(Fault::at(at, "max_wrapping_ttl is less than min_wrapping_ttl"));
+    }
+    if permissions.keys.is_some() && !permissions.capabilities.contains(Capability::List) {
+        return Err(Fault::at(
+            at,
+            "list_scan_response_keys_filter_path needs the capability list",
+        ));
+    }
+    let rule = if is_denied {
+        Rule::Deny
+    } else {
+        Rule::Permit(Box::new(permissions))
+    };
+    Ok(PathRule {
+        path: template,
+        until_ms,
+        rule,
+        has_unsupported_grant,
+    })
+}
+
+const KEYS: [&str; 13] = [
+    "capabilities",
+    "policy",
+    "comment",
+    "expiration",
+    "allowed_parameters",
+    "denied_parameters",
+    "required_parameters",
+    "min_wrapping_ttl",
+    "max_wrapping_ttl",
+    "pagination_limit",
+    "list_scan_response_keys_filter_path",
+    "mfa_methods",
+    "subscribe_event_types",
+];
+
+/// `None`: what takes all others away.
+fn capability(node: Node) -> Result<Option<Capability>, Fault> {
+    let at = node.at;
+    let name = text(node)?;
+    if name == Rule::DENY {
+        return Ok(None);
+    }
+    Capability::named(&name).map(Some).ok_or_else(|| {
+        let known = Capability::ALL.map(Capability::as_str).join(", ");
+        Fault::at(
+            at,
+            format!("unknown capability; known are {known} and {}", Rule::DENY),
+        )
+    })
+}
+
+/// The form from before there were capabilities.
+fn shorthand(node: Node) -> Result<&'static [Option<Capability>], Fault> {
+    use Capability::{Create, Delete, List, Read, Sudo, Update};
+    static SUDO: [Option<Capability>; 6] = [
+        Some(Read),
+        Some(List),
+        Some(Create),
+        Some(Update),
+        Some(Delete),
+        Some(Sudo),
+    ];
+    let at = node.at;
+    match text(node)?.as_str() {
+        "" => Ok(&[]),
+        "deny" => Ok(&[None]),
+        "read" => Ok(&SUDO[..2]),
+        "write" => Ok(&SUDO[..5]),
+        "sudo" => Ok(&SUDO),
+        _ => Err(Fault::at(
+            at,
+            "unknown policy; known are read, write, sudo and deny",
+        )),
+    }
+}
+
+/// An object's fields, or those of several: what writes JSON from HCL makes lists of them. `null` is none.
+pub(crate) fn objects(node: Node) -> Result<Vec<Vec<Field>>, Fault> {
+    let nodes = match node.value {
+        Value::List(nodes) => nodes,
+        Value::Null => Vec::new(),
+        value => vec![Node { value, ..node }],
+    };
+    let objects = nodes.into_iter().map(|node| match node.value {
+        Value::Object(fields) => Ok(fields),
+        _ => Err(Fault::at(node.at, "expected an opening brace")),
+    });
+    objects.collect()
+}
+
+fn list(node: Node) -> Result<Vec<Node>, Fault> {
+    match node.value {
+        Value::List(nodes) => Ok(nodes),
+        Value::Null => Ok(Vec::new()),
+        _ => Err(Fault::at(node.at, "expected a list in brackets")),
+    }
+}
+
+fn text(node: Node) -> Result<String, Fault> {
+    match node.value {
+        Value::Text(text) => Ok(text),
+        Value::Number(Number::Whole(number)) => Ok(number.to_string()),
+        Value::Null => Ok(String::new()),
+        _ => Err(Fault::at(node.at, "expected text")),
+    }
+}
+
+/// Adds the values that each parameter may or must not have. Their names count without regard to case.
+fn values(node: Node, into: &mut Values) -> Result<(), Fault> {
+    for parameter in objects(node)?.into_iter().flatten() {
+        let values = list(parameter.node)?.into_iter().map(|node| node.value);
+        into.entry(parameter.name.to_lowercase())
+            .or_default()
+            .extend(values);
+    }
+    Ok(())
+}
+
+/// `None`: no limit.
+fn duration(node: Node) -> Result<Option<Duration>, Fault> {
+    const EXPECTED: &str = "expected a duration like 90s, 12h or 30d, or a number of seconds";
+    let duration = said(node, EXPECTED, |text| {
+        let (is_negative, duration) = field_types::duration(text)?;
+        (!is_negative).then_some(duration)
+    })?;
+    Ok(duration.filter(|duration| !duration.is_zero()))
+}
+
+fn time_ms(node: Node) -> Result<Option<u64>, Fault> {
+    const EXPECTED: &str = "expected a time like 2026-01-31T12:00:00Z, or a number of seconds since 1970";
+    said(node, EXPECTED, |text| {
+        let seconds = || Timestamp::from_second(text.parse().ok()?).ok();
+        let time = text.parse().ok().or_else(seconds)?;
+        // What was before 1970 is over too.
+        Some(u64::try_from(time.as_millisecond()).unwrap_or(0))
+    })
+}
+
+/// `None`: no limit.
+fn page_max(node: Node) -> Result<Option<u64>, Fault> {
+    let max = said(node, "expected a whole number", |text| text.parse().ok())?;
+    Ok(max.filter(|max| *max != 0))
+}
+
+/// Reads text that may be empty, which says nothing.
+fn said<T>(
+    node: Node,
+    expected: &'static str,
+    read: impl FnOnce(&str) -> Option<T>,
+) -> Result<Option<T>, Fault> {
+    let at = node.at;
+    match text(node) {
+        Ok(text) if text.is_empty() => Ok(None),
+        Ok(text) => read(&text).map(Some).ok_or_else(|| Fault::at(at, expected)),
+        Err(_) => Err(Fault::at(at, expected)),
+    }
+}
+
+fn keys_filter(node: Node) -> Result<Option<KeysFilter>, Fault> {
+    let at = node.at;
+    match text(node)?.as_str() {
+        "" => Ok(None),
+        text => KeysFilter::parse(text)
+            .map(Some)
+            .map_err(|reason| Fault::at(at, reason)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parser;
+
+    fn rules(text: &str) -> Result<Vec<PathRule>, String> {
+        parser::parse(text)
+            .and_then(read)
+            .map_err(|fault| fault.reason.into_owned())
+    }
+
+    fn permissions(fields: &str) -> Permissions {
+        let text = format!("path \"a\" {{\n{fields}\n}}");
+        let mut rules = rules(&text).unwrap_or_else(|reason| panic!("{text}: {reason}"));
+        match rules.remove(0).rule {
+            Rule::Permit(permissions) => *permissions,
+            Rule::Deny => panic!("{text}: denied"),
+        }
+    }
+
+    fn names(fields: &str) -> String {
+        permissions(fields).capabilities.names().join(" ")
+    }
+
+    #[test]
+    fn both_ways_to_name_capabilities_add_up() {
+        for (fields, capabilities) in [
+            ("", ""),
+            ("capabilities = [\"read\", \"patch\",]", "patch read"),
+            ("capabilities = [\"read\"] capabilities = [\"scan\"]", "read scan"),
+            ("policy = \"read\"", "list read"),
+            ("capabilities = [\"subscribe\", \"recover\"]", ""),
+            (
+                "capabilities = [\"read\", \"subscribe\"] subscribe_event_types = [\"*\"]",
+                "read",
+            ),
+            ("policy = \"write\"", "create delete list read update"),
+            ("policy = \"sudo\"", "create delete list read sudo update"),
+            ("policy = \"read\" capabilities = [\"sudo\"]", "list read sudo"),
+        ] {
+            assert_eq!(names(fields), capabilities, "{fields}");
+        }
+        for fields in [
+            "policy = \"deny\"",
+            "capabilities = [\"read\", \"deny\"]",
+            "policy = \"deny\" capabilities = [\"read\"]",
+        ] {
+            let rules = rules(&format!("path \"a\" {{ {fields} }}")).unwrap();
+            assert!(matches!(rules[0].rule, Rule::Deny), "{fields}");
+        }
+    }
+
+    #[test]
+    fn json_says_the_same() {
+        for text in [
+            r#"{"path": {"a": {"policy": "read"}, "b": {"policy": "read"}}}"#,
+            r#"{"name": "x", "path": [{"a": {"policy": "read"}}, {"b": [{"capabilities": ["read", "list"]}]}]}"#,
+            r#"{"path": {"a": {"policy": "read", "comment": null}}, "path": {"a": {"policy": "read", "capabilities": null}}}"#,
+        ] {
+            let rules = rules(text).unwrap_or_else(|reason| panic!("{text}: {reason}"));
+            assert_eq!(rules.len(), 2);
+            for rule in rules {
+                let Rule::Permit(permissions) = rule.rule else {
+                    panic!("{text}: denied")
+                };
+                assert_eq!(permissions.capabilities.names(), ["list", "read"]);
+            }
+        }
+    }
+
+    #[test]
+    fn limits_are_read() {
+        let read = permissions(
+            "allowed_parameters = { \"Zip\" = [] \"zap\" = [\"a\", 1] }
+            denied_parameters { zip = [false] }
+            required_parameters = [\"Foo\"]
+            min_wrapping_ttl = 300
+            max_wrapping_ttl = \"1h\"
+            pagination_limit = 12345
+            comment = [\"anything\"]",
+        );
+        let names: Vec<_> = read
+            .allowed
+            .iter()
+            .map(|(name, values)| (name.as_str(), values.len()))
+            .collect();
+        assert_eq!(names, [("zap", 2), ("zip", 0)]);
+        assert_eq!(read.denied["zip"], [Value::Bool(false)]);
+        assert!(read.required.contains("foo"));
+        assert_eq!(read.wrap_min, Some(Duration::from_secs(300)));
+        assert_eq!(read.wrap_max, Some(Duration::from_secs(3600)));
+        assert_eq!(read.page_max, Some(12345));
+        for (expiration, until_ms) in [
+            ("\"2006-01-02T15:04:05Z\"", 1_136_214_245_000),
+            ("\"2006-01-02T15:04:05.5+01:00\"", 1_136_210_645_500),
+            ("1136214245", 1_136_214_245_000),
+            ("-1", 0),
+        ] {
+            let rules = rules(&format!("path \"a\" {{ expiration = {expiration} }}")).unwrap();
+            assert_eq!(rules[0].until_ms, Some(until_ms), "{expiration}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_rule_is_refused() {
+        for (text, said) in [
+            ("paths \"a\" {}", "unknown key"),
+            ("name {}", "expected text"),
+            ("path = 1", "expected an opening brace"),
+            ("path \"a\" \"b\" {}", "unknown key"),
+            ("path \"a\" comment { policy = \"read\" }", "expected text"),
+            (
+                "path \"a\" { capabilites = [] }",
+                "unknown key; known here are capabilities",
+            ),
+            ("path \"a\" { capabilities = \"read\" }", "expected a list"),
+            (
+                "path \"a\" { capabilities = [\"banana\"] }",
+                "unknown capability; known are create",
+            ),
+            ("path \"a\" { policy = \"banana\" }", "unknown policy"),
+            ("path \"a/+*\" {}", "`+*`"),
+            ("path \"a/{{x\" {}", "`{{` and `}}`"),
+            (
+                "path \"a\" { min_wrapping_ttl = \"soon\" }",
+                "expected a duration",
+            ),
+            ("path \"a\" { min_wrapping_ttl = -1 }", "expected a duration"),
+            ("path \"a\" { min_wrapping_ttl = 1.5 }", "expected a duration"),
+            (
+                "path \"a\" { min_wrapping_ttl = 400 max_wrapping_ttl = 200 }",
+                "max_wrapping_ttl is less",
+            ),
+            ("path \"a\" { expiration = \"soon\" }", "expected a time"),
+            ("path \"a\" { pagination_limit = -1 }", "expected a whole number"),
+            ("path \"a\" { allowed_parameters = { b = 1 } }", "expected a list"),
+            ("path \"a\" { mfa_methods = [\"x\"] }", "there is no MFA"),
+            (
+                "path \"a\" { list_scan_response_keys_filter_path = \"{{ .key }}\" }",
+                "list_scan_response_keys_filter_path needs",
+            ),
+            (
+                "path \"a\" { policy = \"read\" list_scan_response_keys_filter_path = \"b\" }",
+                "expected",
+            ),
+        ] {
+            let reason = rules(text)
+                .err()
+                .unwrap_or_else(|| panic!("this was read: {text}"));
+            assert!(reason.starts_with(said), "{text}: {reason}");
+        }
+    }
+}

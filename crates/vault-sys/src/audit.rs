@@ -1,0 +1,97 @@
+//! The audit device that there is: the cluster's own audit, which is always on. And what stands for a text where
+//! `conclave audit follow --format vault` writes it.
+
+use hyper::StatusCode;
+use serde_json::json;
+use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, paths::Rest, routes::{At, Kind, Terms, field}};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_service::{operations::OperationError, stream};
+
+/// Its path, as OpenBao has them.
+const DEVICE: &str = "conclave/";
+
+/// Its paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Info, Put};
+    let all = || {
+        let terms = Terms {
+            leaves_no_record: true,
+            ..Terms::WANTS_SUDO
+        };
+        At::new("The audit devices: one, which is always on.")
+            .read(Info, devices)
+            .on(terms)
+            .only_in_root()
+    };
+    vec![
+        ("/sys/audit", all()),
+        ("/sys/audit/", all()),
+        (
+            "/sys/audit/{*path}",
+            At::new("Refuses to enable or disable an audit device, and says why.")
+                .write(Put, enable)
+                .delete(Action::Delete, disable)
+                .fields(&[
+                    field("type", Kind::Text, "The built-in device is the only one.").rejected_by_handler(),
+                    field("description", Kind::Text, "No device can be added.").rejected_by_handler(),
+                    field("options", Kind::Pairs, "No device can be added.").rejected_by_handler(),
+                    field("local", Kind::Flag, "No device can be added.").rejected_by_handler(),
+                ])
+                .on(Terms::WANTS_SUDO)
+                .only_in_root(),
+        ),
+        (
+            "/sys/audit-hash/{*path}",
+            At::new("What stands for a text where the audit is written as Vault's devices write it.")
+                .write(Info, hash)
+                .fields(&[field("input", Kind::Text, "The text: a token, or an accessor.")])
+                .only_in_root(),
+        ),
+    ]
+}
+
+async fn devices(call: Call) -> Answer {
+    let device = json!({
+        "path": DEVICE,
+        "type": "conclave",
+        "description": "records every request in the cluster itself; `conclave audit follow --format vault` writes them",
+        "options": {},
+        "local": false,
+    });
+    envelope::answer_on_top(&call.caller, &json!({ DEVICE: device }))
+}
+
+async fn enable(_: Call) -> Refusal {
+    invalid(
+        "cannot enable an audit device: the cluster records everything itself, and that is always on; `conclave audit follow \
+         --format vault` writes it to a file, or to whatever reads it",
+    )
+}
+
+/// One that is not there is as good as disabled.
+async fn disable(path: Rest) -> Result<Answer, Refusal> {
+    if is_device(&path) {
+        return Err(invalid(
+            "cannot disable this audit device: the cluster records everything itself, and that is always on",
+        ));
+    }
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+fn is_device(path: &Rest) -> bool {
+    path.as_str().trim_end_matches('/') == DEVICE.trim_end_matches('/')
+}
+
+async fn hash(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+    let input = Fields::read(&body)?.string("input")?;
+    let input = input.filter(|input| !input.is_empty());
+    let input = input.ok_or_else(|| invalid("the \"input\" parameter is empty"))?;
+    if !is_device(&path) {
+        return Err(invalid(format!("unknown audit backend {:?}", path.as_str())));
+    }
+    call.look("what stands for a text in audit records").await?;
+    let keyring = call.edge.sealer.keyring().map_err(OperationError::from)?;
+    let hash = stream::hashed(&keyring, &input);
+    Ok(envelope::answer_on_top(&call.caller, &json!({ "hash": hash })))
+}

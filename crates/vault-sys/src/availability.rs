@@ -1,0 +1,63 @@
+//! Which nodes there are, who leads, and handing the lead over.
+
+use hyper::StatusCode;
+use serde_json::{Value, json};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use super::standing;
+use conclave_vault::{call::Call, envelope, errors::Refusal, routes::{At, Terms}, times, version::VERSION};
+use conclave_api::Answer;
+use conclave_cluster::model::Action::Operate;
+use conclave_raft::{identity::RaftId, node::Member};
+
+/// Its paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    vec![
+        (
+            "/sys/ha-status",
+            At::new("The nodes, and which of them leads.")
+                .read(Operate, show)
+                .only_in_root(),
+        ),
+        (
+            "/sys/step-down",
+            At::new("Hands the lead over to another node.")
+                .write(Operate, step_down)
+                .on(Terms::WANTS_SUDO)
+                .only_in_root(),
+        ),
+    ]
+}
+
+/// How long another node is waited for that is to lead.
+const HAND_OVER_TIME: Duration = Duration::from_secs(30);
+
+/// Nodes do not know by which addresses clients reach the others.
+async fn show(call: Call) -> Result<Answer, Refusal> {
+    let members = call.edge.operator.standing_members(&call.caller).await?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let shown = |(id, member): (&RaftId, &Member)| -> Value {
+        let leads = members.raft.leader == Some(*id);
+        let standing = members.standing.get(id).filter(|_| !leads);
+        let heard = standing.and_then(|standing| standing.last_acknowledged_ms);
+        let heard = heard.map(|ago_ms| now.saturating_sub(Duration::from_millis(ago_ms)));
+        json!({
+            "hostname": member.record.name,
+            "api_address": "",
+            "cluster_address": format!("https://{}", member.record.address),
+            "active_node": leads,
+            "last_echo": heard.map(|heard| times::time(heard.as_millis() as u64)),
+            "version": VERSION,
+        })
+    };
+    let nodes: Vec<Value> = members.raft.members.iter().map(shown).collect();
+    Ok(envelope::answer_on_top(&call.caller, &json!({ "nodes": nodes })))
+}
+
+/// Whichever node is asked, it is the leader that hands over.
+async fn step_down(call: Call) -> Result<Answer, Refusal> {
+    let operator = &call.edge.operator;
+    operator
+        .transfer_leadership(&call.caller, None, HAND_OVER_TIME)
+        .await?;
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}

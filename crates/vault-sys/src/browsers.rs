@@ -1,0 +1,128 @@
+//! Which pages in browsers may call this API: those of the origins that the node's configuration lists. The entrance lets in
+//! no others. A page may read what it asked for by a token that it has; the certificate of whoever looks at it stays away.
+
+use axum::{
+    extract::Request,
+    middleware::Next,
+    response::{IntoResponse, Response},
+};
+use hyper::{
+    Method, StatusCode,
+    header::{
+        ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+        ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, HeaderValue, ORIGIN, VARY,
+    },
+};
+use serde_json::json;
+use conclave_vault::{call::Call, envelope, errors::{Refusal, invalid}, routes::{At, Kind, Terms, field}};
+use conclave_api::Answer;
+use conclave_cluster::model::Action::{Info, List, Put};
+
+/// Its paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    let at = |about| At::new(about).on(Terms::WANTS_SUDO).only_in_root();
+    let headers = || at("Nothing: no pages are served to which headers could be added.");
+    vec![
+        (
+            "/sys/config/cors",
+            at("The origins whose pages may call this API. Each node's configuration says them.")
+                .read(Info, show)
+                .write(Put, refuse)
+                .delete(Put, refuse)
+                .fields(&[
+                    field(
+                        "allowed_origins",
+                        Kind::Texts,
+                        "Set them in the node's configuration.",
+                    )
+                    .rejected_by_handler(),
+                    field("allowed_headers", Kind::Texts, "The allowed headers are fixed.")
+                        .rejected_by_handler(),
+                    field(
+                        "enable",
+                        Kind::Flag,
+                        "CORS is on if the node's configuration lists origins.",
+                    )
+                    .rejected_by_handler(),
+                ]),
+        ),
+        ("/sys/config/ui/headers", headers().list(List, no_header)),
+        ("/sys/config/ui/headers/", headers().list(List, no_header)),
+        (
+            "/sys/config/ui/headers/{header}",
+            headers()
+                .read(Info, no_header)
+                .write(Put, refuse_header)
+                .delete(Put, no_header_any_more)
+                .fields(&[
+                    field("values", Kind::Texts, "There is no UI.").rejected_by_handler(),
+                    field("multivalue", Kind::Flag, "There is no UI.").rejected_by_handler(),
+                ]),
+        ),
+    ]
+}
+
+/// What a page may say beside what it always may.
+const HEADERS: &str = "Content-Type, Authorization, X-Requested-With, X-Vault-Namespace, X-Vault-Request, X-Vault-Token, \
+                       X-Vault-Wrap-TTL";
+const METHODS: &str = "DELETE, GET, LIST, PATCH, POST, PUT, SCAN";
+/// For how long a browser need not ask again whether a page may.
+const MAX_AGE_S: &str = "300";
+
+async fn show(call: Call) -> Result<Answer, Refusal> {
+    call.look("which pages may call").await?;
+    let origins = &call.edge.allowed_origins;
+    let shown = if origins.is_empty() {
+        json!({ "enabled": false })
+    } else {
+        let headers: Vec<&str> = HEADERS.split(", ").collect();
+        json!({
+            "enabled": true,
+            "allowed_origins": origins,
+            "allowed_headers": headers,
+            "allow_credentials": false,
+        })
+    };
+    Ok(envelope::answer_on_top(&call.caller, &shown))
+}
+
+/// They are looked at before anybody is identified, and so by a node that has no keys.
+async fn refuse() -> Refusal {
+    invalid(
+        "each node's configuration says which pages may call it: change api.allowed_origins there, and restart it",
+    )
+}
+
+async fn no_header() -> Refusal {
+    Refusal::Nothing
+}
+
+async fn no_header_any_more() -> Answer {
+    Answer::empty(StatusCode::NO_CONTENT)
+}
+
+async fn refuse_header() -> Refusal {
+    invalid("no pages are served here to which headers could be added")
+}
+
+/// Has a request answered so that the page which sent it may read that. Browsers ask first whether it may.
+pub(crate) async fn readable(request: Request, next: Next) -> Response {
+    let Some(origin) = request.headers().get(ORIGIN).cloned() else {
+        return next.run(request).await;
+    };
+    let asks_first =
+        *request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+    let mut response = if asks_first {
+        Answer::empty(StatusCode::NO_CONTENT)
+            .with_header(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(METHODS))
+            .with_header(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static(HEADERS))
+            .with_header(ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(MAX_AGE_S))
+            .into_response()
+    } else {
+        next.run(request).await
+    };
+    let headers = response.headers_mut();
+    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    headers.insert(VARY, HeaderValue::from_static("Origin"));
+    response
+}

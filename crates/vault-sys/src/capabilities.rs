@@ -1,0 +1,173 @@
+//! What a token's holder may do on some paths: his own, or another's whom he knows.
+
+use axum::{Extension, extract::State};
+use std::{collections::BTreeMap, sync::Arc};
+use conclave_vault::{body::Body, address::Address, envelope, errors::{Refusal, invalid}, fields::Fields, holder::{self, Holder}, judge::Bearer, policies, routes::{At, Field, Kind, Terms, field}};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_identity as identity;
+use conclave_server::Arrival;
+use conclave_service::{leases::{By, Token}, mounts::Namespace, operations::Caller};
+
+/// Its paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    const PATHS: Field = field("paths", Kind::Texts, "The paths that are asked about.");
+    const PATH: Field = field("path", Kind::Texts, "The former name of `paths`.");
+    const NAMESPACE: Field = field(
+        "namespace",
+        Kind::Text,
+        "Select a namespace with the `X-Vault-Namespace` header.",
+    )
+    .rejected();
+    const OWN_TOKEN: Field =
+        field("token", Kind::Text, "The caller's own token is always used.").informational();
+    vec![
+        (
+            "/sys/capabilities-self",
+            At::new("What the own token may do on some paths.")
+                .write(Action::Info, of_self)
+                .fields(&[PATHS, PATH, OWN_TOKEN, NAMESPACE])
+                .on(Terms::UNRECORDED),
+        ),
+        (
+            "/sys/capabilities",
+            At::new("What a token may do on some paths.")
+                .write(Action::Info, of_token)
+                .fields(&[
+                    field("token", Kind::Text, "What its holder presents."),
+                    PATHS,
+                    PATH,
+                ])
+                .on(Terms::UNRECORDED),
+        ),
+        (
+            "/sys/capabilities-accessor",
+            At::new("What a token may do on some paths that is known by its accessor.")
+                .write(Action::Info, of_accessor)
+                .fields(&[field("accessor", Kind::Text, "Its accessor."), PATHS, PATH])
+                .on(Terms::UNRECORDED),
+        ),
+    ]
+}
+
+/// The most paths that are asked about at once.
+const PATHS_MAX: usize = 4_096;
+
+pub(super) async fn of_self(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let own = bearer.token.as_ref().map(|token| &*token.content);
+    answer(
+        &edge,
+        &caller,
+        &address,
+        &Fields::read(&body)?,
+        (&bearer.namespace, own),
+    )
+    .await
+}
+
+pub(super) async fn of_token(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    Extension(arrival): Extension<Arc<Arrival>>,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let token = fields.string("token")?.filter(|token| !token.is_empty());
+    let token = token.ok_or_else(|| invalid("no token found"))?;
+    let namespace = &address.namespace;
+    if holder::is_of_development(&edge, &arrival, &token) {
+        return answer(&edge, &caller, &address, &fields, (namespace, None)).await;
+    }
+    let by = By::Bearer(token.as_bytes());
+    let found = edge
+        .leases
+        .find_now::<Token>(&namespace.home, by, edge.deadline())
+        .await?;
+    let found = found.ok_or_else(|| invalid("invalid token"))?;
+    answer(
+        &edge,
+        &caller,
+        &address,
+        &fields,
+        (namespace, Some(&found.content)),
+    )
+    .await
+}
+
+pub(super) async fn of_accessor(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let accessor = fields.string("accessor")?.filter(|accessor| !accessor.is_empty());
+    let accessor = accessor.ok_or_else(|| invalid("missing accessor"))?;
+    let namespace = &address.namespace;
+    let by = By::Handle(&accessor);
+    let found = edge
+        .leases
+        .find_now::<Token>(&namespace.home, by, edge.deadline())
+        .await?;
+    let found = found.ok_or_else(|| invalid("invalid accessor"))?;
+    answer(
+        &edge,
+        &caller,
+        &address,
+        &fields,
+        (namespace, Some(&found.content)),
+    )
+    .await
+}
+
+/// What a token of this namespace may do on the paths that the request names. `None`: the root token of a development
+/// cluster.
+async fn answer(
+    edge: &Edge,
+    caller: &Caller,
+    address: &Address,
+    fields: &Fields,
+    (namespace, token): (&Namespace, Option<&Token>),
+) -> Result<Answer, Refusal> {
+    let mut paths = fields.strings("paths")?.unwrap_or_default();
+    if paths.is_empty() {
+        paths = fields.strings("path")?.unwrap_or_default();
+    }
+    if paths.is_empty() {
+        return Err(invalid("paths must be supplied"));
+    }
+    if paths.len() > PATHS_MAX {
+        return Err(Refusal::field(
+            "paths",
+            format!("there are more than {PATHS_MAX}"),
+        ));
+    }
+    let acl = match token.filter(|token| !token.is_root()) {
+        None => None,
+        Some(token) => {
+            let by = identity::By::Namespaces;
+            Some(
+                policies::rights(edge, namespace, token, by, edge.deadline())
+                    .await?
+                    .0,
+            )
+        }
+    };
+    let of_path = |path: &String| match &acl {
+        Some(acl) => acl.capabilities(&address.namespace.path, path),
+        None => vec![policies::ROOT],
+    };
+    let mut capabilities: BTreeMap<&str, Vec<&str>> =
+        paths.iter().map(|path| (path.as_str(), of_path(path))).collect();
+    if let [path] = paths.as_slice() {
+        capabilities.insert("capabilities", of_path(path));
+    }
+    Ok(envelope::answer_on_top(caller, &capabilities))
+}

@@ -1,0 +1,44 @@
+//! How many tokens and entities there are, in the request's namespace and in those below it.
+
+use hyper::StatusCode;
+use serde_json::json;
+use conclave_vault::{call::Call, envelope, errors::{self, Refusal}, identity};
+use conclave_api::Answer;
+use conclave_service::{leases::Token, mounts::Namespace, operations::OperationError};
+
+pub(super) async fn tokens(call: Call) -> Result<Answer, Refusal> {
+    call.look("how many tokens live").await?;
+    let (mut total, leases) = (0_usize, &call.edge.leases);
+    for namespace in namespaces(&call).await? {
+        total += leases
+            .count_in::<Token>(&namespace.home, usize::MAX, call.deadline())
+            .await?;
+    }
+    let counters = json!({ "service_tokens": { "total": total } });
+    Ok(envelope::answer(&call.caller, &json!({ "counters": counters })))
+}
+
+pub(super) async fn entities(call: Call) -> Result<Answer, Refusal> {
+    call.look("how many entities there are").await?;
+    let mut total = 0;
+    for namespace in namespaces(&call).await? {
+        total += identity::count_entities(&call.edge, &namespace.home, call.deadline()).await?;
+    }
+    let counters = json!({ "entities": { "total": total } });
+    Ok(envelope::answer(&call.caller, &json!({ "counters": counters })))
+}
+
+/// `requests`, `activity` and whatever else others count there.
+pub(super) async fn nothing_else() -> Answer {
+    errors::refuse(
+        StatusCode::NOT_FOUND,
+        "only tokens and entities are counted here; sys/metrics says how many requests there are",
+    )
+}
+
+async fn namespaces(call: &Call) -> Result<Vec<Namespace>, OperationError> {
+    let here = &call.address.namespace;
+    let mut namespaces = call.edge.mounts.namespaces(here, call.deadline()).await?;
+    namespaces.push(here.clone());
+    Ok(namespaces)
+}

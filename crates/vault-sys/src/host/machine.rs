@@ -1,0 +1,190 @@
+//! Processors, memory, disks and the system, as Linux tells them to everybody. What could tell machines apart for good, as
+//! `/etc/machine-id` does, is left out.
+
+use procfs::{CpuInfo, CpuTime, Current, CurrentSI, KernelStats, Meminfo, ProcError, process::Process};
+use rustix::{fs::statvfs, system};
+use serde_json::{Map, Value, json};
+use std::{
+    collections::BTreeSet,
+    fs,
+    time::{SystemTime, UNIX_EPOCH},
+};
+use tokio::task::spawn_blocking;
+use conclave_vault::{call::Call, envelope, errors::Refusal, times};
+use conclave_api::Answer;
+use conclave_service::operations::OperationError;
+
+pub(super) async fn show(call: Call) -> Result<Answer, Refusal> {
+    call.look("the machine that a node runs on").await?;
+    // A file system may take its time.
+    let looked = spawn_blocking(look).await;
+    let (shown, warnings) =
+        looked.map_err(|error| OperationError::Damaged(format!("looking at the machine: {error}")))?;
+    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+}
+
+/// Since when this process runs, as RFC 3339 has it.
+pub(super) fn running_since() -> Option<String> {
+    let stat = Process::myself().and_then(|process| process.stat()).ok()?;
+    let booted_s = procfs::boot_time_secs().ok()?;
+    let started_s = booted_s + stat.starttime / procfs::ticks_per_second();
+    Some(times::time(started_s * 1_000))
+}
+
+/// All that can be had, and why the rest cannot.
+fn look() -> (Map<String, Value>, Vec<String>) {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let mut found = Map::new();
+    found.insert("timestamp".to_owned(), times::time(now.as_millis() as u64).into());
+    let mut warnings = Vec::new();
+    let parts = [
+        ("cpu", processors()),
+        ("cpu_times", processor_times()),
+        ("disk", disks()),
+        ("host", host(now.as_secs())),
+        ("memory", memory()),
+    ];
+    for (name, part) in parts {
+        match part {
+            Ok(part) => drop(found.insert(name.to_owned(), part)),
+            Err(error) => warnings.push(format!("{name}: {error}")),
+        }
+    }
+    (found, warnings)
+}
+
+fn processors() -> Result<Value, ProcError> {
+    let info = CpuInfo::current()?;
+    let processor = |number: usize| {
+        let text = |field| info.get_field(number, field).unwrap_or_default();
+        let integer = |field| {
+            let digits = text(field).split(' ').next().unwrap_or_default();
+            digits.parse::<i64>().unwrap_or(0)
+        };
+        json!({
+            "cpu": number,
+            "vendorId": text("vendor_id"),
+            "family": text("cpu family"),
+            "model": text("model"),
+            "stepping": integer("stepping"),
+            "physicalId": text("physical id"),
+            "coreId": text("core id"),
+            "cores": 1,
+            "modelName": text("model name"),
+            "mhz": text("cpu MHz").parse::<f64>().unwrap_or(0.0),
+            "cacheSize": integer("cache size"),
+            "flags": info.flags(number).unwrap_or_default(),
+            "microcode": text("microcode"),
+        })
+    };
+    Ok((0..info.num_cores()).map(processor).collect())
+}
+
+/// In seconds since the machine started.
+fn processor_times() -> Result<Value, ProcError> {
+    let ticks_per_s = procfs::ticks_per_second() as f64;
+    let seconds = |ticks: u64| ticks as f64 / ticks_per_s;
+    let maybe = |ticks: Option<u64>| seconds(ticks.unwrap_or(0));
+    let times = |(number, times): (usize, &CpuTime)| {
+        json!({
+            "cpu": format!("cpu{number}"),
+            "user": seconds(times.user),
+            "system": seconds(times.system),
+            "idle": seconds(times.idle),
+            "nice": seconds(times.nice),
+            "iowait": maybe(times.iowait),
+            "irq": maybe(times.irq),
+            "softirq": maybe(times.softirq),
+            "steal": maybe(times.steal),
+            "guest": maybe(times.guest),
+            "guestNice": maybe(times.guest_nice),
+        })
+    };
+    let stats = KernelStats::current()?;
+    Ok(stats.cpu_time.iter().enumerate().map(times).collect())
+}
+
+/// File systems on disks of this machine, each once: another machine's might never answer.
+fn disks() -> Result<Value, ProcError> {
+    let (mut seen, mut disks) = (BTreeSet::new(), Vec::new());
+    for mount in procfs::mounts()? {
+        if !mount.fs_spec.starts_with("/dev/") || !seen.insert(mount.fs_spec) {
+            continue;
+        }
+        let Ok(space) = statvfs(&mount.fs_file) else {
+            continue;
+        };
+        let used = (space.f_blocks - space.f_bfree) * space.f_frsize;
+        let free = space.f_bavail * space.f_frsize;
+        let files_used = space.f_files - space.f_ffree;
+        disks.push(json!({
+            "path": mount.fs_file,
+            "fstype": mount.fs_vfstype,
+            "total": space.f_blocks * space.f_frsize,
+            "free": free,
+            "used": used,
+            "usedPercent": percent(used, used + free),
+            "inodesTotal": space.f_files,
+            "inodesUsed": files_used,
+            "inodesFree": space.f_ffree,
+            "inodesUsedPercent": percent(files_used, space.f_files),
+        }));
+    }
+    Ok(disks.into())
+}
+
+fn host(now_s: u64) -> Result<Value, ProcError> {
+    let (names, booted_s) = (system::uname(), procfs::boot_time_secs()?);
+    let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
+    let platform = |name: &str| {
+        let mut said = release.lines().filter_map(|line| line.strip_prefix(name));
+        let said = said.find_map(|said| said.strip_prefix('='));
+        said.unwrap_or_default().trim_matches('"').to_owned()
+    };
+    Ok(json!({
+        "hostname": names.nodename().to_string_lossy(),
+        "uptime": now_s.saturating_sub(booted_s),
+        "bootTime": booted_s,
+        "procs": system::sysinfo().procs,
+        "os": "linux",
+        "platform": platform("ID"),
+        "platformFamily": platform("ID_LIKE"),
+        "platformVersion": platform("VERSION_ID"),
+        "kernelVersion": names.release().to_string_lossy(),
+        "kernelArch": names.machine().to_string_lossy(),
+    }))
+}
+
+/// In bytes.
+fn memory() -> Result<Value, ProcError> {
+    let memory = Meminfo::current()?;
+    let available = memory.mem_available.unwrap_or(memory.mem_free);
+    let not_used = memory.mem_free + memory.buffers + memory.cached;
+    let used = memory.mem_total.saturating_sub(not_used);
+    Ok(json!({
+        "total": memory.mem_total,
+        "available": available,
+        "used": used,
+        "usedPercent": percent(used, memory.mem_total),
+        "free": memory.mem_free,
+        "active": memory.active,
+        "inactive": memory.inactive,
+        "buffers": memory.buffers,
+        "cached": memory.cached,
+        "dirty": memory.dirty,
+        "writeback": memory.writeback,
+        "mapped": memory.mapped,
+        "shared": memory.shmem,
+        "slab": memory.slab,
+        "pagetables": memory.page_tables,
+        "swapcached": memory.swap_cached,
+        "swaptotal": memory.swap_total,
+        "swapfree": memory.swap_free,
+        "commitlimit": memory.commit_limit,
+        "committedas": memory.committed_as,
+    }))
+}
+
+fn percent(part: u64, whole: u64) -> f64 {
+    part as f64 * 100.0 / whole.max(1) as f64
+}

@@ -1,0 +1,169 @@
+//! What a scrape of this node gets, by a token: Prometheus is better served by `metrics.listen`, where it leaves no records.
+
+use hyper::{
+    HeaderMap, StatusCode,
+    header::{ACCEPT, CONTENT_TYPE, HeaderValue},
+};
+use jiff::Timestamp;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use conclave_vault::{call::Call, errors::{self, Refusal, invalid}, query, wrapping};
+use conclave_api::Answer;
+
+pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<Answer, Refusal> {
+    let wants_text = match query::parameter(call.query(), "format").as_deref() {
+        None | Some("") => accepts_text(&headers),
+        Some("prometheus") => true,
+        Some(other) => return Err(invalid(format!("metric response format {other:?} unknown"))),
+    };
+    if wants_text && wrapping::wanted(&headers)?.is_some() {
+        return Err(invalid("only metrics as JSON can be wrapped"));
+    }
+    call.look("metrics").await?;
+    let Some(text) = call.edge.metrics().await else {
+        return Ok(errors::refuse(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "the metrics cannot be read",
+        ));
+    };
+    if wants_text {
+        let plain = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+        return Ok(Answer::bytes(text.into_bytes()).with_header(CONTENT_TYPE, plain));
+    }
+    Ok(Answer::json(StatusCode::OK, &summary(&text)))
+}
+
+/// Scrapers say it so where they have no `format`.
+fn accepts_text(headers: &HeaderMap) -> bool {
+    let mut accepted = headers
+        .get_all(ACCEPT)
+        .iter()
+        .filter_map(|said| said.to_str().ok());
+    accepted
+        .any(|said| said.starts_with("application/openmetrics-text") || said.contains("prometheus/telemetry"))
+}
+
+/// The same in the form that Vault has for it. Counters and samples are those since the node started.
+fn summary(text: &str) -> Value {
+    let mut kinds: BTreeMap<&str, &str> = BTreeMap::new();
+    let (mut gauges, mut counters) = (Vec::new(), Vec::new());
+    let mut samples: BTreeMap<(&str, String), Sample> = BTreeMap::new();
+    for line in text.lines() {
+        if let Some(described) = line.strip_prefix("# TYPE ") {
+            kinds.extend(described.split_once(' '));
+            continue;
+        }
+        let Some((name, labels, value)) = measured(line) else {
+            continue;
+        };
+        let (of, part) = match name.rsplit_once('_') {
+            Some((of, part)) if kinds.get(of) == Some(&"histogram") => (of, part),
+            _ => (name, ""),
+        };
+        match (kinds.get(of), part) {
+            (Some(&"gauge"), _) => gauges.push(json!({ "Name": name, "Value": value, "Labels": labels })),
+            (Some(&"counter"), _) => {
+                counters.push(json!({ "Name": name, "Count": value, "Sum": value, "Labels": labels }));
+            }
+            (Some(&"histogram"), "sum" | "count") => {
+                let key = (of, Value::from(labels.clone()).to_string());
+                let sample = samples.entry(key).or_default();
+                sample.labels = labels;
+                match part {
+                    "sum" => sample.sum = value,
+                    _ => sample.count = value,
+                }
+            }
+            _ => {}
+        }
+    }
+    let samples = samples.into_iter().map(|((name, _), sample)| {
+        let Sample { labels, count, sum } = sample;
+        json!({ "Name": name, "Count": count, "Sum": sum, "Mean": sum / count.max(1.0), "Labels": labels })
+    });
+    json!({
+        "Timestamp": Timestamp::now().strftime("%Y-%m-%d %H:%M:%S +0000 UTC").to_string(),
+        "Gauges": gauges,
+        "Points": [],
+        "Counters": counters,
+        "Samples": samples.collect::<Vec<Value>>(),
+    })
+}
+
+/// How often something was measured, and what it came to.
+#[derive(Default)]
+struct Sample {
+    labels: Map<String, Value>,
+    count: f64,
+    sum: f64,
+}
+
+/// A line that is no remark: `name{label="text",…} value`.
+fn measured(line: &str) -> Option<(&str, Map<String, Value>, f64)> {
+    let end = line.find(['{', ' '])?;
+    let (name, mut rest) = line.split_at(end);
+    let mut labels = Map::new();
+    if let Some(inside) = rest.strip_prefix('{') {
+        rest = inside;
+        while !rest.starts_with('}') {
+            let (label, quoted) = rest.trim_start_matches(',').split_once("=\"")?;
+            let (text, after) = unquoted(quoted)?;
+            labels.insert(label.to_owned(), text.into());
+            rest = after;
+        }
+        rest = &rest[1..];
+    }
+    Some((name, labels, rest.trim().parse().ok()?))
+}
+
+/// A text up to its closing quotation mark, and what follows that.
+fn unquoted(quoted: &str) -> Option<(String, &str)> {
+    let (mut text, mut is_escaped) = (String::new(), false);
+    for (at, character) in quoted.char_indices() {
+        match (is_escaped, character) {
+            (false, '"') => return Some((text, &quoted[at + 1..])),
+            (false, '\\') => {}
+            (true, 'n') => text.push('\n'),
+            (_, character) => text.push(character),
+        }
+        is_escaped = !is_escaped && character == '\\';
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scrape_has_a_form_as_json() {
+        let text = r#"# HELP conclave_term The present term
+# TYPE conclave_term gauge
+conclave_term 7
+
+# TYPE conclave_requests_total counter
+conclave_requests_total{api="vault",action="a \"b\", \\ c}"} 3
+# TYPE conclave_request_seconds histogram
+conclave_request_seconds_bucket{api="vault",le="0.005"} 1
+conclave_request_seconds_bucket{api="vault",le="+Inf"} 4
+conclave_request_seconds_sum{api="vault"} 6
+conclave_request_seconds_count{api="vault"} 4
+"#;
+        let summary = summary(text);
+        assert_eq!(
+            summary["Gauges"],
+            json!([{ "Name": "conclave_term", "Value": 7.0, "Labels": {} }])
+        );
+        let labels = json!({ "api": "vault", "action": "a \"b\", \\ c}" });
+        assert_eq!(
+            summary["Counters"],
+            json!([{ "Name": "conclave_requests_total", "Count": 3.0, "Sum": 3.0, "Labels": labels }])
+        );
+        let sample = &summary["Samples"][0];
+        assert_eq!(
+            (&sample["Count"], &sample["Mean"], &sample["Labels"]),
+            (&json!(4.0), &json!(1.5), &json!({ "api": "vault" }))
+        );
+        assert_eq!(summary["Samples"].as_array().map(Vec::len), Some(1));
+    }
+}

@@ -1,0 +1,92 @@
+//! What machine a node runs on, its metrics, its configuration, since when it runs, and how much there is.
+//!
+//! | file       | idea                                     |
+//! |------------|-------------------------------------------|
+//! | `machine`  | processors, memory, disks                |
+//! | `metrics`  | what a scrape gets, also as JSON         |
+//! | `counters` | how many tokens and entities there are   |
+
+mod counters;
+mod machine;
+mod metrics;
+
+use serde_json::json;
+use conclave_vault::{call::Call, envelope, errors::Refusal, routes::{At, Kind, Terms, field}, tokens::MAX_TTL, version::VERSION};
+use conclave_api::Answer;
+use conclave_cluster::model::Action::{Info, List};
+
+/// Its paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    let versions = || At::new("Since when this node runs its version.").list(List, list_versions);
+    vec![
+        (
+            "/sys/host-info",
+            At::new("The machine that this node runs on.")
+                .read(Info, machine::show)
+                .on(Terms::WANTS_SUDO)
+                .only_in_root(),
+        ),
+        (
+            "/sys/metrics",
+            At::new("This node's metrics; with format=prometheus as Prometheus reads them.")
+                .read(Info, metrics::show)
+                .fields(&[field(
+                    "format",
+                    Kind::Text,
+                    "`prometheus` selects the text format. The default is JSON.",
+                )
+                .in_query()])
+                .only_in_root(),
+        ),
+        ("/sys/version-history", versions()),
+        ("/sys/version-history/", versions()),
+        (
+            "/sys/config/state/sanitized",
+            At::new("What Vault's clients know of a configuration, where that means something here.")
+                .read(Info, show_configuration)
+                .only_in_root(),
+        ),
+        (
+            "/sys/internal/counters/tokens",
+            At::new("How many tokens live in this namespace and below.").read(Info, counters::tokens),
+        ),
+        (
+            "/sys/internal/counters/entities",
+            At::new("How many entities there are in this namespace and below.")
+                .read(Info, counters::entities),
+        ),
+        (
+            "/sys/internal/counters/{counted}",
+            At::new("Nothing: metrics say how many requests there are.")
+                .read(Info, counters::nothing_else)
+                .on(Terms::UNRECORDED),
+        ),
+    ]
+}
+
+async fn show_configuration(call: Call) -> Result<Answer, Refusal> {
+    call.look("the configuration").await?;
+    let shown = json!({
+        "cluster_name": call.edge.cluster_name,
+        "default_lease_ttl": MAX_TTL.as_secs(),
+        "max_lease_ttl": MAX_TTL.as_secs(),
+        "disable_clustering": false,
+        "enable_ui": false,
+        "raw_storage_endpoint": false,
+        "storage": { "type": "raft" },
+    });
+    Ok(envelope::answer(&call.caller, &shown))
+}
+
+/// Nobody keeps which versions ran before.
+async fn list_versions(call: Call) -> Result<Answer, Refusal> {
+    call.look("since when a node runs its version").await?;
+    let about = json!({
+        "timestamp_installed": machine::running_since(),
+        "build_date": "",
+        "commit_date": "",
+        "previous_version": null,
+    });
+    let versions = json!({ "keys": [VERSION], "key_info": { VERSION: about } });
+    Ok(envelope::answer(&call.caller, &versions))
+}

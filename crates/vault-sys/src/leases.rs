@@ -1,0 +1,258 @@
+//! `sys/leases/`: what was lent, found by an id that says by which path it was asked for. Only service tokens and wrapping tokens have
+//! leases. Tokens are renewed at `auth/token/`.
+
+use hyper::StatusCode;
+use serde_json::json;
+use std::collections::BTreeSet;
+use super::revoke_prefix::revoke_prefix;
+use conclave_vault::{address::Address, belonging, body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, holder::Holder, lease_id::{ID, asked, parsed}, listing::{self, LISTED_MAX}, query, routes::{At, Field, Kind, Terms, field}, times, tokens::AnyToken, wrapping};
+use conclave_api::Answer;
+use conclave_cluster::model::{Action, LeaseId};
+use conclave_service::leases::{By, Indexed, PathScan, Token};
+
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Info, List, Renew, Revoke};
+    const LEASE: Field = field(ID, Kind::Text, "The lease's id: `auth/approle/login/h…`.");
+    const INCREMENT: Field =
+        field("increment", Kind::Duration, "No lease can be renewed here.").rejected_by_handler();
+    const SYNC: Field = field(
+        "sync",
+        Kind::Flag,
+        "Whether to wait until it is done. It always is when it is answered.",
+    )
+    .informational();
+    let listed = || {
+        At::new("What was lent by paths that begin so.")
+            .list(List, list)
+            .on(Terms::WANTS_SUDO)
+    };
+    let renewed = || {
+        At::new("Refuses to renew a token: that is done at `auth/token/renew`.")
+            .write(Renew, renew)
+            .fields(&[LEASE, INCREMENT])
+            .on(Terms::UNRECORDED)
+    };
+    let revoked = || {
+        At::new("Ends a lease, and all that hang on it.")
+            .write(Revoke, revoke)
+            .fields(&[LEASE, SYNC])
+    };
+    let prefix_revoked = || {
+        At::new("Ends all leases that were asked for by paths that begin so.")
+            .write(Revoke, revoke_prefix)
+            .fields(&[SYNC])
+            .on(Terms::WANTS_SUDO)
+    };
+    vec![
+        (
+            "/sys/leases/lookup",
+            At::new("What is said of a lease; a list: all that there are.")
+                .write(Info, lookup)
+                .list(List, list)
+                .fields(&[LEASE])
+                .on(Terms::LISTING_WANTS_SUDO),
+        ),
+        ("/sys/leases/lookup/", listed()),
+        ("/sys/leases/lookup/{*prefix}", listed()),
+        ("/sys/leases/renew", renewed()),
+        ("/sys/leases/renew/{*id}", renewed()),
+        ("/sys/renew", renewed()),
+        ("/sys/renew/{*id}", renewed()),
+        ("/sys/leases/revoke", revoked()),
+        ("/sys/leases/revoke/{*id}", revoked()),
+        ("/sys/revoke", revoked()),
+        ("/sys/revoke/{*id}", revoked()),
+        ("/sys/leases/revoke-prefix/{*prefix}", prefix_revoked()),
+        ("/sys/revoke-prefix/{*prefix}", prefix_revoked()),
+        ("/sys/leases/revoke-force/{*prefix}", prefix_revoked()),
+        ("/sys/revoke-force/{*prefix}", prefix_revoked()),
+        (
+            "/sys/leases",
+            At::new("Leases that cannot be revoked: there are none.")
+                .read(Info, irrevocable)
+                .on(Terms {
+                    leaves_no_record: true,
+                    ..Terms::WANTS_SUDO
+                }),
+        ),
+        (
+            "/sys/leases/count",
+            At::new("How many leases cannot be revoked: none.")
+                .read(Info, irrevocable)
+                .on(Terms::UNRECORDED),
+        ),
+        (
+            "/sys/leases/tidy",
+            At::new("Nothing: what ended goes by itself.").write(Info, tidy),
+        ),
+    ]
+}
+
+/// The last segment of a lease's ID. The path that issued the lease precedes it.
+fn name(lease: LeaseId, address: &Address) -> String {
+    format!("h{lease}{}", belonging::ending(&address.namespace))
+}
+
+/// The lease of the request's namespace that has this id, as it is now.
+pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, Refusal> {
+    let Some((path, lease)) = parsed(id) else {
+        return Ok(None);
+    };
+    let found = AnyToken::find(&call.edge, &call.address, By::Id(lease)).await?;
+    Ok(found.filter(|found| found.description().content.path == path))
+}
+
+/// The lease ID in the body or in the path.
+fn named(fields: &Fields, address: &Address) -> Result<String, Refusal> {
+    let in_body = fields.string(ID)?.filter(|id| !id.is_empty());
+    let in_body = in_body.as_ref().map(|id| id.as_str());
+    match (in_body, asked(address.rest()).1) {
+        // Policies authorized the path, so the body must not redirect the request to another lease.
+        (Some(in_body), Some(in_path)) if in_body != in_path => {
+            Err(Refusal::field(ID, "it differs from the lease ID in the path"))
+        }
+        (Some(id), _) | (None, Some(id)) => Ok(id.to_owned()),
+        (None, None) => Err(invalid("lease_id must be specified")),
+    }
+}
+
+async fn lookup(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let address = &call.address;
+    let found = find(&call, &named(&Fields::read(&body)?, address)?).await?;
+    let found = found.ok_or_else(|| invalid("invalid lease"))?;
+    found.record_lookup(&call.edge, &call.caller).await?;
+    let found = found.description();
+    let left_s = found
+        .ends_ms
+        .map(|ends_ms| ends_ms.saturating_sub(found.seen_ms) / 1_000);
+    let mut shown = json!({
+        "id": format!("{}/{}", found.content.path, name(found.id, address)),
+        "issue_time": times::time(found.made_ms),
+        "expire_time": found.ends_ms.map(times::time),
+        "last_renewal": found.last_renewal_ms().map(times::time),
+        "path": found.content.path,
+        "renewable": found.content.is_renewable,
+        "ttl": left_s.unwrap_or(0),
+    });
+    if !address.namespace.is_root() {
+        shown["namespace_path"] = format!("{}/", address.namespace.path.as_str()).into();
+    }
+    Ok(envelope::answer(&call.caller, &shown))
+}
+
+/// What follows a prefix in the ids of leases, up to the next slash.
+async fn list(call: Call) -> Result<Answer, Refusal> {
+    let (address, leases) = (&call.address, &call.edge.leases);
+    leases
+        .record_listing::<Token>(&call.caller, call.deadline())
+        .await?;
+    let (folder, mut keys) = (folder(asked(address.rest()).1), BTreeSet::new());
+    let tokens = leases
+        .scan::<Token>(call.home(), &folder, call.deadline())
+        .await?;
+    add_keys(&call, tokens, &folder, &mut keys).await?;
+    let wrapped = wrapping::scan(&call.edge, &address.namespace, &folder).await?;
+    add_keys(&call, wrapped, &folder, &mut keys).await?;
+    listing::answer(&call, keys.into_iter().collect())
+}
+
+async fn add_keys<T: Indexed>(
+    call: &Call,
+    mut scan: PathScan<'_, T>,
+    folder: &str,
+    keys: &mut BTreeSet<String>,
+) -> Result<(), Refusal> {
+    while let Some(lease) = scan.next_lease(call.deadline()).await? {
+        let below = below(lease.content.path(), folder).unwrap_or_default();
+        if let Some((first, _)) = below.split_once('/') {
+            keys.insert(format!("{first}/"));
+            scan.skip_subdirectory(&lease);
+        } else {
+            keys.insert(name(lease.id, &call.address));
+        }
+        if keys.len() > LISTED_MAX {
+            return Err(listing::too_many());
+        }
+    }
+    Ok(())
+}
+
+/// A prefix as a folder: nothing, or with one slash at its end.
+pub(super) fn folder(prefix: Option<&str>) -> String {
+    match prefix.unwrap_or_default().trim_end_matches('/') {
+        "" => String::new(),
+        prefix => format!("{prefix}/"),
+    }
+}
+
+/// The folders between this one and what was lent by a path: `login/` or nothing. `None`: it does not lie there.
+fn below(path: &str, folder: &str) -> Option<String> {
+    format!("{path}/").strip_prefix(folder).map(str::to_owned)
+}
+
+/// Tokens live longer where tokens are renewed: this says why it does nothing.
+async fn renew(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    fields.lifetime("increment")?;
+    let found = find(&call, &named(&fields, &call.address)?).await?;
+    Err(invalid(match found {
+        None => "lease not found",
+        Some(found) if !found.description().content.is_renewable => "lease is not renewable",
+        Some(_) => "tokens cannot be renewed through this endpoint",
+    }))
+}
+
+async fn revoke(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let sync = fields.flag("sync")?;
+    if let Some(found) = find(&call, &named(&fields, &call.address)?).await? {
+        found.revoke(&call.edge, &call.caller).await?;
+    }
+    Ok(done(sync))
+}
+
+/// It is done in any case. Whoever did not want to wait is told that it was begun, as they expect.
+pub(super) fn done(sync: Option<bool>) -> Answer {
+    Answer::empty(match sync {
+        Some(false) => StatusCode::ACCEPTED,
+        _ => StatusCode::NO_CONTENT,
+    })
+}
+
+/// Other leases are neither listed nor counted so.
+async fn irrevocable(call: Call) -> Result<Answer, Refusal> {
+    let wanted = query::parameter(call.query(), "type").unwrap_or_default();
+    if !wanted.eq_ignore_ascii_case("irrevocable") {
+        return Err(Refusal::field("type", "it must be irrevocable"));
+    }
+    let none = json!({ "lease_count": 0, "counts": {}, "leases": [] });
+    Ok(envelope::answer(&call.caller, &none))
+}
+
+async fn tidy(Holder(caller): Holder) -> Answer {
+    envelope::accepted(
+        &caller,
+        "There is nothing to tidy: leases that ended go by themselves.",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefixes_are_whole_parts() {
+        let below = |path, prefix| below(path, &folder(prefix));
+        let path = "auth/approle/login";
+        for (prefix, expected) in [
+            (None, Some("auth/approle/login/")),
+            (Some("auth"), Some("approle/login/")),
+            (Some("auth/approle/"), Some("login/")),
+            (Some("auth/approle/login"), Some("")),
+            (Some("auth/app"), None),
+            (Some("auth/approle/login/more"), None),
+        ] {
+            assert_eq!(below(path, prefix).as_deref(), expected, "{prefix:?}");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Vault's `system` backend at `sys/`, and the router that puts status endpoints, CORS and quotas in front of all backends.
+//! The handlers for policies, wrapping and locked users are in `conclave-vault`, next to their records.
+//!
+//! | file       | idea                                                       |
+//! |------------|------------------------------------------------------------|
+//! | `standing` | how a node stands, for whoever asks                         |
+//! | `ui`       | what clients ask before they begin                          |
+//! | `mounts`   | stores and ways to log in: which there are, and changing them |
+//! | `wanted`   | what a request wants of one                                 |
+//! | `remount`  | moving one                                                  |
+//! | `namespaces` | which there are, and changing them                        |
+//! | `leases`   | what was lent, by ids                                       |
+//! | `revoke_prefix` | ending all that was lent by paths that begin so        |
+//! | `seal`     | opening and closing a node by shares of its key             |
+//! | `availability` | who leads, which nodes there are                        |
+//! | `host`     | the machine, metrics, versions                              |
+//! | `raft`     | members, snapshots                                          |
+//! | `browsers` | which pages may call                                        |
+//! | `audit`    | the audit device, and how it hides a text                   |
+//! | `tools`    | random bytes, hashes                                        |
+//! | `password_policies` | how passwords are made                             |
+//! | `capabilities` | what a token may do on a path                           |
+//! | `quotas`   | how many requests are served                                |
+//!
+//! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+
+mod audit;
+mod availability;
+mod browsers;
+mod capabilities;
+mod host;
+mod leases;
+mod mount_config;
+mod mounts;
+mod namespaces;
+mod password_policies;
+mod quotas;
+mod raft;
+mod remount;
+mod revoke_prefix;
+mod seal;
+mod standing;
+mod tools;
+mod ui;
+mod wanted;
+
+pub use standing::asks_for_health;
+
+use axum::{Router, extract::Request, middleware::from_fn};
+use std::sync::Arc;
+use tower::ServiceExt;
+use conclave_vault::{address::Dispatcher, backend::{Backend, Backends}, logins::lockout, openapi, policies, routes::{At, Terms, table}, wrapping};
+use crate::capabilities;
+use conclave_api::Edge;
+use conclave_cluster::model::Action;
+use conclave_service::mounts::Engine;
+
+/// The `system` backend, at `sys/`.
+pub static BACKEND: Backend = Backend::new(Engine::System, "sys", routes);
+
+/// The router of everything below `/v1/`. Status endpoints are served whatever else the node knows. All other requests go to
+/// one of `backends`, within their quota.
+pub fn router(edge: Arc<Edge>, backends: Backends) -> Router {
+    let status = standing::router().with_state(edge.clone());
+    let table = quotas::limited(table(backends, edge.clone()), edge.clone());
+    let dispatcher = Arc::new(Dispatcher {
+        edge,
+        backends,
+        table,
+    });
+    let answer = async move |request: Request| {
+        if standing::is_asked(request.uri()) {
+            let answer = status.oneshot(request).await;
+            return answer.unwrap_or_else(|never| match never {});
+        }
+        dispatcher.respond(request).await
+    };
+    Router::new().fallback(answer).layer(from_fn(browsers::readable))
+}
+
+fn routes() -> Vec<(&'static str, At)> {
+    use Action::Info;
+    let mut paths = vec![
+        (
+            "/sys/internal/ui/mounts",
+            At::new("What is mounted where the token may do anything; without a token, what is shown to everybody.")
+                .read(Info, ui::mounts)
+                .on(Terms::SHOWN_TO_ALL),
+        ),
+        (
+            "/sys/internal/ui/mounts/{*path}",
+            At::new("What is mounted at a path, or above it.")
+                .read(Info, ui::mount_of_path)
+                .on(Terms::FOR_ALL),
+        ),
+        (
+            "/sys/internal/ui/namespaces",
+            At::new("The namespaces here in which the token may do anything.")
+                .read(Info, ui::namespaces)
+                .on(Terms::FOR_ALL),
+        ),
+        (
+            "/sys/internal/ui/resultant-acl",
+            At::new("What the token's policies come to.")
+                .read(Info, ui::resultant_acl)
+                .on(Terms::SHOWN_TO_ALL),
+        ),
+        (
+            openapi::ROUTE,
+            At::new("What can be done at every mount where the token may do anything, as an OpenAPI document.")
+                .read(Info, openapi::read)
+                .fields(&openapi::FIELDS)
+                .on(Terms::FOR_ALL),
+        ),
+    ];
+    paths.extend(standing::routes());
+    paths.extend(mounts::routes());
+    paths.extend(remount::routes());
+    paths.extend(namespaces::routes());
+    paths.extend(leases::routes());
+    paths.extend(seal::routes());
+    paths.extend(availability::routes());
+    paths.extend(host::routes());
+    paths.extend(raft::routes());
+    paths.extend(browsers::routes());
+    paths.extend(audit::routes());
+    paths.extend(tools::routes());
+    paths.extend(password_policies::routes());
+    paths.extend(quotas::routes());
+    paths.extend(lockout::routes());
+    paths.extend(policies::routes());
+    paths.extend(capabilities::routes());
+    paths.extend(wrapping::routes());
+    paths
+}

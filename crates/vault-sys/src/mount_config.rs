@@ -1,0 +1,274 @@
+//! The settings of a mount: the `config` object when it is enabled, and the body when it is tuned.
+
+use serde_json::{Value, json};
+use std::time::Duration;
+use conclave_vault::{errors::{Refusal, invalid}, fields::{Fields, Kind, Setting, Table, codec::{Codec, Flag}, field, setting}, logins::TokenParameters, times, tokens::{MAX_TTL, MountTtls}};
+use conclave_service::mounts::{Config, Mount};
+
+pub(super) const DEFAULT_LEASE_TTL: &str = "default_lease_ttl";
+pub(super) const MAX_LEASE_TTL: &str = "max_lease_ttl";
+pub(super) const VISIBILITY: &str = "listing_visibility";
+pub(super) const TOKEN_TYPE: &str = "token_type";
+pub(super) const TRIM_SLASHES: &str = "trim_request_trailing_slashes";
+pub(super) const REQUEST_HEADERS: &str = "passthrough_request_headers";
+pub(super) const RESPONSE_HEADERS: &str = "allowed_response_headers";
+const FORCE_NO_CACHE: &str = "force_no_cache";
+
+/// An informational list of strings that is stored and returned by reads.
+macro_rules! stored_list {
+    ($name:expr, $about:expr $(,)?) => {
+        Setting::<Config>::new(field($name, Kind::Texts, $about), store_list, |config| {
+            config.kept.get($name).cloned().unwrap_or_else(|| json!([]))
+        })
+        .informational()
+        .omitted_if_empty()
+    };
+}
+
+pub(super) const SETTINGS: Table<Config> = Table::new(&[
+    setting!(
+        DEFAULT_LEASE_TTL,
+        LeaseTtl,
+        Config.default_lease_ttl,
+        "The default TTL of an auth mount's tokens, such as `12h`. `system` means 768h."
+    ),
+    Setting::new(
+        field(
+            MAX_LEASE_TTL,
+            Kind::Text,
+            "The maximum TTL of an auth mount's tokens, also at renewals. It may exceed the system's 768h.",
+        ),
+        store_max_ttl,
+        |config| json!(config.max_lease_ttl),
+    ),
+    setting!(
+        VISIBILITY,
+        Visibility,
+        Config.listing_visibility,
+        "`unauth` lists the mount for callers without a token."
+    )
+    .omitted_if_empty(),
+    setting!(
+        TRIM_SLASHES,
+        Flag,
+        Config.trim_request_trailing_slashes,
+        "Whether a trailing slash is removed from the path of a write, instead of causing an error."
+    ),
+    setting!(
+        TOKEN_TYPE,
+        TokenType,
+        Config.token_type,
+        "An auth mount's token type. `batch` and `default-batch` give service tokens and a warning."
+    )
+    .informational()
+    .omitted_if_empty(),
+    Setting::<Config>::new(
+        field(
+            FORCE_NO_CACHE,
+            Kind::Flag,
+            "Reads never return stale cached data.",
+        ),
+        store_flag,
+        |config| {
+            config
+                .kept
+                .get(FORCE_NO_CACHE)
+                .cloned()
+                .unwrap_or(Value::Bool(false))
+        },
+    )
+    .informational(),
+    stored_list!(
+        "audit_non_hmac_request_keys",
+        "The audit log has no request bodies."
+    ),
+    stored_list!(
+        "audit_non_hmac_response_keys",
+        "The audit log has no response bodies."
+    ),
+    stored_list!(REQUEST_HEADERS, "No built-in engine reads further headers."),
+    stored_list!(RESPONSE_HEADERS, "No built-in engine sets further headers."),
+    stored_list!("allowed_managed_keys", "There are no managed keys."),
+    stored_list!(
+        "delegated_auth_accessors",
+        "No built-in engine delegates authentication."
+    ),
+    Setting::unstored(
+        field(
+            "identity_token_key",
+            Kind::Text,
+            "Conclave signs no identity tokens.",
+        )
+        .rejected_unless(&["default"]),
+    ),
+    Setting::unstored(field("plugin_version", Kind::Text, "Only built-in engines exist.").rejected()),
+    Setting::unstored(
+        field(
+            "user_lockout_config",
+            Kind::Object,
+            "At every mount, five failures lock a user out for 15 minutes.",
+        )
+        .rejected(),
+    ),
+]);
+
+/// Stores the settings that a request has, and checks the result.
+pub(super) fn update(config: &mut Config, fields: &Fields) -> Result<(), Refusal> {
+    SETTINGS.update(config, fields)?;
+    let (default, max) = (config.default_lease_ttl, config.max_lease_ttl);
+    if max != 0 && default > max {
+        return Err(invalid(format!(
+            "given default lease TTL of {default} seconds is greater than given max lease TTL of {max}"
+        )));
+    }
+    if max == 0 && default > MAX_TTL.as_secs() {
+        return Err(invalid(format!(
+            "given default lease TTL greater than system max lease TTL of {}",
+            MAX_TTL.as_secs()
+        )));
+    }
+    Ok(())
+}
+
+/// Rejects a TTL in a part of the request where it has no effect, unless the mount has that TTL anyway. `place` says
+/// where it belongs.
+pub(super) fn reject_misplaced_ttls(config: &Config, misplaced: &Fields, place: &str) -> Result<(), Refusal> {
+    for (name, stored_s) in [
+        (DEFAULT_LEASE_TTL, config.default_lease_ttl),
+        (MAX_LEASE_TTL, config.max_lease_ttl),
+    ] {
+        if LeaseTtl::parse(misplaced, name)?.is_some_and(|ttl_s| ttl_s != 0 && ttl_s != stored_s) {
+            return Err(Refusal::field(name, format!("it must be {place}")));
+        }
+    }
+    Ok(())
+}
+
+/// The settings as a read returns them.
+pub(super) fn render(mount: &Mount) -> Value {
+    let mut settings = SETTINGS.render(&mount.config);
+    if !mount.config.trim_request_trailing_slashes {
+        settings.remove(TRIM_SLASHES);
+    }
+    if mount.engine.is_login() {
+        settings
+            .entry(TOKEN_TYPE)
+            .or_insert_with(|| json!("default-service"));
+    } else {
+        settings.remove(TOKEN_TYPE);
+    }
+    json!(settings)
+}
+
+/// Warnings about stored settings that do not have the effect that they have in Vault.
+pub(super) fn warnings(mount: &Mount) -> Vec<String> {
+    let (config, mut warnings) = (&mount.config, Vec::new());
+    if !mount.engine.is_login() {
+        return warnings;
+    }
+    if config.wants_batch_tokens() {
+        warnings.push(TokenParameters::BATCH_WARNING.to_owned());
+    }
+    if MountTtls::of(config).max.as_secs() < config.max_lease_ttl {
+        let warning =
+            "max_lease_ttl was stored by an earlier version and is capped at 768h until it is tuned again";
+        warnings.push(warning.to_owned());
+    }
+    warnings
+}
+
+fn store_max_ttl(config: &mut Config, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+    if let Some(ttl_s) = LeaseTtl::parse(fields, name)? {
+        config.max_lease_ttl = ttl_s;
+        config.overrides_system_max = ttl_s > MAX_TTL.as_secs();
+    }
+    Ok(())
+}
+
+fn store_list(config: &mut Config, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+    if let Some(list) = fields.strings(name)? {
+        config.kept.insert(name.to_owned(), json!(list));
+    }
+    Ok(())
+}
+
+fn store_flag(config: &mut Config, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+    if let Some(flag) = fields.flag(name)? {
+        config.kept.insert(name.to_owned(), flag.into());
+    }
+    Ok(())
+}
+
+/// A TTL in seconds. `system` is stored as 0, and an empty string changes nothing.
+struct LeaseTtl;
+
+impl Codec for LeaseTtl {
+    type Stored = u64;
+
+    const KIND: Kind = Kind::Text;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u64>, Refusal> {
+        /// The longest duration that Go clients can read back.
+        const LONGEST: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
+        let Some(text) = fields.string(name)?.filter(|text| !text.is_empty()) else {
+            return Ok(None);
+        };
+        if text.as_str() == "system" {
+            return Ok(Some(0));
+        }
+        match times::duration(&text) {
+            // Rounding down would turn a very short limit into none.
+            Some((false, ttl)) if ttl <= LONGEST => Ok(Some(ttl.as_secs().max(u64::from(!ttl.is_zero())))),
+            Some((false, _)) => Err(Refusal::field(name, "it is longer than 292 years")),
+            _ => Err(Refusal::field(
+                name,
+                "it must be a duration like 90s, 12h or 30d, or a number of seconds",
+            )),
+        }
+    }
+
+    fn render(stored: &u64) -> Value {
+        json!(stored)
+    }
+}
+
+struct Visibility;
+
+impl Codec for Visibility {
+    type Stored = String;
+
+    const KIND: Kind = Kind::Text;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+        match fields.string(name)?.map(|text| text.to_string()) {
+            Some(other) if !matches!(other.as_str(), "" | "hidden" | "unauth") => {
+                Err(invalid(format!("invalid listing_visibility {other}")))
+            }
+            visibility => Ok(visibility),
+        }
+    }
+
+    fn render(stored: &String) -> Value {
+        json!(stored)
+    }
+}
+
+struct TokenType;
+
+impl Codec for TokenType {
+    type Stored = String;
+
+    const KIND: Kind = Kind::Text;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+        const TYPES: [&str; 5] = ["", "default-service", "service", "default-batch", "batch"];
+        match fields.string(name)?.map(|text| text.to_string()) {
+            Some(other) if !TYPES.contains(&other.as_str()) => Err(invalid("invalid value for 'token_type'")),
+            token_type => Ok(token_type),
+        }
+    }
+
+    fn render(stored: &String) -> Value {
+        json!(stored)
+    }
+}

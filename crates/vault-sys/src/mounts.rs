@@ -1,0 +1,231 @@
+//! What is mounted in a namespace: stores at `sys/mounts`, ways to log in at `sys/auth`. Both are one, but for `auth/` before
+//! the path of the latter.
+
+use serde_json::{Map, Value, json};
+use std::sync::{Arc, Mutex, PoisonError};
+use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, logins::within_change, paths::Rest, routes::{At, Terms}, tokens::MAX_TTL};
+use super::{mount_config, wanted::{self, Wanted}};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_service::{mounts::{Engine, Mounted}, operations::OperationError};
+
+/// Which of the two.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Table {
+    Stores,
+    Logins,
+}
+
+/// What follows a mount's path where it is about its configuration.
+const TUNE: &str = "/tune";
+
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, Put};
+    let all_stores = || At::new("The stores of this namespace.").read(Info, stores);
+    let all_logins = || At::new("The ways to log in to this namespace.").read(Info, logins);
+    vec![
+        ("/sys/mounts", all_stores()),
+        ("/sys/mounts/", all_stores()),
+        (
+            "/sys/mounts/{*path}",
+            At::new("A store: mounts one, shows it, takes it away; with /tune behind its path: changes how it is mounted.")
+                .read(Info, store)
+                .write(Put, write_store)
+                .delete(Delete, disable_store)
+                .fields(&wanted::fields()),
+        ),
+        ("/sys/auth", all_logins()),
+        ("/sys/auth/", all_logins()),
+        (
+            "/sys/auth/{*path}",
+            At::new("A way to log in: enables one, shows it, disables it; with /tune behind its path: changes how it is enabled.")
+                .read(Info, login)
+                .write(Put, write_login)
+                .delete(Delete, disable_login)
+                .fields(&wanted::fields())
+                .on(Terms::WANTS_SUDO),
+        ),
+    ]
+}
+
+async fn stores(call: Call) -> Result<Answer, Refusal> {
+    Table::Stores.list(&call).await
+}
+
+async fn logins(call: Call) -> Result<Answer, Refusal> {
+    Table::Logins.list(&call).await
+}
+
+async fn store(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    Table::Stores.read(&call, path.as_str()).await
+}
+
+async fn login(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    Table::Logins.read(&call, path.as_str()).await
+}
+
+async fn write_store(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+    Table::Stores.write(&call, path.as_str(), &body).await
+}
+
+async fn write_login(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+    Table::Logins.write(&call, path.as_str(), &body).await
+}
+
+async fn disable_store(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    Table::Stores.disable(&call, path.as_str()).await
+}
+
+async fn disable_login(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    Table::Logins.disable(&call, path.as_str()).await
+}
+
+impl Table {
+    async fn list(self, call: &Call) -> Result<Answer, Refusal> {
+        let all = look(call, "what is mounted").await?;
+        let mut shown = Map::new();
+        for mounted in all {
+            let is_login = mounted.path.starts_with(Self::Logins.prefix());
+            if is_login == (self == Self::Logins) {
+                let path = mounted.path.strip_prefix(self.prefix()).unwrap_or(&mounted.path);
+                shown.insert(path.to_owned(), self::shown(&mounted));
+            }
+        }
+        Ok(envelope::answer_on_top(&call.caller, &shown))
+    }
+
+    async fn read(self, call: &Call, said: &str) -> Result<Answer, Refusal> {
+        let tuned = said.trim_end_matches('/').strip_suffix(TUNE);
+        let path = self.path(tuned.unwrap_or(said));
+        let all = look(call, &format!("mount {path}")).await?;
+        let found = all.into_iter().find(|mounted| mounted.path == path);
+        match (found, tuned) {
+            (Some(mounted), None) => Ok(envelope::answer_on_top(&call.caller, &self::shown(&mounted))),
+            (Some(mounted), Some(_)) => Ok(envelope::answer_on_top(&call.caller, &configuration(&mounted))),
+            (None, Some(_)) => Err(invalid(format!("cannot fetch sysview for path {path:?}"))),
+            (None, None) => {
+                let at = path.strip_prefix(self.prefix()).unwrap_or(&path);
+                Err(invalid(match self {
+                    Self::Stores => format!("No secret engine mount at {at}"),
+                    Self::Logins => format!("No auth engine at {at}"),
+                }))
+            }
+        }
+    }
+
+    async fn write(self, call: &Call, said: &str, body: &Body) -> Result<Answer, Refusal> {
+        let wanted = Wanted::read(Fields::read(body)?)?;
+        if let Some(tuned) = said.trim_end_matches('/').strip_suffix(TUNE) {
+            return tune(call, &self.path(tuned), &wanted).await;
+        }
+        let mount = wanted.made(call.address.backends, self == Self::Logins)?;
+        if let Engine::Registered(engine_type) = mount.engine {
+            let operations = &call.edge.operations;
+            operations
+                .wait_briefly_for_rules(engine_type.min_rules_version, call.deadline())
+                .await?;
+        }
+        let (path, mounts) = (self.path(said), &call.edge.mounts);
+        let (namespace, deadline) = (&call.address.namespace, call.deadline());
+        mounts
+            .enable(&call.caller, namespace, &path, &mount, deadline)
+            .await?;
+        Ok(envelope::done(&call.caller, &mount_config::warnings(&mount)))
+    }
+
+    async fn disable(self, call: &Call, said: &str) -> Result<Answer, Refusal> {
+        let path = self.path(said);
+        // Who may take stores away may not take ways to log in: that wants `sudo`, at their own path.
+        if self == Self::Stores && path.starts_with(Self::Logins.prefix()) {
+            return Err(invalid(format!("cannot unmount {path:?}")));
+        }
+        let (namespace, deadline) = (&call.address.namespace, call.deadline());
+        let mounts = &call.edge.mounts;
+        mounts.disable(&call.caller, namespace, &path, deadline).await?;
+        Ok(envelope::done(&call.caller, &[]))
+    }
+
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Stores => "",
+            Self::Logins => "auth/",
+        }
+    }
+
+    /// The path within the namespace, which ends in a slash.
+    fn path(self, said: &str) -> String {
+        format!("{}{}/", self.prefix(), said.trim_matches('/'))
+    }
+}
+
+async fn tune(call: &Call, path: &str, wanted: &Wanted) -> Result<Answer, Refusal> {
+    let warnings = Mutex::new(Vec::new());
+    let change = |present: &Mounted| {
+        let mount = wanted.tuned(present).map_err(within_change)?;
+        let mut warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        *warnings = mount_config::warnings(&mount);
+        if mount.engine != present.mount.engine {
+            warnings.push("Upgraded mount from version 1 to version 2.".to_owned());
+        }
+        Ok(mount)
+    };
+    let (caller, mounts) = (&call.caller, &call.edge.mounts);
+    let (namespace, deadline) = (&call.address.namespace, call.deadline());
+    match mounts.tune(caller, namespace, path, change, deadline).await {
+        Err(OperationError::NotFound) => {
+            let reason = format!("tune of path {path:?} failed: no mount entry found");
+            Err(invalid(reason))
+        }
+        Err(error) => Err(error.into()),
+        Ok(()) => {
+            let warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
+            Ok(envelope::done(caller, &warnings))
+        }
+    }
+}
+
+/// All mounts of the namespace, once it is recorded that somebody looks.
+pub(super) async fn look(call: &Call, what: &str) -> Result<Vec<Arc<Mounted>>, OperationError> {
+    call.look(what).await?;
+    let (mounts, namespace) = (&call.edge.mounts, &call.address.namespace);
+    mounts.all(namespace, call.deadline()).await
+}
+
+/// A mount, as it is shown to those who may use it.
+pub(super) fn shown(mounted: &Mounted) -> Value {
+    let mount = &mounted.mount;
+    let kept = |name| mount.kept.get(name).copied().unwrap_or_default();
+    let mut shown = json!({
+        "accessor": mount.accessor,
+        "config": mount_config::render(mount),
+        "description": mount.description,
+        "external_entropy_access": kept("external_entropy_access"),
+        "local": kept("local"),
+        "options": mount.options,
+        "plugin_version": "",
+        "running_plugin_version": "",
+        "running_sha256": "",
+        "seal_wrap": kept("seal_wrap"),
+        "type": mount.type_name(),
+        "uuid": mount.uuid,
+    });
+    if !mounted.is_from_the_start() {
+        shown["deprecation_status"] = "supported".into();
+    }
+    shown
+}
+
+/// How it is mounted, with what holds where nothing is said.
+fn configuration(mounted: &Mounted) -> Value {
+    let (mount, of_all) = (&mounted.mount, MAX_TTL.as_secs());
+    let or_of_all = |ttl_s| if ttl_s == 0 { of_all } else { ttl_s };
+    let max = or_of_all(mount.config.max_lease_ttl);
+    let mut shown = mount_config::render(mount);
+    shown[mount_config::DEFAULT_LEASE_TTL] = or_of_all(mount.config.default_lease_ttl).min(max).into();
+    shown[mount_config::MAX_LEASE_TTL] = max.into();
+    shown["description"] = mount.description.as_str().into();
+    if let Some(options) = mount.options.as_ref().filter(|options| !options.is_empty()) {
+        shown["options"] = json!(options);
+    }
+    shown
+}

@@ -1,0 +1,219 @@
+//! The namespaces that lie in one: made, changed, shown and deleted.
+
+use axum::extract::State;
+use serde_json::{Map, Value, json};
+use std::{collections::BTreeSet, sync::Arc};
+use conclave_vault::{body::Body, address::Address, envelope, errors::{Refusal, invalid}, fields::{Fields, Pairs}, holder::Holder, judge::Bearer, paths::Rest, routes::{At, Kind, field}};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_service::{mounts::{Metadata, Namespace}, operations::{Caller, OperationError}};
+
+/// What is said of a namespace.
+const METADATA: &str = "custom_metadata";
+const SEAL: &str = "seal";
+
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    let all = || {
+        At::new("The namespaces in this one; a scan shows also those below them.")
+            .list(List, list)
+            .scan(List, scan)
+    };
+    vec![
+        ("/sys/namespaces", all()),
+        ("/sys/namespaces/", all()),
+        (
+            "/sys/namespaces/{*path}",
+            At::new("A namespace in this one, with policies, mounts and tokens of its own.")
+                .read(Info, read)
+                .write(Put, write)
+                .patch(Put, patch)
+                .delete(Delete, delete)
+                .fields(&[
+                    field(METADATA, Kind::Pairs, "What is to be said of it.").informational(),
+                    field(SEAL, Kind::Text, "It cannot have one of its own: only nothing.")
+                        .rejected_by_handler(),
+                ]),
+        ),
+    ]
+}
+
+async fn list(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+) -> Result<Answer, Refusal> {
+    show_all(&edge, &caller, &bearer, &address, false).await
+}
+
+async fn scan(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+) -> Result<Answer, Refusal> {
+    show_all(&edge, &caller, &bearer, &address, true).await
+}
+
+async fn show_all(
+    edge: &Edge,
+    caller: &Caller,
+    bearer: &Bearer,
+    address: &Address,
+    at_any_depth: bool,
+) -> Result<Answer, Refusal> {
+    let below = look(edge, caller, address, "the namespaces", at_any_depth).await?;
+    let mut keys: Vec<String> = below.iter().map(|namespace| from(address, namespace)).collect();
+    bearer.retain_shown(&mut keys);
+    if keys.is_empty() {
+        return Err(Refusal::Nothing);
+    }
+    let info = below
+        .iter()
+        .map(|namespace| (from(address, namespace), shown(namespace)));
+    let may_be_shown: BTreeSet<&str> = keys.iter().map(String::as_str).collect();
+    let info: Map<String, Value> = info
+        .filter(|(key, _)| may_be_shown.contains(key.as_str()))
+        .collect();
+    Ok(envelope::answer(
+        caller,
+        &json!({ "keys": keys, "key_info": info }),
+    ))
+}
+
+async fn read(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+) -> Result<Answer, Refusal> {
+    let name = path.as_str().trim_matches('/');
+    let below = look(&edge, &caller, &address, &format!("namespace {name}"), false).await?;
+    let key = format!("{name}/");
+    let found = below.iter().find(|namespace| from(&address, namespace) == key);
+    Ok(envelope::answer(&caller, &shown(found.ok_or(Refusal::Nothing)?)))
+}
+
+async fn write(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let said = said(&body)?.flatten().unwrap_or_default();
+    let said: Metadata = said
+        .into_iter()
+        .filter_map(|(key, value)| Some((key, value?)))
+        .collect();
+    set(&edge, &caller, &address, &path, |_| Ok(said.clone())).await
+}
+
+/// Changes only what is said.
+async fn patch(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let said = said(&body)?;
+    let change = |present: Option<&Metadata>| {
+        let missing = || OperationError::Invalid("namespace not found".to_owned());
+        let mut metadata = present.ok_or_else(missing)?.clone();
+        match &said {
+            None => {}
+            Some(None) => metadata.clear(),
+            Some(Some(pairs)) => {
+                for (key, value) in pairs {
+                    match value {
+                        Some(value) => drop(metadata.insert(key.clone(), value.clone())),
+                        None => drop(metadata.remove(key)),
+                    }
+                }
+            }
+        }
+        Ok(metadata)
+    };
+    set(&edge, &caller, &address, &path, change).await
+}
+
+/// What a body says of a namespace.
+fn said(body: &Body) -> Result<Option<Pairs>, Refusal> {
+    let fields = Fields::read(body)?;
+    if fields.string(SEAL)?.is_some_and(|seal| !seal.is_empty()) {
+        return Err(Refusal::field(SEAL, "all keys are the cluster's"));
+    }
+    fields.pairs(METADATA)
+}
+
+async fn set(
+    edge: &Edge,
+    caller: &Caller,
+    address: &Address,
+    path: &Rest,
+    change: impl Fn(Option<&Metadata>) -> Result<Metadata, OperationError> + Send + Sync,
+) -> Result<Answer, Refusal> {
+    let (name, deadline) = (path.as_str().trim_matches('/'), edge.deadline());
+    let set = edge
+        .mounts
+        .set_namespace(caller, &address.namespace, name, change, deadline);
+    Ok(envelope::answer(caller, &shown(&set.await?)))
+}
+
+async fn delete(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    address: Address,
+    path: Rest,
+) -> Result<Answer, Refusal> {
+    let (name, deadline) = (path.as_str().trim_matches('/'), edge.deadline());
+    if name.contains('/') {
+        return Err(invalid("namespace name cannot contain /"));
+    }
+    let deleting = edge
+        .mounts
+        .delete_namespace(&caller, &address.namespace, name, deadline);
+    if !deleting.await? {
+        let said = "requested namespace does not exist".to_owned();
+        return Ok(envelope::done(&caller, &[said]));
+    }
+    // What it stored is destroyed later.
+    Ok(envelope::answer(&caller, &json!({ "status": "in-progress" })))
+}
+
+/// The namespaces in this one, or all below it, once it is recorded that somebody looks.
+async fn look(
+    edge: &Edge,
+    caller: &Caller,
+    address: &Address,
+    what: &str,
+    at_any_depth: bool,
+) -> Result<Vec<Namespace>, OperationError> {
+    let deadline = edge.deadline();
+    edge.operations.look_at_records(caller, what, deadline).await?;
+    let (mounts, here) = (&edge.mounts, &address.namespace);
+    if at_any_depth {
+        mounts.namespaces(here, deadline).await
+    } else {
+        mounts.namespaces_in(here, deadline).await
+    }
+}
+
+/// A namespace's path from this one, which ends in a slash.
+fn from(address: &Address, namespace: &Namespace) -> String {
+    let here = address.namespace.path.as_str().len();
+    format!("{}/", namespace.path.as_str()[here..].trim_start_matches('/'))
+}
+
+fn shown(namespace: &Namespace) -> Value {
+    json!({
+        METADATA: *namespace.metadata,
+        "id": namespace.id(),
+        "locked": false,
+        "path": format!("{}/", namespace.path.as_str()),
+        "tainted": false,
+        "uuid": namespace.uuid,
+    })
+}

@@ -1,0 +1,157 @@
+//! `sys/policies/password`: how passwords are made that nobody chooses.
+//!
+//! | file    | idea                                                |
+//! |---------|------------------------------------------------------|
+//! | `rules` | what a policy's text says of its passwords           |
+//! | `draw`  | a password, each that keeps the rules as likely      |
+
+mod draw;
+mod rules;
+
+use hyper::StatusCode;
+use rules::PasswordRules;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+use conclave_vault::{body::Body, call::Call, envelope, errors::{self, Refusal, invalid}, fields::Fields, listing, paths::Rest, policies, routes::{At, Kind, field}};
+use conclave_api::Answer;
+use conclave_catalog::registry::{DamagedRecord, Record};
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use conclave_types::plaintext;
+
+/// Its paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    let all = || At::new("The names of all password policies.").list(List, list);
+    vec![
+        ("/sys/policies/password", all()),
+        ("/sys/policies/password/", all()),
+        (
+            "/sys/policies/password/{*name}",
+            At::new("A password policy: what passwords have in them; with /generate behind its name: a new password.")
+                .read(Info, read)
+                .write(Put, write)
+                .delete(Delete, delete)
+                .fields(&[field(
+                    "policy",
+                    Kind::Text,
+                    "`length`, and a `rule \"charset\"` for each set of characters; in HCL or JSON, or that in base64.",
+                ),
+                field("entropy_source", Kind::Text, "Passwords always come from the operating system's generator.")
+                    .rejected_unless(&["platform"]),
+                ]),
+        ),
+    ]
+}
+
+/// What follows a policy's name where a password is wanted.
+const GENERATE: &str = "/generate";
+/// The longest name, in bytes.
+const NAME_BYTES_MAX: usize = 512;
+/// The longest text, in bytes: every node holds it in memory.
+const TEXT_BYTES_MAX: usize = 64 * 1024;
+
+/// A policy as it is kept. What a later build adds to it has a default.
+#[derive(Serialize, Deserialize)]
+struct Kept {
+    text: String,
+}
+
+impl Record for Kept {
+    const KIND: &'static str = "vault password policy";
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+async fn list(call: Call) -> Result<Answer, Refusal> {
+    let operations = &call.edge.operations;
+    let what = "the names of vault password policies";
+    let records = operations.see_records(&call.caller, call.home(), what, call.deadline());
+    listing::answer(&call, records.await?.names::<Kept>())
+}
+
+/// Shows a policy, or makes a password by it.
+async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    let (name, is_to_generate) = match path.as_str().strip_suffix(GENERATE) {
+        Some(name) => (name, true),
+        None => (path.as_str(), false),
+    };
+    let operations = &call.edge.operations;
+    let what = format!("{} {name}", Kept::KIND);
+    let records = operations.see_records(&call.caller, call.home(), &what, call.deadline());
+    let kept = records.await?.get::<Kept>(name).map_err(OperationError::from)?;
+    let Some(kept) = kept else {
+        return Ok(errors::refuse(StatusCode::NOT_FOUND, "policy does not exist"));
+    };
+    if !is_to_generate {
+        return Ok(envelope::answer(&call.caller, &json!({ "policy": kept.text })));
+    }
+    #[derive(Serialize)]
+    struct Generated<'a> {
+        password: &'a str,
+    }
+    let later = |_| OperationError::Damaged("only a later version understands a password policy".to_owned());
+    let rules = PasswordRules::read(&kept.text).map_err(later)?;
+    let password = rules.password().ok_or_else(too_intricate)?;
+    let generated = Generated { password: &password };
+    Ok(envelope::answer(&call.caller, &generated))
+}
+
+async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+    let name = name_to_change(&path)?;
+    if name.len() > NAME_BYTES_MAX {
+        let reason = format!("a password policy's name has at most {NAME_BYTES_MAX} bytes");
+        return Err(invalid(reason));
+    }
+    let said = Fields::read(&body)?.string("policy")?;
+    let said = said.filter(|text| !text.is_empty());
+    let text = policies::plain(&said.ok_or_else(|| invalid("missing policy"))?)?;
+    if text.len() > TEXT_BYTES_MAX {
+        let reason = format!("a password policy has at most {} KiB", TEXT_BYTES_MAX / 1024);
+        return Err(invalid(reason));
+    }
+    let rules = PasswordRules::read(&text);
+    let rules = rules.map_err(|error| invalid(format!("invalid password policy: {error}")))?;
+    if rules.password().is_none() {
+        return Err(too_intricate());
+    }
+    change(&call, name, || Some(Kept { text: text.clone() })).await?;
+    Ok(envelope::done(&call.caller, &rules.warnings()))
+}
+
+async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    change(&call, name_to_change(&path)?, || None).await?;
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+/// The policy that a path names. Where passwords are made there is nothing to change.
+fn name_to_change(path: &Rest) -> Result<&str, Refusal> {
+    match path.as_str() {
+        path if path.ends_with(GENERATE) => Err(Refusal::UnsupportedOperation),
+        name => Ok(name),
+    }
+}
+
+async fn change(
+    call: &Call,
+    name: &str,
+    next: impl Fn() -> Option<Kept> + Send + Sync,
+) -> Result<(), OperationError> {
+    let change = |_: Result<Option<Arc<Kept>>, DamagedRecord>| Ok(next());
+    let operations = &call.edge.operations;
+    operations
+        .change_record::<Kept>(&call.caller, call.home(), name, &change, call.deadline())
+        .await
+}
+
+fn too_intricate() -> Refusal {
+    invalid("invalid password policy: its character sets overlap in too many ways")
+}

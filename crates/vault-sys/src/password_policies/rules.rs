@@ -1,0 +1,254 @@
+//! What a password policy's text says: how long passwords are, from which sets their characters come, and how many from each.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
+use zeroize::Zeroizing;
+use conclave_vault_policy::{self as policy, Fault, Field, Node, Number, PolicyError, Value};
+use super::draw::{self, Group};
+use conclave_types::name::is_format_character;
+
+/// A policy that some password satisfies.
+pub(super) struct PasswordRules {
+    length: usize,
+    sets: Vec<CharacterSet>,
+    /// Keys that mean nothing, in their order.
+    unknown: Vec<String>,
+}
+
+/// `rule "charset" { charset = "abc" min-chars = 1 }`
+struct CharacterSet {
+    characters: BTreeSet<char>,
+    /// So many of a password's characters are among them at least.
+    at_least: usize,
+}
+
+/// How long passwords can be.
+const LENGTHS: RangeInclusive<usize> = 4..=100;
+/// The most different characters.
+const CHARACTERS_MAX: usize = 256;
+/// The most sets.
+const SETS_MAX: usize = 32;
+
+impl PasswordRules {
+    /// Reads a text, in the language of policies.
+    pub(super) fn read(text: &str) -> Result<Self, PolicyError> {
+        policy::read_as(text, read)
+    }
+
+    /// A new password. `None`: too many sets overlap to say how many there are.
+    pub(super) fn password(&self) -> Option<Zeroizing<String>> {
+        let wanted = self.sets.iter().map(|set| set.at_least).collect();
+        draw::password(self.length, &self.groups(), wanted)
+    }
+
+    /// What whoever wrote it should know.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        match &*self.unknown {
+            [] => Vec::new(),
+            unknown => vec![format!(
+                "the password policy has keys that mean nothing: {}",
+                unknown.join(", ")
+            )],
+        }
+    }
+
+    /// All characters, those together that are in the same sets.
+    fn groups(&self) -> Vec<Group> {
+        let mut groups = BTreeMap::<Vec<usize>, Vec<char>>::new();
+        for character in self.characters() {
+            let sets = self.sets.iter().enumerate();
+            let among = sets.filter(|(_, set)| set.characters.contains(&character));
+            let among = among.map(|(at, _)| at).collect();
+            groups.entry(among).or_default().push(character);
+        }
+        let groups = groups.into_iter();
+        groups
+            .map(|(sets, characters)| Group { sets, characters })
+            .collect()
+    }
+
+    fn characters(&self) -> BTreeSet<char> {
+        self.sets
+            .iter()
+            .flat_map(|set| set.characters.iter().copied())
+            .collect()
+    }
+}
+
+fn read(fields: Vec<Field>) -> Result<PasswordRules, Fault> {
+    let mut rules = PasswordRules {
+        length: 0,
+        sets: Vec::new(),
+        unknown: Vec::new(),
+    };
+    let mut length_at = 0;
+    for Field { name, node, .. } in fields {
+        match name.to_ascii_lowercase().as_str() {
+            "length" => {
+                length_at = node.at;
+                rules.length = whole(node)?;
+            }
+            "rule" => {
+                for rule in policy::objects(node)?.into_iter().flatten() {
+                    rules.add(rule)?;
+                }
+            }
+            _ => rules.unknown.push(said(&name)),
+        }
+    }
+    if !LENGTHS.contains(&rules.length) {
+        let reason = format!(
+            "passwords must be between {} and {} characters",
+            LENGTHS.start(),
+            LENGTHS.end()
+        );
+        return Err(Fault::at(length_at, reason));
+    }
+    let least: usize = rules.sets.iter().map(|set| set.at_least).sum();
+    if least > rules.length {
+        let length = rules.length;
+        let reason = format!("specified rules require at least {least} characters but {length} is specified");
+        return Err(Fault::at(length_at, reason));
+    }
+    match rules.characters().len() {
+        0 => Err(Fault::at(0, "no charset specified")),
+        1..=CHARACTERS_MAX => Ok(rules),
+        _ => Err(Fault::at(
+            0,
+            format!("charset is too long: limited to {CHARACTERS_MAX} characters"),
+        )),
+    }
+}
+
+impl PasswordRules {
+    /// Adds what a rule says, which is named after its kind.
+    fn add(&mut self, rule: Field) -> Result<(), Fault> {
+        if !rule.name.eq_ignore_ascii_case("charset") {
+            return Err(Fault::at(
+                rule.at,
+                "unrecognized rule type: only charset is known",
+            ));
+        }
+        for fields in policy::objects(rule.node)? {
+            let (mut characters, mut at_least) = (BTreeSet::new(), 0);
+            for Field { name, node, .. } in fields {
+                match name.to_ascii_lowercase().as_str() {
+                    "charset" => characters = printable(node)?,
+                    "min-chars" => at_least = whole(node)?,
+                    _ => self.unknown.push(said(&name)),
+                }
+            }
+            if characters.is_empty() && at_least > 0 {
+                let reason = "no password satisfies this rule: it has no characters, and wants some";
+                return Err(Fault::at(rule.at, reason));
+            }
+            if self.sets.len() == SETS_MAX {
+                let reason = format!("a password policy has at most {SETS_MAX} rules");
+                return Err(Fault::at(rule.at, reason));
+            }
+            self.sets.push(CharacterSet { characters, at_least });
+        }
+        Ok(())
+    }
+}
+
+/// A number of characters. Fewer than none are none.
+fn whole(node: Node) -> Result<usize, Fault> {
+    let expected = || Fault::at(node.at, "expected a whole number");
+    match node.value {
+        Value::Number(Number::Whole(number)) if number < 0 => Ok(0),
+        Value::Number(Number::Whole(number)) => usize::try_from(number).map_err(|_| expected()),
+        _ => Err(expected()),
+    }
+}
+
+fn printable(node: Node) -> Result<BTreeSet<char>, Fault> {
+    let Value::Text(text) = node.value else {
+        return Err(Fault::at(
+            node.at,
+            "expected text: all characters, one after the other",
+        ));
+    };
+    let is_seen = |character: char| {
+        let is_blank = character.is_whitespace() && character != ' ';
+        !(is_blank || character.is_control() || is_format_character(character))
+    };
+    match text.chars().all(is_seen) {
+        true => Ok(text.chars().collect()),
+        false => Err(Fault::at(node.at, "non-printable character in charset")),
+    }
+}
+
+/// A key as warnings repeat it.
+fn said(name: &str) -> String {
+    let name: String = name.chars().take(40).collect();
+    format!("{name:?}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HCL: &str = r#"
+        length = 20
+        rule "charset" { charset = "abcdefghij" min-chars = 1 }
+        rule "charset" { charset = "0123456789" min-chars = 2 }"#;
+    /// As OpenBao writes its own, and as people do.
+    const JSON: [&str; 2] = [
+        r#"{"length":20,"rule":[{"charset":[{"charset":"abcdefghij","min-chars":1}]},{"charset":[{"charset":"0123456789","min-chars":2}]}]}"#,
+        r#"{"length":20,"rule":{"charset":[{"charset":"abcdefghij","min-chars":1},{"charset":"0123456789","min-chars":2}]}}"#,
+    ];
+
+    #[test]
+    fn both_languages_say_the_same() {
+        for text in [HCL, JSON[0], JSON[1]] {
+            let rules = PasswordRules::read(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+            let sets = rules.sets.iter();
+            let sets: Vec<_> = sets.map(|set| (set.characters.len(), set.at_least)).collect();
+            assert_eq!((rules.length, &*sets), (20, &[(10, 1), (10, 2)][..]), "{text}");
+            assert!(rules.warnings().is_empty());
+            let password = rules.password().unwrap();
+            let digits = password.chars().filter(char::is_ascii_digit).count();
+            assert!(password.len() == 20 && (2..20).contains(&digits));
+        }
+    }
+
+    #[test]
+    fn what_no_password_satisfies_is_no_policy() {
+        let charset = |said: &str| format!("length = 8 rule \"charset\" {{ {said} }}");
+        for (text, reason) in [
+            (String::new(), "between 4 and 100"),
+            ("length = 8".to_owned(), "no charset specified"),
+            (
+                charset("charset = \"a\" min-chars = 9"),
+                "require at least 9 characters but 8",
+            ),
+            (charset("min-chars = 1"), "no password satisfies this rule"),
+            (charset("charset = \"a\\n\""), "non-printable"),
+            (charset("charset = \"a\" min-chars = \"1\""), "a whole number"),
+            (charset("charset = [\"a\"]"), "expected text"),
+            (
+                "length = 101 rule \"charset\" { charset = \"a\" }".to_owned(),
+                "between 4 and 100",
+            ),
+            (
+                "length = 8 rule \"regex\" { a = 1 }".to_owned(),
+                "unrecognized rule type",
+            ),
+            ("length = 8 rule \"charset\" {".to_owned(), "expected a name"),
+        ] {
+            let error = PasswordRules::read(&text)
+                .err()
+                .unwrap_or_else(|| panic!("{text}"));
+            assert!(error.to_string().contains(reason), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_misspelt_key_is_told() {
+        let rules = PasswordRules::read(&HCL.replace("min-chars = 2", "min_chars = 2")).unwrap();
+        assert!(rules.warnings()[0].ends_with("mean nothing: \"min_chars\""));
+    }
+}

@@ -1,0 +1,156 @@
+//! Around the table of routes: counts each request by its quota, before anybody looks who sends it, and refuses what is too
+//! much. As which role somebody wants to log in stands in the body: that is read, and counted, once the request was admitted.
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    middleware::{self, Next},
+    response::{IntoResponse, Response},
+};
+use futures::future::BoxFuture;
+use hyper::{
+    Method,
+    http::{Extensions, request::Parts},
+};
+use std::sync::{Arc, OnceLock};
+use super::{counts::{Counts, Taken}, table::Table};
+use conclave_vault::{address::{Address, Way}, body::Body, errors::Refusal, fields::Fields, routes::{self, LoginCheck}};
+use conclave_api::{Edge, admission};
+use conclave_audit::Subject;
+use conclave_cluster::model::Action;
+use conclave_server::Arrival;
+use conclave_service::operations::{Dialect, OperationError};
+use conclave_types::name::NamespacePath;
+
+/// The same router, whose requests are counted.
+pub(crate) fn limited(router: Router, edge: Arc<Edge>) -> Router {
+    let limits = Arc::new(Limits {
+        edge,
+        counts: Counts::default(),
+    });
+    router.layer(middleware::from_fn_with_state(limits, limit))
+}
+
+struct Limits {
+    edge: Arc<Edge>,
+    counts: Counts,
+}
+
+/// Rides in the extensions of a login that a role's quota may be for.
+struct ToBeCounted {
+    limits: Arc<Limits>,
+    table: Arc<Table>,
+    taken: Arc<OnceLock<Taken>>,
+}
+
+async fn limit(State(limits): State<Arc<Limits>>, mut request: Request, next: Next) -> Response {
+    let (registry, deadline) = (limits.edge.operations.registry(), limits.edge.deadline());
+    let records = registry.records(&NamespacePath::root(), deadline).await;
+    let records = records.map_err(OperationError::from);
+    let table = records.and_then(|records| Ok(Table::of(&records)?));
+    let table = match table {
+        Ok(table) if table.is_empty() || table.exempts(Way::of(request.extensions())) => {
+            return next.run(request).await;
+        }
+        Ok(table) => table,
+        // A node that does not know its quotas cannot tell who is over them.
+        Err(error) => return Refusal::from(error).into_response(),
+    };
+    let way = Way::of(request.extensions()).clone();
+    let taken = Arc::new(OnceLock::new());
+    let is_write = matches!(*request.method(), Method::POST | Method::PUT);
+    if is_write && table.asks_role(&way) {
+        let check: Arc<dyn LoginCheck> = Arc::new(ToBeCounted {
+            limits,
+            table: table.clone(),
+            taken: taken.clone(),
+        });
+        request.extensions_mut().insert(check);
+    } else if let Err(refusal) = limits.take(&table, &way, None, request.extensions(), &taken) {
+        let (parts, _) = request.into_parts();
+        let refusal = if table.settings.records_refusals {
+            limits.record(&parts, refusal).await
+        } else {
+            refusal
+        };
+        return told(refusal.into_response(), &table, &taken);
+    }
+    told(next.run(request).await, &table, &taken)
+}
+
+impl LoginCheck for ToBeCounted {
+    /// Counts a login against the quota of the role that it asks for.
+    fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
+            let Self { limits, table, taken } = self;
+            let way = Way::of(&parts.extensions).clone();
+            let body = Body::read_early(&limits.edge, &mut parts.extensions).await?;
+            let role = requested_role(&limits.edge, &way, &body).await?;
+            match limits.take(table, &way, role.as_deref(), &parts.extensions, taken) {
+                Err(refusal) if table.settings.records_refusals => Err(limits.record(parts, refusal).await),
+                taken => taken,
+            }
+        })
+    }
+}
+
+/// The role that a login asks for. The login itself reports a malformed body.
+async fn requested_role(edge: &Edge, way: &Way, body: &Body) -> Result<Option<String>, OperationError> {
+    let login_role = way.backend.auth.and_then(|auth| auth.login_role);
+    let (Some(login_role), Some(address), Ok(fields)) = (login_role, Address::of(way), Fields::read(body))
+    else {
+        return Ok(None);
+    };
+    login_role(edge, &address, &fields).await
+}
+
+/// An answer that says how much is left, where that is wanted.
+fn told(mut response: Response, table: &Table, taken: &OnceLock<Taken>) -> Response {
+    if let Some(taken) = taken.get().filter(|_| table.settings.tells_limits) {
+        taken.tell(response.headers_mut());
+    }
+    response
+}
+
+impl Limits {
+    fn take(
+        &self,
+        table: &Table,
+        way: &Way,
+        role: Option<&str>,
+        extensions: &Extensions,
+        into: &OnceLock<Taken>,
+    ) -> Result<(), Refusal> {
+        let Some(quota) = table.quota(way, role) else {
+            return Ok(());
+        };
+        let from = Arrival::of(extensions).connection.remote.ip();
+        let taken = into.get_or_init(|| self.counts.take(quota, from));
+        match taken.refused_for {
+            None => Ok(()),
+            Some(retry_after) => Err(Refusal::OverQuota {
+                path: way.path.to_string(),
+                retry_after,
+            }),
+        }
+    }
+
+    /// Records a refusal, alone or with others from the same address. Answers it, or why it could not be recorded.
+    async fn record(&self, parts: &Parts, refusal: Refusal) -> Refusal {
+        let mut caller = match admission::admit_anybody(&self.edge, parts, Dialect::Vault, Action::Info) {
+            Ok(caller) => caller,
+            Err(not_admitted) => return not_admitted.into(),
+        };
+        let operation = routes::operation(parts).ok();
+        caller.asked = operation.map(|operation| Way::of(&parts.extensions).asked(operation, &[], None));
+        let (operations, subject) = (
+            &self.edge.operations,
+            Subject::Other("a request over a vault quota"),
+        );
+        let denied = operations.deny(&caller, Action::Info, subject, self.edge.deadline());
+        match denied.await {
+            OperationError::Denied => refusal,
+            error => error.into(),
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! `sys/quotas`: how many requests of one source are served in a time, by namespace, mount, path or role.
+//!
+//! They are the cluster's, and each node counts by itself. They hold beside the limits of the nodes' configuration: what one of
+//! the two refuses is refused.
+//!
+//! | file       | idea                                                 |
+//! |------------|-------------------------------------------------------|
+//! | `quota`    | what a quota is, and for what                         |
+//! | `settings` | what holds for all of them                            |
+//! | `table`    | which of them a request is counted by                 |
+//! | `counts`   | how many there were                                   |
+//! | `limiting` | around the table of routes: counts, and refuses       |
+
+mod counts;
+mod limiting;
+mod quota;
+mod settings;
+mod table;
+
+pub(crate) use limiting::limited;
+
+use quota::{Quota, SETTINGS, Scope};
+use serde_json::json;
+use std::sync::Arc;
+use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, listing, logins::names, paths::Rest, routes::{At, Field, Kind, field}};
+use conclave_api::Answer;
+use conclave_catalog::registry::Record;
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use conclave_types::name::NamespacePath;
+
+const PATH: &str = "path";
+const ROLE: &str = "role";
+
+/// The fields that select a quota's requests, and its settings.
+fn request_fields() -> Vec<Field> {
+    let mut fields = vec![
+        field(
+            PATH,
+            Kind::Text,
+            "The namespace, mount or path; a final `*` makes it a prefix. Empty: everything.",
+        ),
+        field(
+            ROLE,
+            Kind::Text,
+            "Counts only logins with this role, at the mount that `path` names.",
+        ),
+    ];
+    fields.extend(SETTINGS.fields());
+    fields
+}
+
+/// Its paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::{Delete, Info, List, Put};
+    let all = || {
+        At::new("The names of all quotas.")
+            .list(List, list)
+            .only_in_root()
+    };
+    let one = At::new("A quota: how many requests of one source are served in an interval.")
+        .read(Info, read)
+        .write(Put, write)
+        .delete(Delete, delete)
+        .fields(&request_fields())
+        .only_in_root();
+    vec![
+        settings::route(),
+        ("/sys/quotas/rate-limit", all()),
+        ("/sys/quotas/rate-limit/", all()),
+        ("/sys/quotas/rate-limit/{*name}", one),
+    ]
+}
+
+/// Those whose namespace and mount are there. Others come back with these.
+async fn list(call: Call) -> Result<Answer, Refusal> {
+    call.look("the names of vault quotas").await?;
+    let registry = call.edge.operations.registry();
+    let records = registry.records(call.home(), call.deadline()).await;
+    let records = records.map_err(OperationError::from)?;
+    let mut names = Vec::new();
+    for name in records.names::<Quota>() {
+        if let Some(quota) = records.get::<Quota>(&name).map_err(OperationError::from)?
+            && path(&call, &quota.scope).await?.is_some()
+        {
+            names.push(name);
+        }
+    }
+    listing::answer(&call, names)
+}
+
+async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let name = named(&name)?;
+    call.look(&told(name)).await?;
+    let quota = present(&call, name).await?.ok_or(Refusal::Nothing)?;
+    let path = path(&call, &quota.scope).await?.ok_or(Refusal::Nothing)?;
+    let mut shown = SETTINGS.render(&quota);
+    shown.extend([
+        ("type", json!("rate-limit")),
+        ("name", json!(name)),
+        (PATH, json!(path)),
+        (ROLE, json!(quota.scope.role)),
+    ]);
+    Ok(envelope::answer(&call.caller, &shown))
+}
+
+async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let name = named(&name)?;
+    let fields = Fields::read(&body)?;
+    let scope = scope(&call, &fields).await?;
+    let quota = Quota::read(scope, &fields)?;
+    let (root, what) = (NamespacePath::root(), told(name));
+    let putting = call.change(&what, |draft| {
+        let records = draft.records(&root)?;
+        for other in records.names::<Quota>().iter().filter(|other| *other != name) {
+            if records
+                .get::<Quota>(other)?
+                .is_some_and(|present| present.scope == quota.scope)
+            {
+                let reason = format!("quota rule with similar properties exists under the name {other:?}");
+                return Err(OperationError::Invalid(reason));
+            }
+        }
+        Ok(draft.put(&root, name, &quota)?)
+    });
+    putting.await?;
+    Ok(envelope::done(&call.caller, &fields.warnings(&request_fields())))
+}
+
+async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let (name, root) = (named(&name)?, NamespacePath::root());
+    let what = told(name);
+    let deleting = call.change(&what, |draft| Ok(draft.delete::<Quota>(&root, name)?));
+    deleting.await?;
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+/// As audit records call it.
+fn told(name: &str) -> String {
+    format!("{} {name}", Quota::KIND)
+}
+
+fn named(name: &Rest) -> Result<&str, Refusal> {
+    let name = Some(name.as_str()).filter(|name| names::is_name(name));
+    name.ok_or(Refusal::UnsupportedPath)
+}
+
+async fn present(call: &Call, name: &str) -> Result<Option<Arc<Quota>>, OperationError> {
+    let registry = call.edge.operations.registry();
+    let records = registry.records(call.home(), call.deadline()).await?;
+    Ok(records.get(name)?)
+}
+
+/// For what a quota is to be.
+async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
+    let said = fields.string(PATH)?.unwrap_or_default();
+    let said = said.strip_prefix('/').unwrap_or(&said);
+    let role = fields.string(ROLE)?.unwrap_or_default().to_string();
+    let found = call.edge.mounts.find("", said, call.deadline()).await?;
+    let found = found.ok_or(Refusal::NoSuchNamespace)?;
+    let (namespace, path) = (found.namespace.id().to_owned(), found.path.trim_end_matches('/'));
+    if path.is_empty() {
+        if !role.is_empty() {
+            return Err(invalid(
+                "a role goes with the path of a way to log in that has roles: auth/approle",
+            ));
+        }
+        return Ok(Scope {
+            namespace,
+            mount: None,
+            path: String::new(),
+            role,
+        });
+    }
+    let mounted = found.mounted;
+    let mounted = mounted.ok_or_else(|| invalid(format!("invalid mount path {said:?}")))?;
+    let path = path.get(mounted.path.len()..).unwrap_or_default().to_owned();
+    if !role.is_empty() {
+        let refuse = |reason: &str| Err(invalid(format!("Mount path {:?} {reason}", mounted.path)));
+        if !path.is_empty() {
+            return Err(invalid(
+                "Quotas cannot contain both a path suffix and a role. If a role is provided, path must be a valid auth \
+                 mount with a concept of roles",
+            ));
+        }
+        if !mounted.mount.engine.is_login() {
+            return refuse(
+                "is not a valid auth method and therefore unsuitable for use with role-based quotas",
+            );
+        }
+        let auth = call.address.backends.of(mounted.mount.engine).auth;
+        if auth.is_none_or(|auth| auth.login_role.is_none()) {
+            return refuse("does not support use with role-based quotas");
+        }
+    }
+    Ok(Scope {
+        namespace,
+        mount: Some(mounted.mount.accessor.clone()),
+        path,
+        role,
+    })
+}
+
+/// Where that lies now. `None`: its namespace or its mount is gone.
+async fn path(call: &Call, scope: &Scope) -> Result<Option<String>, OperationError> {
+    let (mounts, deadline) = (&call.edge.mounts, call.deadline());
+    let Some(namespace) = mounts.namespace_by_id(&scope.namespace, deadline).await? else {
+        return Ok(None);
+    };
+    let Some(accessor) = &scope.mount else {
+        return Ok(Some(namespace.path_of("")));
+    };
+    let all = mounts.all(&namespace, deadline).await?;
+    let mounted = all.iter().find(|mounted| mounted.mount.accessor == *accessor);
+    Ok(mounted.map(|mounted| namespace.path_of(&format!("{}{}", mounted.path, scope.path))))
+}

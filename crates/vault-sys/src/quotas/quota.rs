@@ -1,0 +1,198 @@
+//! What a quota is, and for what.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use zeroize::Zeroizing;
+use conclave_vault::{errors::{Refusal, invalid}, fields::{Fields, Kind, Setting, Table, codec::{Codec, Flag}, field, setting}};
+use conclave_catalog::registry::Record;
+use conclave_types::{plaintext, random::random_bytes};
+
+/// So many requests of one source in an interval. What a later build adds has a default.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Quota {
+    /// Random, and another one with each write: counting begins anew then.
+    pub(super) id: u64,
+    pub(super) scope: Scope,
+    /// As it was said.
+    rate: f64,
+    pub(super) interval_s: u64,
+    /// For how long all is refused to whoever asked more often; 0: no longer than to the end of the interval.
+    pub(super) block_s: u64,
+    /// Whether it holds in namespaces below that have none.
+    pub(super) is_inheritable: bool,
+}
+
+/// Which requests are counted. Its mount may move, and takes it along.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Scope {
+    /// The id of their namespace.
+    pub(super) namespace: String,
+    /// The accessor of their mount; `None`: the whole namespace.
+    pub(super) mount: Option<String>,
+    /// Their path there; empty: all. A `*` at its end stands for any end.
+    pub(super) path: String,
+    /// As which role they want to log in; empty: as any.
+    pub(super) role: String,
+}
+
+/// The longest time that can be said: longer than a node counts.
+const LONGEST_S: u64 = 366 * 24 * 60 * 60;
+
+impl Record for Quota {
+    const KIND: &'static str = "vault quota";
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+pub(super) const SETTINGS: Table<Quota> = Table::new(&[
+    Setting::new(
+        field(
+            "rate",
+            Kind::Any,
+            "How many requests one address may make per interval: a number above 0.",
+        ),
+        Quota::set_rate,
+        Quota::rate,
+    ),
+    setting!(
+        "interval",
+        Seconds,
+        Quota.interval_s,
+        "The interval; one second by default."
+    ),
+    setting!(
+        "block_interval",
+        Seconds,
+        Quota.block_s,
+        "How long an address that exceeded the rate is blocked."
+    ),
+    setting!(
+        "inheritable",
+        Flag,
+        Quota.is_inheritable,
+        "Whether it applies to child namespaces without a quota."
+    ),
+    Setting::new(
+        field("group_by", Kind::Text, "Requests are always grouped by `ip`.").rejected_unless(&["ip"]),
+        |_, _, _| Ok(()),
+        |_| "ip".into(),
+    ),
+    Setting::unstored(field("secondary_rate", Kind::Integer, "It needs grouping by entity.").rejected()),
+    Setting::unstored(field("name", Kind::Text, "Not read: the path names the quota.").informational()),
+    Setting::unstored(field("type", Kind::Text, "Not read: the path gives the type.").informational()),
+]);
+
+/// A duration of at most a year, in whole seconds.
+struct Seconds;
+
+impl Codec for Seconds {
+    type Stored = u64;
+
+    const KIND: Kind = Kind::Duration;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u64>, Refusal> {
+        match fields.lifetime(name)?.as_secs() {
+            seconds if seconds > LONGEST_S => Err(Refusal::field(name, "it is longer than a year")),
+            seconds => Ok(fields.has(name).then_some(seconds)),
+        }
+    }
+
+    fn render(stored: &u64) -> Value {
+        (*stored).into()
+    }
+}
+
+impl Quota {
+    /// The quota that a request describes. A write replaces all settings, as in Vault.
+    pub(super) fn read(scope: Scope, fields: &Fields) -> Result<Self, Refusal> {
+        let mut quota = Self {
+            id: u64::from_be_bytes(random_bytes()),
+            rate: 0.0,
+            interval_s: 0,
+            block_s: 0,
+            is_inheritable: scope.namespace == "root" && scope.mount.is_none(),
+            scope,
+        };
+        SETTINGS.update(&mut quota, fields)?;
+        quota.interval_s = quota.interval_s.max(1);
+        Ok(quota)
+    }
+
+    fn set_rate(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+        let rate = fields.string(name)?.and_then(|text| text.parse::<f64>().ok());
+        let rate = rate.filter(|rate| rate.is_finite() && *rate > 0.0);
+        self.rate = rate.ok_or_else(|| invalid("'rate' is invalid: it must be a number above 0"))?;
+        Ok(())
+    }
+
+    /// How many requests are served in an interval.
+    pub(super) fn requests(&self) -> u64 {
+        // Beyond what it holds a number is the greatest.
+        (self.rate.round() as u64).max(1)
+    }
+
+    /// The rate as JSON has it: whole numbers without a fraction, as Go writes them.
+    fn rate(&self) -> Value {
+        let whole = self.rate as u64;
+        if whole as f64 == self.rate {
+            whole.into()
+        } else {
+            self.rate.into()
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(in super::super) fn quota(rate: f64, interval_s: u64, block_s: u64) -> Quota {
+        Quota {
+            id: u64::from_be_bytes(random_bytes()),
+            scope: Scope {
+                namespace: "root".to_owned(),
+                mount: None,
+                path: String::new(),
+                role: String::new(),
+            },
+            rate,
+            interval_s,
+            block_s,
+            is_inheritable: true,
+        }
+    }
+
+    #[test]
+    fn rates_are_numbers_above_zero() {
+        for (rate, requests, shown) in [(7.7, 8, "7.7"), (100.0, 100, "100"), (0.2, 1, "0.2")] {
+            let quota = quota(rate, 1, 0);
+            assert_eq!((quota.requests(), &*quota.rate().to_string()), (requests, shown));
+        }
+        let read = |body: &str| {
+            let fields = Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            Quota::read(quota(1.0, 1, 0).scope, &fields).ok()
+        };
+        let said = read(r#"{"rate": "2.5", "interval": "1m"}"#).unwrap();
+        assert_eq!(
+            (said.requests(), said.interval_s, said.is_inheritable),
+            (3, 60, true)
+        );
+        for body in [
+            "{}",
+            r#"{"rate": 0}"#,
+            r#"{"rate": -1}"#,
+            r#"{"rate": "many"}"#,
+            r#"{"rate": "inf"}"#,
+            r#"{"rate": 1, "interval": "9000h"}"#,
+            r#"{"rate": 1, "block_interval": -1}"#,
+        ] {
+            assert!(read(body).is_none(), "{body}");
+        }
+    }
+}

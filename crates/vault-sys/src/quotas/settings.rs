@@ -1,0 +1,148 @@
+//! `sys/quotas/config`: what holds for all quotas.
+
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use zeroize::Zeroizing;
+use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::{Fields, Table, codec::{Flag, Texts}, setting}, routes::At};
+use conclave_api::Answer;
+use conclave_catalog::registry::{DamagedRecord, Record, Records};
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use conclave_types::{name::NamespacePath, plaintext};
+
+/// What was said last, all at once. What a later build adds has a default.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Settings {
+    /// Whether the audit has what a quota refuses.
+    pub(super) records_refusals: bool,
+    /// Whether answers say how much is left.
+    pub(super) tells_limits: bool,
+    /// Paths that no quota counts, by how they begin. Those that begin with `!` it counts all the same.
+    pub(super) exempt_paths: Vec<String>,
+    /// Like `exempt_paths`, but matched only against the full path, which starts with the namespace.
+    #[serde(default)]
+    pub(super) absolute_exempt_paths: Vec<String>,
+}
+
+impl Default for Settings {
+    /// Until somebody says something: who opens or looks after the cluster is not held up.
+    fn default() -> Self {
+        let paths = [
+            "sys/generate-recovery-token/attempt",
+            "sys/generate-recovery-token/update",
+            "sys/generate-root/attempt",
+            "sys/generate-root/update",
+            "sys/health",
+            "sys/seal-status",
+            "sys/unseal",
+        ];
+        Self {
+            records_refusals: false,
+            tells_limits: false,
+            exempt_paths: paths.map(str::to_owned).to_vec(),
+            absolute_exempt_paths: Vec::new(),
+        }
+    }
+}
+
+impl Record for Settings {
+    const KIND: &'static str = "vault quota settings";
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl Settings {
+    /// There is one record.
+    const NAME: &'static str = "all";
+
+    /// Those among the records of the root.
+    pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
+        Ok(records.get::<Self>(Self::NAME)?.unwrap_or_default())
+    }
+}
+
+const EXEMPT_PATHS: &str = "rate_limit_exempt_paths";
+const ABSOLUTE_EXEMPT_PATHS: &str = "absolute_rate_limit_exempt_paths";
+
+const SETTINGS: Table<Settings> = Table::new(&[
+    setting!(
+        EXEMPT_PATHS,
+        Texts,
+        Settings.exempt_paths,
+        "Path prefixes that no quota counts, in every namespace."
+    ),
+    setting!(
+        ABSOLUTE_EXEMPT_PATHS,
+        Texts,
+        Settings.absolute_exempt_paths,
+        "Path prefixes that no quota counts, each starting with its namespace."
+    )
+    .omitted_if_empty(),
+    setting!(
+        "enable_rate_limit_audit_logging",
+        Flag,
+        Settings.records_refusals,
+        "Whether requests that a quota rejects are audited."
+    ),
+    setting!(
+        "enable_rate_limit_response_headers",
+        Flag,
+        Settings.tells_limits,
+        "Whether responses have `X-Ratelimit-` headers."
+    ),
+]);
+
+/// The most paths, and the most bytes of all.
+const PATHS_MAX: usize = 1_024;
+const PATH_BYTES_MAX: usize = 64 * 1024;
+
+pub(super) fn route() -> (&'static str, At) {
+    let at = At::new("What holds for all quotas.")
+        .read(Action::Info, read)
+        .write(Action::Put, write)
+        .fields(&SETTINGS.fields())
+        .only_in_root();
+    ("/sys/quotas/config", at)
+}
+
+async fn read(call: Call) -> Result<Answer, Refusal> {
+    let operations = &call.edge.operations;
+    let records = operations.see_records(&call.caller, call.home(), Settings::KIND, call.deadline());
+    let settings = Settings::of(&*records.await?).map_err(OperationError::from)?;
+    Ok(envelope::answer(&call.caller, &SETTINGS.render(&settings)))
+}
+
+async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    // A write replaces all settings, as in Vault.
+    let mut settings = Settings {
+        exempt_paths: Vec::new(),
+        ..Settings::default()
+    };
+    SETTINGS.update(&mut settings, &fields)?;
+    for (name, paths) in [
+        (EXEMPT_PATHS, &settings.exempt_paths),
+        (ABSOLUTE_EXEMPT_PATHS, &settings.absolute_exempt_paths),
+    ] {
+        let bytes: usize = paths.iter().map(String::len).sum();
+        if paths.len() > PATHS_MAX || bytes > PATH_BYTES_MAX {
+            let reason = format!(
+                "there are more than {PATHS_MAX}, or more than {} KiB",
+                PATH_BYTES_MAX / 1024
+            );
+            return Err(Refusal::field(name, reason));
+        }
+    }
+    let root = NamespacePath::root();
+    let putting = call.change(Settings::KIND, |draft| {
+        Ok(draft.put(&root, Settings::NAME, &settings)?)
+    });
+    putting.await?;
+    Ok(envelope::done(&call.caller, &fields.warnings(&SETTINGS.fields())))
+}

@@ -1,0 +1,137 @@
+//! By which quota a request is counted: the one that says most of it. No other counts beside that.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+use conclave_vault::address::Way;
+use super::{quota::Quota, settings::Settings};
+use conclave_catalog::registry::{DamagedRecord, Record, Records};
+
+/// All quotas, as they were at one index.
+pub(super) struct Table {
+    pub(super) settings: Arc<Settings>,
+    exempt: Exemptions,
+    absolute_exempt: Exemptions,
+    /// By the ids of their namespaces.
+    of_namespaces: HashMap<String, Arc<Quota>>,
+    /// By the accessors of their mounts.
+    of_mounts: HashMap<String, OfMount>,
+}
+
+/// Path prefixes that are not counted (`true`), or are counted although a shorter prefix is exempt.
+struct Exemptions(BTreeMap<String, bool>);
+
+impl Exemptions {
+    fn new(paths: &[String]) -> Self {
+        let prefixes = paths.iter().map(|path| {
+            let (path, is_exempt) = match path.strip_prefix('!') {
+                Some(path) => (path, false),
+                None => (path.as_str(), true),
+            };
+            (path.strip_suffix('*').unwrap_or(path).to_owned(), is_exempt)
+        });
+        Self(prefixes.filter(|(path, _)| !path.is_empty()).collect())
+    }
+
+    fn contain(&self, path: &str) -> bool {
+        let matching = self.0.iter().filter(|(prefix, _)| path.starts_with(*prefix));
+        let longest = matching.max_by_key(|(prefix, _)| prefix.len());
+        longest.is_some_and(|(_, is_exempt)| *is_exempt)
+    }
+}
+
+/// The quotas of one mount.
+#[derive(Default)]
+struct OfMount {
+    whole: Option<Arc<Quota>>,
+    paths: BTreeMap<String, Arc<Quota>>,
+    /// By how paths begin.
+    beginnings: BTreeMap<String, Arc<Quota>>,
+    /// In which capitals make no difference.
+    roles: BTreeMap<String, Arc<Quota>>,
+}
+
+impl Table {
+    /// What the records of the root say.
+    pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
+        records.index_of(&[Quota::KIND, Settings::KIND], || Self::read(records))
+    }
+
+    fn read(records: &Records) -> Result<Self, DamagedRecord> {
+        let settings = Settings::of(records)?;
+        let mut table = Self {
+            exempt: Exemptions::new(&settings.exempt_paths),
+            absolute_exempt: Exemptions::new(&settings.absolute_exempt_paths),
+            settings,
+            of_namespaces: HashMap::new(),
+            of_mounts: HashMap::new(),
+        };
+        for name in records.names::<Quota>() {
+            if let Some(quota) = records.get::<Quota>(&name)? {
+                table.add(quota);
+            }
+        }
+        Ok(table)
+    }
+
+    fn add(&mut self, quota: Arc<Quota>) {
+        let scope = &quota.scope;
+        let Some(mount) = &scope.mount else {
+            self.of_namespaces.insert(scope.namespace.clone(), quota);
+            return;
+        };
+        let of_mount = self.of_mounts.entry(mount.clone()).or_default();
+        if !scope.role.is_empty() {
+            of_mount.roles.insert(scope.role.to_lowercase(), quota);
+        } else if let Some(beginning) = scope.path.strip_suffix('*') {
+            of_mount.beginnings.insert(beginning.to_owned(), quota);
+        } else if !scope.path.is_empty() {
+            of_mount.paths.insert(scope.path.clone(), quota);
+        } else {
+            of_mount.whole = Some(quota);
+        }
+    }
+
+    /// Whether there are none.
+    pub(super) fn is_empty(&self) -> bool {
+        self.of_namespaces.is_empty() && self.of_mounts.is_empty()
+    }
+
+    /// Whether no quota counts what goes there: by the path in its namespace, or by the whole one.
+    pub(super) fn exempts(&self, way: &Way) -> bool {
+        let absolute = way.namespace.path_of(&way.path);
+        self.exempt.contain(&way.path)
+            || self.exempt.contain(&absolute)
+            || self.absolute_exempt.contain(&absolute)
+    }
+
+    /// Whether it matters as which role somebody wants to log in there.
+    pub(super) fn asks_role(&self, way: &Way) -> bool {
+        way.rest() == Some("login") && self.of_mount(way).is_some_and(|quotas| !quotas.roles.is_empty())
+    }
+
+    /// The quota by which a request is counted that goes there, and wants to log in as this role.
+    pub(super) fn quota(&self, way: &Way, role: Option<&str>) -> Option<&Arc<Quota>> {
+        let of_mount = self.of_mount(way).and_then(|quotas| {
+            let path = way.rest().unwrap_or_default().trim_end_matches('/');
+            let begins = |end| quotas.beginnings.get(path.get(..end)?);
+            role.and_then(|role| quotas.roles.get(&role.to_lowercase()))
+                .or_else(|| quotas.paths.get(path))
+                .or_else(|| (0..=path.len()).rev().find_map(begins))
+                .or(quotas.whole.as_ref())
+        });
+        let above = || {
+            let of_each = way.above.iter().rev();
+            let mut of_each = of_each.filter_map(|namespace| self.of_namespaces.get(namespace.id()));
+            of_each.find(|quota| quota.is_inheritable)
+        };
+        of_mount
+            .or_else(|| self.of_namespaces.get(way.namespace.id()))
+            .or_else(above)
+    }
+
+    fn of_mount(&self, way: &Way) -> Option<&OfMount> {
+        self.of_mounts.get(&way.mounted.as_ref()?.mount.accessor)
+    }
+}

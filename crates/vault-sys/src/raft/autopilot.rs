@@ -1,0 +1,176 @@
+//! How the members stand. The leader knows it, and every node asks the leader.
+
+use serde_json::{Map, Value, json};
+use std::{collections::BTreeSet, time::Duration};
+use super::{super::standing, members::name};
+use conclave_vault::{call::Call, envelope, errors::{Refusal, invalid}, times, version::VERSION};
+use conclave_api::Answer;
+use conclave_cluster::node::MemberStanding;
+use conclave_raft::{identity::RaftId, node::Member};
+use conclave_service::operator::StandingMembers;
+
+/// A member that was not heard for longer is told to be unwell.
+const LAST_CONTACT: Duration = Duration::from_secs(10);
+/// And so is one that is more entries behind.
+const TRAILING_ENTRIES: u64 = 1_000;
+
+pub(super) async fn state(call: Call) -> Result<Answer, Refusal> {
+    let members = call.edge.operator.standing_members(&call.caller).await?;
+    Ok(envelope::answer(&call.caller, &shown(&members)))
+}
+
+pub(super) async fn configuration(call: Call) -> Result<Answer, Refusal> {
+    call.look("by what members are told to be healthy").await?;
+    let never = times::written(Duration::ZERO);
+    let shown = json!({
+        "cleanup_dead_servers": false,
+        "last_contact_threshold": times::written(LAST_CONTACT),
+        "dead_server_last_contact_threshold": never,
+        "max_trailing_logs": TRAILING_ENTRIES,
+        "min_quorum": 0,
+        "server_stabilization_time": never,
+    });
+    Ok(envelope::answer(&call.caller, &shown))
+}
+
+pub async fn refuse() -> Refusal {
+    invalid("no member is removed by itself, and by what it is told to be healthy cannot be changed")
+}
+
+fn shown(StandingMembers { raft, standing }: &StandingMembers) -> Value {
+    let furthest = standing.values().filter_map(|one| one.matched_index).max();
+    let furthest = furthest.unwrap_or(0);
+    let health = |id: &RaftId| Health::of(standing.get(id), furthest);
+    let healthy = |id: &&RaftId| health(id).is_healthy();
+    // While the membership changes, both sets of voters have to go on.
+    let tolerated = raft.voter_sets.iter().map(|voters: &BTreeSet<RaftId>| {
+        let needed = voters.len() / 2 + 1;
+        voters.iter().filter(healthy).count().saturating_sub(needed)
+    });
+    let names = |votes: bool| -> Vec<String> {
+        let members = raft.members.iter().filter(|(_, member)| member.voter == votes);
+        members.map(|(id, _)| name(&raft.members, *id)).collect()
+    };
+    let server = |(id, member): (&RaftId, &Member)| {
+        let (health, called) = (health(id), name(&raft.members, *id));
+        let part = if member.voter { "voter" } else { "non-voter" };
+        let leads = raft.leader == Some(*id);
+        let about = json!({
+            "id": called,
+            "name": member.record.name,
+            "address": member.record.address,
+            "node_status": if health.is_heard { "alive" } else { "failed" },
+            "last_contact": health.last_contact.map(times::written),
+            "last_term": if health.is_heard { raft.term } else { 0 },
+            "last_index": health.last_index,
+            "healthy": health.is_healthy(),
+            "status": if leads { "leader" } else { part },
+            "version": VERSION,
+            "node_type": part,
+        });
+        (called, about)
+    };
+    let servers: Map<String, Value> = raft.members.iter().map(server).collect();
+    json!({
+        "healthy": raft.members.keys().all(|id| healthy(&id)),
+        "failure_tolerance": tolerated.min().unwrap_or(0),
+        "leader": raft.leader.map(|leader| name(&raft.members, leader)),
+        "voters": names(true),
+        "non_voters": names(false),
+        "servers": servers,
+    })
+}
+
+/// How a member is.
+struct Health {
+    last_contact: Option<Duration>,
+    last_index: u64,
+    is_heard: bool,
+    keeps_up: bool,
+    has_space: bool,
+}
+
+impl Health {
+    /// By what the leader knows, whose log ends with the entry `furthest`.
+    fn of(standing: Option<&MemberStanding>, furthest: u64) -> Self {
+        let last_contact = standing.and_then(|one| one.last_acknowledged_ms);
+        let last_contact = last_contact.map(Duration::from_millis);
+        let last_index = standing.and_then(|one| one.matched_index).unwrap_or(0);
+        Self {
+            last_contact,
+            last_index,
+            is_heard: last_contact.is_some_and(|ago| ago <= LAST_CONTACT),
+            keeps_up: furthest.saturating_sub(last_index) <= TRAILING_ENTRIES,
+            has_space: standing.and_then(|one| one.below_reserve) != Some(true),
+        }
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.is_heard && self.keeps_up && self.has_space
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_raft::{identity::NodeRecord, node::RaftStatus};
+
+    #[test]
+    fn a_cluster_bears_as_many_losses_as_its_healthy_voters_say() {
+        let member = |id: u64| {
+            let name = format!("n{id}");
+            let record = NodeRecord {
+                name,
+                ..NodeRecord::default()
+            };
+            let member = Member {
+                record,
+                voter: id < 4,
+                matched_index: None,
+                last_acknowledged_ms: None,
+            };
+            (RaftId(id), member)
+        };
+        let standing = |id: u64, matched: u64, heard_ms: u64| {
+            let standing = MemberStanding {
+                raft_id: RaftId(id),
+                matched_index: Some(matched),
+                last_acknowledged_ms: Some(heard_ms),
+                below_reserve: None,
+            };
+            (RaftId(id), standing)
+        };
+        let raft = RaftStatus {
+            leader: Some(RaftId(1)),
+            term: 3,
+            members: (1..=4).map(member).collect(),
+            voter_sets: vec![(1..=3).map(RaftId).collect()],
+            ..RaftStatus::default()
+        };
+        for (third, fourth, healthy, tolerance) in [
+            ((5_000, 20), (5_000, 20), true, 1),
+            // Behind, silent, or no voter.
+            ((3_999, 20), (5_000, 20), false, 0),
+            ((5_000, 10_001), (5_000, 20), false, 0),
+            ((5_000, 20), (0, 20), false, 1),
+        ] {
+            let known = [(5_000, 0), (4_000, 1_500), third, fourth];
+            let known = (1..)
+                .zip(known)
+                .map(|(id, (index, heard_ms))| standing(id, index, heard_ms));
+            let shown = shown(&StandingMembers {
+                raft: raft.clone(),
+                standing: known.collect(),
+            });
+            assert_eq!(
+                (&shown["healthy"], &shown["failure_tolerance"]),
+                (&json!(healthy), &json!(tolerance)),
+                "{shown}"
+            );
+            assert_eq!(shown["voters"], json!(["n1", "n2", "n3"]));
+            assert_eq!(shown["servers"]["n1"]["status"], "leader");
+            assert_eq!(shown["servers"]["n2"]["last_contact"], "1.5s");
+            assert_eq!(shown["servers"]["n4"]["status"], "non-voter");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The members, by the names that people know. Where two bear one name, for an empty directory is to follow a lost one, they
+//! are told apart by their ids.
+
+use hyper::StatusCode;
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, time::Duration};
+use zeroize::Zeroizing;
+use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields};
+use conclave_api::Answer;
+use conclave_raft::{identity::RaftId, node::Member};
+
+/// Where nodes of Vault ask to be let in.
+pub(crate) const JOIN: &str = "/sys/storage/raft/join";
+
+/// How long a change is waited for: a little less than Vault's clients wait.
+const CHANGE_TIME: Duration = Duration::from_secs(50);
+
+/// What a member is called.
+pub(super) fn name(members: &BTreeMap<RaftId, Member>, id: RaftId) -> String {
+    let of = |member: &Member| member.record.name.clone();
+    let name = members.get(&id).map(of).unwrap_or_default();
+    let is_shared = members
+        .iter()
+        .any(|(other, member)| *other != id && member.record.name == name);
+    if is_shared { id.0.to_string() } else { name }
+}
+
+pub(super) async fn list(call: Call) -> Result<Answer, Refusal> {
+    let members = call.edge.operator.members(&call.caller).await?;
+    let raft = &members.raft;
+    let shown = |(id, member): (&RaftId, &Member)| -> Value {
+        json!({
+            "node_id": name(&raft.members, *id),
+            "address": member.record.address,
+            "leader": raft.leader == Some(*id),
+            "protocol_version": "3",
+            "voter": member.voter,
+        })
+    };
+    let servers: Vec<Value> = raft.members.iter().map(shown).collect();
+    let shown = json!({ "config": { "index": 0, "servers": servers } });
+    let unsure = (!members.are_confirmed).then(|| "this node may not know the last change yet".to_owned());
+    let warnings: Vec<String> = unsure.into_iter().collect();
+    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+}
+
+pub(super) async fn remove(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let (operator, member) = (&call.edge.operator, meant(&body)?);
+    operator
+        .remove_member_called(&call.caller, &member, CHANGE_TIME)
+        .await?;
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+pub(super) async fn promote(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let (operator, member) = (&call.edge.operator, meant(&body)?);
+    operator
+        .promote_member_called(&call.caller, &member, CHANGE_TIME)
+        .await?;
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+pub(super) async fn refuse_to_demote() -> Refusal {
+    invalid("a member that votes goes on to: remove it, and let it in again with an empty data directory")
+}
+
+fn meant(body: &Body) -> Result<Zeroizing<String>, Refusal> {
+    let said = Fields::read(body)?.string("server_id")?;
+    let said = said.filter(|said| !said.is_empty());
+    said.ok_or_else(|| invalid("no server id provided"))
+}
+
+/// Whoever wants to join has no token yet.
+pub(crate) async fn join() -> Refusal {
+    invalid(
+        "nodes do not join by this call: start the node with an empty data directory and a configuration that lists the \
+         cluster's nodes, then let it in by `conclave cluster add NAME` and `conclave cluster promote NAME`",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_raft::identity::NodeRecord;
+
+    #[test]
+    fn members_of_one_name_are_told_apart() {
+        let member = |name: &str| Member {
+            record: NodeRecord {
+                name: name.to_owned(),
+                ..NodeRecord::default()
+            },
+            voter: true,
+            matched_index: None,
+            last_acknowledged_ms: None,
+        };
+        let members = [(1, "a"), (2, "b"), (5, "b")];
+        let members = members.map(|(id, name)| (RaftId(id), member(name))).into();
+        let names = [1, 2, 5].map(|id| name(&members, RaftId(id)));
+        assert_eq!(names, ["a", "2", "5"]);
+    }
+}

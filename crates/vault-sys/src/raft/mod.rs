@@ -1,0 +1,86 @@
+//! The members of the cluster, how they stand, and its snapshots, by the paths that Vault has for them.
+//!
+//! | file        | idea                                              |
+//! |-------------|----------------------------------------------------|
+//! | `members`   | which there are, and changing them                |
+//! | `autopilot` | how they stand                                    |
+//! | `snapshot`  | the whole state, as Vault's clients fetch it      |
+//! | `archive`   | the form in which they take it                    |
+
+mod archive;
+mod autopilot;
+mod members;
+mod snapshot;
+
+pub(super) use members::{JOIN, join};
+
+use conclave_vault::routes::{At, Field, Kind, Terms, field};
+use conclave_cluster::model::Action::Operate;
+
+/// Its paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    const MEMBER: [Field; 1] = [field("server_id", Kind::Text, "Which one: its name, or its id.")];
+    vec![
+        (
+            "/sys/storage/raft/configuration",
+            At::new("The members of the cluster.")
+                .read(Operate, members::list)
+                .only_in_root(),
+        ),
+        (
+            "/sys/storage/raft/remove-peer",
+            At::new("Removes a member.")
+                .write(Operate, members::remove)
+                .fields(&MEMBER)
+                .only_in_root(),
+        ),
+        (
+            "/sys/storage/raft/promote",
+            At::new("Lets a member vote.")
+                .write(Operate, members::promote)
+                .fields(&MEMBER)
+                .only_in_root(),
+        ),
+        (
+            "/sys/storage/raft/demote",
+            At::new("Nothing: a member that votes goes on to.")
+                .write(Operate, members::refuse_to_demote)
+                .fields(&MEMBER)
+                .only_in_root(),
+        ),
+        (
+            JOIN,
+            At::new("Nothing: it says how a node joins.")
+                .write(Operate, join)
+                .on(Terms::LOGIN),
+        ),
+        (
+            "/sys/storage/raft/autopilot/state",
+            At::new("How the members stand, as the leader knows them.")
+                .read(Operate, autopilot::state)
+                .only_in_root(),
+        ),
+        (
+            "/sys/storage/raft/autopilot/configuration",
+            At::new("By what a member is told to be healthy. It cannot be changed.")
+                .read(Operate, autopilot::configuration)
+                .write(Operate, autopilot::refuse)
+                .only_in_root(),
+        ),
+        (
+            "/sys/storage/raft/snapshot",
+            At::new("A backup of the whole cluster, in the archive that Vault's clients save.")
+                .read(Operate, snapshot::save)
+                .write(Operate, snapshot::refuse)
+                .on(Terms::TAKES_A_FILE)
+                .only_in_root(),
+        ),
+        (
+            "/sys/storage/raft/snapshot-force",
+            At::new("Nothing: it says how a backup is restored.")
+                .write(Operate, snapshot::refuse)
+                .on(Terms::TAKES_A_FILE)
+                .only_in_root(),
+        ),
+    ]
+}

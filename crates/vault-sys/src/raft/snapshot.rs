@@ -1,0 +1,29 @@
+//! A backup as Vault's clients fetch one. Restoring it founds a cluster, which a node that serves cannot do.
+
+use hyper::{
+    HeaderMap,
+    header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue},
+};
+use conclave_vault::{call::Call, errors::{Refusal, invalid}, wrapping};
+use super::archive::Archive;
+use conclave_api::Answer;
+use conclave_service::operations::OperationError;
+
+pub(super) async fn save(headers: HeaderMap, call: Call) -> Result<Answer, Refusal> {
+    if wrapping::wanted(&headers)?.is_some() {
+        return Err(invalid("a snapshot is too large to be wrapped"));
+    }
+    let edge = &call.edge;
+    let open = edge.streams.open(&call.caller.principal);
+    let open = open.map_err(|_| OperationError::Overloaded)?;
+    let backup = edge.operations.backup(&call.caller, call.deadline()).await?;
+    Ok(Answer::file(Archive::new(backup), open)
+        .with_header(CONTENT_TYPE, HeaderValue::from_static("application/gzip"))
+        .with_header(CONTENT_DISPOSITION, HeaderValue::from_static("attachment")))
+}
+
+pub async fn refuse() -> Refusal {
+    invalid(
+        "a cluster is restored while its nodes are stopped, on the machine of the first: `conclave restore SNAPSHOT`",
+    )
+}

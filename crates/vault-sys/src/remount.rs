@@ -1,0 +1,79 @@
+//! Moving a mount to another path. It is done when it is answered; how it went can be asked all the same, for clients do.
+
+use serde_json::json;
+use std::sync::Arc;
+use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, paths::Rest, routes::{At, Kind, Terms, field}};
+use super::mounts;
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_identity::By;
+
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    vec![
+        (
+            "/sys/remount",
+            At::new("Moves a mount to another path in its namespace, with all that it has.")
+                .write(Action::Put, remount)
+                .fields(&[
+                    field("from", Kind::Text, "Where it lies."),
+                    field("to", Kind::Text, "Where it is to lie."),
+                ])
+                .on(Terms::WANTS_SUDO),
+        ),
+        (
+            "/sys/remount/status/{*id}",
+            At::new("How the last move of a mount went, by the id that it was answered with.")
+                .read(Action::Info, status),
+        ),
+    ]
+}
+
+async fn remount(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let path = |name: &'static str| -> Result<String, Refusal> {
+        let said = fields.string(name)?.filter(|path| !path.is_empty());
+        let missing = || invalid("both 'from' and 'to' path must be specified as a string");
+        let said = said.ok_or_else(missing)?;
+        if said.trim() != said.as_str() {
+            return Err(invalid(format!(
+                "'{name}' path cannot contain trailing whitespace"
+            )));
+        }
+        Ok(format!("{}/", said.trim_matches('/')))
+    };
+    let (from, to, deadline) = (path("from")?, path("to")?, call.deadline());
+    let (here, mounts) = (&call.address.namespace, &call.edge.mounts);
+    for path in [&from, &to] {
+        let found = mounts
+            .look(here.path.as_str(), path, By::Namespaces, deadline)
+            .await?;
+        if found.is_some_and(|found| found.namespace.uuid != here.uuid) {
+            let reason = format!("{path:?} lies in another namespace: a mount moves only within its own");
+            return Err(invalid(reason));
+        }
+    }
+    let id = mounts.move_to(&call.caller, here, &from, &to, deadline).await?;
+    Ok(envelope::answer_on_top(
+        &call.caller,
+        &json!({ "migration_id": id }),
+    ))
+}
+
+async fn status(call: Call, id: Rest) -> Result<Answer, Refusal> {
+    let all = mounts::look(&call, "how a mount moved").await?;
+    let last_move = |mounted: &_| {
+        let mounted: &Arc<conclave_service::mounts::Mounted> = mounted;
+        mounted
+            .mount
+            .moved
+            .clone()
+            .filter(|moved| moved.id == id.as_str())
+    };
+    let found = all
+        .iter()
+        .find_map(|mounted| Some((last_move(mounted)?, &mounted.path)));
+    let (moved, path) = found.ok_or(Refusal::Nothing)?;
+    let info = json!({ "source_mount": moved.from, "target_mount": path, "status": "success" });
+    let shown = json!({ "migration_id": moved.id, "migration_info": info });
+    Ok(envelope::answer(&call.caller, &shown))
+}

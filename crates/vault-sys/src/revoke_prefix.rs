@@ -1,0 +1,149 @@
+//! Revokes all leases below a path prefix. All logins at a mount are revoked through one parent lease. Other leases are
+//! found through the path index and revoked individually, each batch with its own deadline.
+
+use futures::future::try_join_all;
+use std::sync::Arc;
+use super::leases::{done, find, folder};
+use conclave_vault::{body::Body, call::Call, errors::Refusal, fields::Fields, lease_id::asked, tokens::revoke_lease, wrapping};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::LeaseId;
+use conclave_service::{leases::{Indexed, Lease, PathScan, Token}, mounts::Mounted, operations::OperationError};
+
+/// The number of tokens that are revoked concurrently.
+const TOKEN_BATCH: usize = 256;
+/// The same for wrapped responses, which can take megabytes of memory each.
+const WRAPPED_BATCH: usize = 16;
+
+/// Revokes the leases below a prefix, or the lease with exactly this ID. The caller's own token goes last, because every
+/// revocation needs it.
+pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let sync = Fields::read(&body)?.flag("sync")?;
+    let (edge, caller, namespace) = (&call.edge, &call.caller, &call.address.namespace);
+    let prefix = asked(call.address.rest()).1;
+    if let Some(found) = find(&call, prefix.unwrap_or_default()).await? {
+        found.revoke(edge, caller).await?;
+        return Ok(done(sync));
+    }
+    let folder = folder(prefix);
+    // Starting a scan is a read barrier, so the list of mounts below is current too.
+    let wrapped = wrapping::scan(edge, namespace, &folder).await?;
+    let own_line = line(edge, call.bearer.token.as_ref())?;
+    let mut mounted = edge.mounts.all(namespace, call.deadline()).await?;
+    mounted.retain(|mounted| {
+        let auth = call.address.backends.of(mounted.mount.engine).auth;
+        is_within(mounted, auth.map_or("", |auth| auth.login_prefix), &folder)
+    });
+    let holds_own = |mounted: &Arc<Mounted>| {
+        let logins = mounted.mount.logins;
+        logins.is_some_and(|logins| own_line.contains(&logins))
+    };
+    let own_mount = mounted.iter().position(holds_own).map(|at| mounted.remove(at));
+    for mounted in &mounted {
+        edge.mounts.log_out(caller, mounted, call.deadline()).await?;
+    }
+    let deferred = Deferred {
+        logins: own_mount.as_ref().and_then(|mounted| mounted.mount.logins),
+        own_line,
+    };
+    let tokens = edge.leases.scan::<Token>(call.home(), &folder, call.deadline());
+    let own = revoke_all(&call, tokens.await?, TOKEN_BATCH, &deferred).await?;
+    revoke_all(&call, wrapped, WRAPPED_BATCH, &deferred).await?;
+    if let Some(mounted) = own_mount {
+        edge.mounts.log_out(caller, &mounted, call.deadline()).await?;
+    } else if let Some(token) = own {
+        revoke_lease(edge, caller, &token, false).await?;
+    }
+    Ok(done(sync))
+}
+
+/// Whether all login paths of a mount are below `folder`.
+fn is_within(mounted: &Mounted, login_prefix: &str, folder: &str) -> bool {
+    let path = format!("{}{login_prefix}", mounted.path);
+    mounted.mount.logins.is_some() && path.starts_with(folder)
+}
+
+/// A token, and all that it hangs on.
+fn line(edge: &Edge, token: Option<&Lease<Token>>) -> Result<Vec<LeaseId>, Refusal> {
+    let (view, mut line) = (edge.cluster.view(), Vec::new());
+    let mut next = token.map(|token| token.id);
+    while let Some(lease) = next {
+        line.push(lease);
+        let found = view.lease(lease, view.time_ms()).map_err(OperationError::from)?;
+        next = found.and_then(|found| found.parent);
+    }
+    Ok(line)
+}
+
+/// The leases that are revoked last.
+struct Deferred {
+    /// The parent of all logins at the caller's own mount, if that mount is below the prefix.
+    logins: Option<LeaseId>,
+    /// The caller's token and its ancestors.
+    own_line: Vec<LeaseId>,
+}
+
+/// Revokes what a scan finds, except deferred leases. Returns the highest one that it found of the caller's line.
+async fn revoke_all<T: Indexed>(
+    call: &Call,
+    mut scan: PathScan<'_, T>,
+    batch_size: usize,
+    deferred: &Deferred,
+) -> Result<Option<Lease<T>>, Refusal> {
+    let (mut own, mut batch) = (None::<Lease<T>>, Vec::new());
+    while let Some(lease) = scan.next_lease(call.deadline()).await? {
+        if deferred.own_line.contains(&lease.id) {
+            own = own.into_iter().chain([lease]).min_by_key(|lease| lease.depth);
+        } else if deferred.logins.is_none() || lease.parent != deferred.logins {
+            batch.push(lease);
+        }
+        if batch.len() == batch_size {
+            revoke_batch(call, std::mem::take(&mut batch)).await?;
+        }
+    }
+    revoke_batch(call, batch).await?;
+    Ok(own)
+}
+
+async fn revoke_batch<T: Indexed>(call: &Call, batch: Vec<Lease<T>>) -> Result<(), Refusal> {
+    let revocations: Vec<_> = batch
+        .iter()
+        .map(|lease| revoke_lease(&call.edge, &call.caller, lease, false))
+        .collect();
+    try_join_all(revocations).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_service::mounts::{Engine, Mount, Namespace};
+
+    #[test]
+    fn a_mount_is_emptied_where_all_its_logins_begin_so() {
+        for (engine, folder, expected) in [
+            (Engine::Userpass, "auth/", true),
+            (Engine::Userpass, "auth/a/", true),
+            (Engine::Userpass, "auth/a/login/", true),
+            (Engine::Userpass, "auth/a/login/ada/", false),
+            (Engine::Userpass, "auth/b/", false),
+            (Engine::Oidc, "auth/a/", true),
+            (Engine::Oidc, "auth/a/login/", false),
+            (Engine::Token, "auth/a/", false),
+        ] {
+            let logins = (engine != Engine::Token).then_some(LeaseId([0; 16]));
+            let mounted = Mounted {
+                namespace: Namespace::root(),
+                path: "auth/a/".to_owned(),
+                mount: Arc::new(Mount {
+                    logins,
+                    ..Mount::new(engine)
+                }),
+            };
+            let login_prefix = if engine == Engine::Userpass { "login/" } else { "" };
+            assert_eq!(
+                is_within(&mounted, login_prefix, folder),
+                expected,
+                "{engine:?} {folder}"
+            );
+        }
+    }
+}

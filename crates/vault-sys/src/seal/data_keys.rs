@@ -1,0 +1,95 @@
+//! The keys that secrets are sealed with: which one is in use, and the next.
+
+use hyper::StatusCode;
+use serde_json::json;
+use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::Fields, routes::{At, Field, Kind, Terms, field}, times};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::Operate;
+    let rotated = |about| {
+        At::new(about)
+            .write(Operate, rotate)
+            .on(Terms::WANTS_SUDO)
+            .only_in_root()
+    };
+    let next = "Begins with another key for secrets, and seals all anew with it, a few at a time.";
+    let configured = || {
+        At::new("That keys change only when somebody says so.")
+            .read(Operate, config)
+            .write(Operate, configure)
+            .fields(&CONFIG)
+            .on(Terms::UNRECORDED)
+            .only_in_root()
+    };
+    vec![
+        (
+            "/sys/key-status",
+            At::new("Which key secrets are sealed with, and since when.")
+                .read(Operate, status)
+                .only_in_root(),
+        ),
+        ("/sys/rotate", rotated(next)),
+        ("/sys/rotate/keyring", rotated(next)),
+        (
+            "/sys/rotate/root",
+            rotated("The same, which changes the key over all keys too. The shares stay as they are."),
+        ),
+        ("/sys/rotate/config", configured()),
+        ("/sys/rotate/keyring/config", configured()),
+    ]
+}
+
+const CONFIG: [Field; 3] = [
+    field(
+        "enabled",
+        Kind::Flag,
+        "Whether keys change by themselves: they do not.",
+    )
+    .rejected_by_handler(),
+    field("interval", Kind::Duration, "After how long: never.").rejected_by_handler(),
+    field("max_operations", Kind::Integer, "After how many writes: never.").rejected_by_handler(),
+];
+
+/// `encryptions` is always 0. Vault counts them to rotate a key before its nonces may repeat; the 192-bit nonces used here
+/// need no such count.
+async fn status(call: Call) -> Result<Answer, Refusal> {
+    let standing = call.edge.operator.seal(&call.caller).await?;
+    let told = json!({
+        "term": standing.seal.key_term,
+        "encryptions": 0,
+        "install_time": times::time_or_nothing(call.edge.sealer.data_key_made_ms()),
+    });
+    Ok(envelope::answer_on_top(&call.caller, &told))
+}
+
+async fn rotate(call: Call) -> Result<Answer, Refusal> {
+    call.edge.operator.rotate_keys(&call.caller).await?;
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+async fn config(call: Call) -> Answer {
+    let told = json!({ "enabled": false, "interval": 0, "max_operations": 0 });
+    envelope::answer(&call.caller, &told)
+}
+
+/// Takes what is so anyway.
+async fn configure(body: Body) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    let asked = [
+        ("enabled", fields.flag("enabled")?.unwrap_or(false)),
+        ("interval", !fields.lifetime("interval")?.is_zero()),
+        (
+            "max_operations",
+            fields.integer("max_operations")?.unwrap_or(0) != 0,
+        ),
+    ];
+    match asked.iter().find(|(_, is_asked)| *is_asked) {
+        None => Ok(Answer::empty(StatusCode::NO_CONTENT)),
+        Some((name, _)) => Err(Refusal::field(
+            name,
+            "keys do not change by themselves here: `vault operator rotate` changes them, from a timer if you like",
+        )),
+    }
+}

@@ -1,0 +1,205 @@
+//! A cluster's first keys, and opening and closing a node.
+
+use axum::extract::State;
+use hyper::StatusCode;
+use serde::Serialize;
+use serde_json::json;
+use std::sync::Arc;
+use super::{super::standing::{self, Standing, Stranger}, pgp::{self, PGP_KEYS}, share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD, Shown}};
+use conclave_vault::{body::Body, call::Call, errors::{Refusal, invalid}, fields::Fields, routes::{At, Field, Kind, Terms, field}, version::VERSION};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_seal::{Given, ShareError, SharedSeal};
+use conclave_types::plaintext;
+
+/// What a sealed node is asked lies in `standing`.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    vec![(
+        "/sys/seal",
+        At::new("Closes this node: it forgets its keys, and answers nothing until it is opened again.")
+            .write(Action::Operate, seal)
+            .on(Terms::WANTS_SUDO)
+            .only_in_root(),
+    )]
+}
+
+/// What is said of a cluster's first keys. `stored_shares` has no effect, as in OpenBao.
+pub(crate) const INIT_FIELDS: [Field; 8] = [
+    SECRET_SHARES,
+    SECRET_THRESHOLD,
+    PGP_KEYS,
+    field(
+        TOKEN_PGP_KEY,
+        Kind::Text,
+        "The PGP key of whoever is to have the root token, written the same way.",
+    ),
+    field(
+        "recovery_shares",
+        Kind::Integer,
+        "There are no recovery keys here.",
+    )
+    .rejected_by_handler(),
+    field("recovery_threshold", Kind::Integer, "The same.").rejected_by_handler(),
+    field("recovery_pgp_keys", Kind::Texts, "The same.").rejected_by_handler(),
+    field("stored_shares", Kind::Integer, "It has no effect.").informational(),
+];
+
+const TOKEN_PGP_KEY: &str = "root_token_pgp_key";
+
+/// Whether the cluster has keys.
+pub(crate) async fn init_status(State(edge): State<Arc<Edge>>) -> Answer {
+    let is_initialised = Standing::of(&edge).is_initialised;
+    Answer::json(StatusCode::OK, &json!({ "initialized": is_initialised }))
+}
+
+/// Makes a cluster's first keys, and answers the shares that open it, with the first root token.
+pub(crate) async fn initialise(
+    State(edge): State<Arc<Edge>>,
+    Stranger(caller): Stranger,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    #[derive(Serialize)]
+    struct Initialised {
+        #[serde(flatten)]
+        shares: GivenOut,
+        root_token: Shown,
+    }
+    let fields = Fields::read(&body)?;
+    fields.check(&INIT_FIELDS)?;
+    match edge.operator.shared_seal() {
+        None => {
+            return Err(invalid(
+                "Vault is already initialized: a key file opens this cluster, so that it has no shares. Its first root \
+                 token comes from `conclave vault root-token`",
+            ));
+        }
+        // Nobody else has PGP keys looked at.
+        Some(SharedSeal::Sealed(_) | SharedSeal::Open(_)) => {
+            return Err(share::refused(
+                &edge,
+                &caller,
+                ShareError::AlreadyInitialised.into(),
+            ));
+        }
+        Some(SharedSeal::NotInitialised | SharedSeal::Unknown) => {}
+    }
+    refuse_recovery(&fields)?;
+    let dealing = pgp::dealing(&fields, share::sharing(&fields)?).await?;
+    let token_for = pgp::key(&fields, TOKEN_PGP_KEY).await?;
+    let made = edge
+        .operator
+        .initialise(&caller, &dealing, token_for.as_ref())
+        .await;
+    let made = made.map_err(|error| share::refused(&edge, &caller, error))?;
+    let answer = Initialised {
+        shares: GivenOut::of(&made.shares),
+        root_token: Shown(match made.root_token {
+            Given::InClear(token) => token,
+            Given::Encrypted(encrypted) => share::in_base64(&encrypted.message),
+        }),
+    };
+    Ok(Answer::json_bytes(StatusCode::OK, plaintext::json(&answer)))
+}
+
+fn refuse_recovery(fields: &Fields) -> Result<(), Refusal> {
+    let mut said = Vec::new();
+    for name in ["recovery_shares", "recovery_threshold"] {
+        if fields.integer(name)?.unwrap_or(0) != 0 {
+            said.push(name);
+        }
+    }
+    if !fields
+        .strings("recovery_pgp_keys")?
+        .unwrap_or_default()
+        .is_empty()
+    {
+        said.push("recovery_pgp_keys");
+    }
+    if said.is_empty() {
+        return Ok(());
+    }
+    let said = said.join(",");
+    Err(invalid(format!(
+        "parameters {said} not applicable to seal type {SHAMIR}"
+    )))
+}
+
+/// What is said to open a node.
+pub(crate) const UNSEAL_FIELDS: [Field; 3] = [
+    KEY,
+    field(
+        "reset",
+        Kind::Flag,
+        "Forgets the shares that were entered from the same address.",
+    ),
+    field("migrate", Kind::Flag, "There is no other seal to move from.").rejected_by_handler(),
+];
+
+/// Takes a share, or forgets those that came from the same address.
+pub(crate) async fn unseal(
+    State(edge): State<Arc<Edge>>,
+    Stranger(caller): Stranger,
+    body: Body,
+) -> Result<Answer, Refusal> {
+    let fields = Fields::read(&body)?;
+    fields.check(&UNSEAL_FIELDS)?;
+    if edge.operator.shared_seal().is_none() {
+        return Err(invalid(
+            "a key file opens this node, not shares: once the file can be read, `conclave seal retry` or a restart unseals \
+             the node, and `conclave seal status` says what is wrong with it",
+        ));
+    }
+    if fields.flag("migrate")?.unwrap_or(false) {
+        return Err(invalid("can't perform a seal migration, no migration seal found"));
+    }
+    if fields.flag("reset")?.unwrap_or(false) {
+        if !Standing::of(&edge).is_sealed {
+            return Err(invalid("vault is unsealed"));
+        }
+        edge.operator.forget_shares(&caller);
+        return Ok(told(&edge));
+    }
+    let entered = edge.operator.enter_share(&caller, share::said(&fields)?).await;
+    entered.map_err(|error| share::refused(&edge, &caller, error))?;
+    Ok(told(&edge))
+}
+
+/// Whether the node has its keys, and how far people are with opening it.
+pub(crate) async fn status(State(edge): State<Arc<Edge>>) -> Answer {
+    told(&edge)
+}
+
+const SHAMIR: &str = "shamir";
+
+fn told(edge: &Edge) -> Answer {
+    let standing = Standing::of(edge);
+    let shared = &standing.shared;
+    let (gathering, sharing) = match shared {
+        Some(SharedSeal::Sealed(gathering)) => (Some(gathering), Some(gathering.sharing)),
+        Some(SharedSeal::Open(sharing)) => (None, Some(*sharing)),
+        Some(SharedSeal::NotInitialised | SharedSeal::Unknown) | None => (None, None),
+    };
+    // A file is one key, and opens the node by itself.
+    let alone = u8::from(shared.is_none());
+    let mut body = json!({
+        "type": if shared.is_some() { SHAMIR } else { "keyfile" },
+        "initialized": standing.is_initialised,
+        "sealed": standing.is_sealed,
+        "t": sharing.map_or(alone, |sharing| sharing.threshold()),
+        "n": sharing.map_or(alone, |sharing| sharing.shares()),
+        "progress": gathering.map_or(0, |gathering| gathering.progress),
+        "nonce": gathering.map_or("", |gathering| &gathering.nonce),
+        "version": VERSION,
+        "migration": false,
+        "recovery_seal": shared.is_none(),
+        "storage_type": "raft",
+    });
+    standing::name_cluster(&mut body, edge, &standing);
+    Answer::json(StatusCode::OK, &body)
+}
+
+/// The other nodes go on.
+async fn seal(call: Call) -> Result<Answer, Refusal> {
+    call.edge.operator.close(&call.caller).await?;
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}

@@ -1,0 +1,255 @@
+//! Another seal key in place of the present one, once enough holders of its shares agree: `sys/rekey/`, and `sys/rotate/root/`
+//! as OpenBao calls it by now. The node at which it was begun has it in hand; the others know nothing of it until it is done.
+
+use hyper::StatusCode;
+use serde::Serialize;
+use serde_json::json;
+use conclave_vault::{body::Body, envelope, errors::{Refusal, invalid}, fields::Fields, routes::{At, Field, Kind, Terms, field}};
+use super::{holder::{BEGUN, ShareHolder, TAKES_SHARES}, no_recovery_keys, pgp::{self, PGP_KEYS}, share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD}};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_seal::{NewRekey, Rekeyed, Rekeying, Replacing, SharedSeal, Verified};
+
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::Operate;
+    const NONCE: Field = field("nonce", Kind::Text, "The nonce that came when it was begun.");
+    let begun = || {
+        At::new("How far another seal key is; a write begins with one, and a deletion gives it up.")
+            .read(Operate, status)
+            .write(Operate, begin)
+            .delete(Operate, cancel)
+            .fields(&[
+                SECRET_SHARES,
+                SECRET_THRESHOLD,
+                field(
+                    "require_verification",
+                    Kind::Flag,
+                    "Whether the new shares count only once enough of them came back.",
+                ),
+                field(
+                    AFTER_LEAK,
+                    Kind::Flag,
+                    "Whether the keys behind are replaced too, since the present shares may be known to others. Wants \
+                     `require_verification`.",
+                ),
+                PGP_KEYS,
+                field("backup", Kind::Flag, "Shares are kept nowhere, encrypted ones neither.").rejected_by_handler(),
+                field("nonce", Kind::Text, "If given, a deletion cancels only the rekey that has this nonce."),
+                field("stored_shares", Kind::Integer, "It has no effect.").informational(),
+            ])
+            .on(BEGUN)
+            .only_in_root()
+    };
+    let updated = || {
+        At::new("Takes a share of the present seal key; the last one gives the new shares.")
+            .write(Operate, update)
+            .fields(&[KEY, NONCE])
+            .on(TAKES_SHARES)
+            .only_in_root()
+    };
+    let verified = || {
+        At::new(
+            "Takes back a new share; with the last one they are in force. A deletion begins anew with that.",
+        )
+        .read(Operate, verification)
+        .write(Operate, verify)
+        .delete(Operate, restart_verification)
+        .fields(&[KEY, NONCE])
+        .on(TAKES_SHARES)
+        .only_in_root()
+    };
+    let backed_up = || {
+        At::new("Nothing: shares are kept nowhere.")
+            .read(Operate, backup)
+            .delete(Operate, delete_backup)
+            .on(Terms::UNRECORDED)
+            .only_in_root()
+    };
+    let recovery = || {
+        let about = "Nothing: there are no recovery keys.";
+        At::anything(about, Operate, no_recovery_keys).on(Terms::UNRECORDED)
+    };
+    vec![
+        ("/sys/rekey/init", begun()),
+        ("/sys/rotate/root/init", begun()),
+        ("/sys/rekey/update", updated()),
+        ("/sys/rotate/root/update", updated()),
+        ("/sys/rekey/verify", verified()),
+        ("/sys/rotate/root/verify", verified()),
+        ("/sys/rekey/backup", backed_up()),
+        ("/sys/rotate/root/backup", backed_up()),
+        ("/sys/rekey/recovery-key-backup", recovery()),
+        ("/sys/rekey-recovery-key/{*step}", recovery()),
+        ("/sys/rotate/recovery/{*step}", recovery()),
+    ]
+}
+
+const AFTER_LEAK: &str = "after_leak";
+
+async fn status(holder: ShareHolder) -> Result<Answer, Refusal> {
+    let rekeying = holder.edge.operator.rekeying();
+    told(&holder, rekeying.as_ref())
+}
+
+/// How far it is at this node.
+fn told(holder: &ShareHolder, rekeying: Option<&Rekeying>) -> Result<Answer, Refusal> {
+    let required = match holder.edge.operator.shared_seal() {
+        None => return Err(not_shared()),
+        Some(SharedSeal::Open(sharing)) => sharing.threshold(),
+        Some(_) => 0,
+    };
+    let wanted = rekeying.map(|rekeying| rekeying.wanted);
+    let fingerprints = rekeying.map(|rekeying| &rekeying.fingerprints);
+    let verifying = rekeying.and_then(|rekeying| rekeying.verifying.as_ref());
+    let told = json!({
+        "nonce": rekeying.map_or("", |rekeying| &rekeying.nonce),
+        "started": rekeying.is_some(),
+        "t": wanted.map_or(0, |wanted| wanted.threshold()),
+        "n": wanted.map_or(0, |wanted| wanted.shares()),
+        "progress": rekeying.map_or(0, |rekeying| rekeying.progress),
+        "required": rekeying.map_or(required, |rekeying| rekeying.required),
+        "pgp_fingerprints": fingerprints.filter(|fingerprints| !fingerprints.is_empty()),
+        "backup": false,
+        "verification_required": rekeying.is_some_and(|rekeying| rekeying.is_verified),
+        "verification_nonce": verifying.map_or("", |verifying| &verifying.nonce),
+    });
+    Ok(envelope::answer_on_top(&holder.caller, &told))
+}
+
+async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+    let operator = &holder.edge.operator;
+    if operator.shared_seal().is_none() {
+        return Err(not_shared());
+    }
+    let fields = Fields::read(&body)?;
+    if fields.flag("backup")?.unwrap_or(false) {
+        return Err(Refusal::field(
+            "backup",
+            "shares are kept nowhere, encrypted ones neither: with `require_verification` they count only once they came back",
+        ));
+    }
+    let is_verified = fields.flag("require_verification")?.unwrap_or(false);
+    let replacing = match (is_verified, fields.flag(AFTER_LEAK)?.unwrap_or(false)) {
+        (false, false) => Replacing::AtOnce,
+        (true, false) => Replacing::OnceVerified,
+        (true, true) => Replacing::AfterLeak,
+        (false, true) => {
+            return Err(Refusal::field(
+                AFTER_LEAK,
+                "it wants `require_verification`: only the new shares open the nodes from then on, so that people must have \
+                 them before",
+            ));
+        }
+    };
+    let dealing = pgp::dealing(&fields, share::sharing(&fields)?).await?;
+    let new = NewRekey { dealing, replacing };
+    let begun = operator.begin_rekey(&holder.caller, new).await;
+    let begun = begun.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
+    told(&holder, Some(&begun))
+}
+
+async fn cancel(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+    let nonce = Fields::read(&body)?
+        .string("nonce")?
+        .filter(|nonce| !nonce.is_empty());
+    if let (Some(nonce), Some(rekeying)) = (nonce, holder.edge.operator.rekeying())
+        && rekeying.nonce != *nonce
+    {
+        return Err(Refusal::field(
+            "nonce",
+            "the rekey in progress has a different nonce",
+        ));
+    }
+    let cancelled = holder.edge.operator.cancel_rekey(&holder.caller).await;
+    cancelled.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+    #[derive(Serialize)]
+    struct Complete<'a> {
+        nonce: &'a str,
+        complete: bool,
+        #[serde(flatten)]
+        shares: GivenOut,
+        pgp_fingerprints: Option<Vec<&'a str>>,
+        backup: bool,
+        verification_required: bool,
+        verification_nonce: &'a str,
+    }
+    let ShareHolder { edge, caller } = &holder;
+    let fields = Fields::read(&body)?;
+    let nonce = fields.string("nonce")?.unwrap_or_default();
+    let rekeyed = edge
+        .operator
+        .rekey_with(caller, &nonce, share::said(&fields)?)
+        .await;
+    match rekeyed.map_err(|error| share::refused(edge, caller, error))? {
+        Rekeyed::Progress(rekeying) => told(&holder, Some(&rekeying)),
+        Rekeyed::Dealt {
+            shares,
+            verification_nonce,
+        } => {
+            let complete = Complete {
+                nonce: &nonce,
+                complete: true,
+                shares: GivenOut::of(&shares),
+                pgp_fingerprints: share::fingerprints(&shares),
+                backup: false,
+                verification_required: verification_nonce.is_some(),
+                verification_nonce: verification_nonce.as_deref().unwrap_or_default(),
+            };
+            Ok(envelope::answer_on_top(caller, &complete))
+        }
+    }
+}
+
+/// How many of the new shares came back.
+async fn verification(holder: ShareHolder) -> Result<Answer, Refusal> {
+    let rekeying = holder.edge.operator.rekeying();
+    let rekeying = rekeying.ok_or_else(|| invalid("no rekey configuration found"))?;
+    let verifying = rekeying.verifying.as_ref();
+    let told = json!({
+        "nonce": verifying.map_or("", |verifying| &verifying.nonce),
+        "started": verifying.is_some(),
+        "t": rekeying.wanted.threshold(),
+        "n": rekeying.wanted.shares(),
+        "progress": verifying.map_or(0, |verifying| verifying.progress),
+    });
+    Ok(envelope::answer_on_top(&holder.caller, &told))
+}
+
+async fn verify(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+    let ShareHolder { edge, caller } = &holder;
+    let fields = Fields::read(&body)?;
+    let nonce = fields.string("nonce")?.unwrap_or_default();
+    let verified = edge
+        .operator
+        .verify_rekey(caller, &nonce, share::said(&fields)?)
+        .await;
+    match verified.map_err(|error| share::refused(edge, caller, error))? {
+        Verified::Progress(_) => verification(holder).await,
+        Verified::InForce => {
+            let told = json!({ "nonce": nonce.as_str(), "complete": true });
+            Ok(envelope::answer_on_top(caller, &told))
+        }
+    }
+}
+
+async fn restart_verification(holder: ShareHolder) -> Result<Answer, Refusal> {
+    let restarted = holder.edge.operator.restart_verification(&holder.caller).await;
+    restarted.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
+    verification(holder).await
+}
+
+async fn backup() -> Refusal {
+    invalid("no backed-up keys found")
+}
+
+async fn delete_backup() -> Answer {
+    Answer::empty(StatusCode::NO_CONTENT)
+}
+
+fn not_shared() -> Refusal {
+    invalid("a key file opens this cluster, not shares: `conclave seal rekey` replaces its key")
+}

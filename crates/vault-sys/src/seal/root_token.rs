@@ -1,0 +1,247 @@
+//! A root token for people who have enough shares of the seal key: `sys/generate-root/`, and `sys/generate-root-token/` as
+//! OpenBao calls it by now. It is hidden by a one-time password, or encrypted for a PGP key, so that whoever enters the last
+//! share cannot read it alone.
+
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, STANDARD_NO_PAD},
+};
+use hyper::StatusCode;
+use serde::Serialize;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+use conclave_vault::{body::Body, envelope, errors::{Refusal, invalid}, fields::Fields, routes::{At, Field, Kind, field}};
+use super::{holder::{BEGUN, ShareHolder, TAKES_SHARES}, pgp, share::{self, KEY, Shown}};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_seal::{NewRootToken, SharedSeal};
+use conclave_service::{leases::random_characters, operator::RootToken};
+
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    use Action::Operate;
+    const OTP: Field = field(
+        "otp",
+        Kind::Text,
+        "What hides the token: 26 characters or more. One is made and answered where none is said.",
+    );
+    const FOR_KEY: Field = field(
+        PGP_KEY,
+        Kind::Text,
+        "In place of `otp`: the PGP key of whoever is to have the token, as `gpg --export` writes it, in base64.",
+    );
+    const NONCE: Field = field("nonce", Kind::Text, "The nonce that came when it was begun.");
+    let begun = || {
+        At::new("How far a root token is; a write begins with one, and a deletion gives it up.")
+            .read(Operate, attempt)
+            .write(Operate, begin)
+            .delete(Operate, cancel)
+            .fields(&[OTP, FOR_KEY])
+            .on(BEGUN)
+            .only_in_root()
+    };
+    let updated = || {
+        At::new(
+            "Takes a share of the seal key; the last one gives the token, hidden by the one-time password or encrypted.",
+        )
+        .write(Operate, update)
+        .fields(&[KEY, NONCE])
+        .on(TAKES_SHARES)
+        .only_in_root()
+    };
+    vec![
+        ("/sys/generate-root/attempt", begun()),
+        ("/sys/generate-root-token/attempt", begun()),
+        ("/sys/generate-root/update", updated()),
+        ("/sys/generate-root-token/update", updated()),
+        (
+            "/sys/decode-token",
+            At::new("The token that a one-time password hides.")
+                .write(Action::Info, decode)
+                .fields(&[
+                    field("encoded_token", Kind::Text, "The token as it was answered."),
+                    field("otp", Kind::Text, "The one-time password."),
+                ])
+                .on(TAKES_SHARES),
+        ),
+    ]
+}
+
+const PGP_KEY: &str = "pgp_key";
+
+/// As long as a token is. Clients that know longer ones get longer ones.
+const OTP_CHARACTERS: usize = 26;
+const OTP_ALPHABET: &[u8] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+
+/// How far it is, and at last the token.
+#[derive(Default, Serialize)]
+struct Attempt {
+    nonce: String,
+    started: bool,
+    progress: u8,
+    required: u8,
+    complete: bool,
+    encoded_token: String,
+    encoded_root_token: String,
+    pgp_fingerprint: String,
+    otp: Shown,
+    otp_length: usize,
+}
+
+async fn attempt(holder: ShareHolder) -> Result<Answer, Refusal> {
+    told(&holder, None)
+}
+
+/// `otp`: one that was made for whoever asked.
+fn told(holder: &ShareHolder, otp: Option<Zeroizing<String>>) -> Result<Answer, Refusal> {
+    let operator = &holder.edge.operator;
+    let required = match operator.shared_seal() {
+        None => return Err(not_shared()),
+        Some(SharedSeal::Open(sharing)) => sharing.threshold(),
+        Some(_) => 0,
+    };
+    let mut told = Attempt {
+        required,
+        otp: Shown(otp.unwrap_or_default()),
+        otp_length: OTP_CHARACTERS,
+        ..Attempt::default()
+    };
+    if let Some((gathering, new)) = operator.making_root_token() {
+        told = Attempt {
+            started: true,
+            progress: gathering.progress,
+            required: gathering.sharing.threshold(),
+            nonce: gathering.nonce,
+            ..told
+        };
+        match new {
+            NewRootToken::HiddenBy(password) => told.otp_length = password.len(),
+            NewRootToken::EncryptedFor(key) => told.pgp_fingerprint = key.fingerprint().to_owned(),
+        }
+    }
+    Ok(envelope::answer_on_top(&holder.caller, &told))
+}
+
+async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+    let ShareHolder { edge, caller } = &holder;
+    if edge.operator.shared_seal().is_none() {
+        return Err(not_shared());
+    }
+    let fields = Fields::read(&body)?;
+    let (new, made) = wanted(&fields).await?;
+    let begun = edge.operator.begin_root_token(caller, new).await;
+    begun.map_err(|error| share::refused(edge, caller, error))?;
+    told(&holder, made)
+}
+
+/// What is to hide the token, and the one-time password if it was made here.
+async fn wanted(fields: &Fields) -> Result<(NewRootToken, Option<Zeroizing<String>>), Refusal> {
+    let otp = fields.string("otp")?.filter(|otp| !otp.is_empty());
+    if let Some(key) = pgp::key(fields, PGP_KEY).await? {
+        return match otp {
+            None => Ok((NewRootToken::EncryptedFor(Arc::new(key)), None)),
+            Some(_) => Err(Refusal::field(PGP_KEY, "there can be one or `otp`, not both")),
+        };
+    }
+    match otp {
+        Some(otp) if otp.len() < OTP_CHARACTERS => {
+            let reason =
+                format!("OTP string has incorrect length: it must have {OTP_CHARACTERS} characters or more");
+            Err(Refusal::field("otp", reason))
+        }
+        Some(otp) => Ok((NewRootToken::HiddenBy(otp), None)),
+        None => {
+            let otp = random_characters(OTP_ALPHABET, OTP_CHARACTERS);
+            Ok((NewRootToken::HiddenBy(otp.clone()), Some(otp)))
+        }
+    }
+}
+
+async fn cancel(holder: ShareHolder) -> Result<Answer, Refusal> {
+    let cancelled = holder.edge.operator.cancel_root_token(&holder.caller).await;
+    cancelled.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+    let ShareHolder { edge, caller } = &holder;
+    let fields = Fields::read(&body)?;
+    let nonce = fields.string("nonce")?.unwrap_or_default();
+    let share = share::said(&fields)?;
+    let required = edge.operator.making_root_token();
+    let required = required.map_or(0, |(gathering, _)| gathering.sharing.threshold());
+    let entered = edge.operator.root_token_with(caller, &nonce, share).await;
+    let mut made = Attempt {
+        nonce: nonce.to_string(),
+        started: true,
+        progress: required,
+        required,
+        complete: true,
+        otp_length: OTP_CHARACTERS,
+        ..Attempt::default()
+    };
+    made.encoded_token = match entered.map_err(|error| share::refused(edge, caller, error))? {
+        RootToken::Progress(_) => return told(&holder, None),
+        RootToken::HiddenBy { token, password } => {
+            made.otp_length = password.len();
+            STANDARD_NO_PAD.encode(hidden(token.as_bytes(), password.as_bytes()))
+        }
+        RootToken::Encrypted(encrypted) => {
+            made.pgp_fingerprint = encrypted.fingerprint;
+            STANDARD.encode(encrypted.message)
+        }
+    };
+    made.encoded_root_token.clone_from(&made.encoded_token);
+    Ok(envelope::answer_on_top(caller, &made))
+}
+
+/// Each byte of a text with that of a one-time password of the same length: hidden, or shown again.
+fn hidden(text: &[u8], otp: &[u8]) -> Zeroizing<Vec<u8>> {
+    Zeroizing::new(text.iter().zip(otp).map(|(byte, other)| byte ^ other).collect())
+}
+
+async fn decode(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+    #[derive(Serialize)]
+    struct Decoded<'a> {
+        token: &'a str,
+    }
+    let fields = Fields::read(&body)?;
+    let said = |name| fields.string(name).map(Option::unwrap_or_default);
+    let (encoded, otp) = (said("encoded_token")?, said("otp")?);
+    if encoded.is_empty() || otp.is_empty() {
+        return Err(invalid("provided 'encoded_token' or 'otp' is empty"));
+    }
+    let encoded = STANDARD_NO_PAD.decode(encoded.trim_end_matches('=')).ok();
+    let encoded = encoded
+        .filter(|encoded| encoded.len() == otp.len())
+        .map(Zeroizing::new);
+    let encoded = encoded.ok_or_else(|| {
+        Refusal::field(
+            "encoded_token",
+            "it is no token that a one-time password of that length hides",
+        )
+    })?;
+    let token = hidden(&encoded, otp.as_bytes());
+    let token = str::from_utf8(&token).ok().filter(|token| token.is_ascii());
+    let token = token.ok_or_else(|| Refusal::field("otp", "another one hides the token"))?;
+    Ok(envelope::answer(&holder.caller, &Decoded { token }))
+}
+
+fn not_shared() -> Refusal {
+    invalid("a key file opens this cluster, not shares: `conclave vault root-token` makes a root token")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_hidden_as_vaults_clients_decode_it() {
+        // `bao operator generate-root -decode`, by OpenBao's `sdk/helper/roottoken`.
+        let (token, otp) = ("s.0123456789abcdefghijklmn", "BMjzW3wAsEzINXCM05Wbas3u9zSl");
+        let otp = &otp[..token.len()];
+        let encoded = STANDARD_NO_PAD.encode(hidden(token.as_bytes(), otp.as_bytes()));
+        assert_eq!(encoded, "MWNaS2UAQ3RFckJwLzogKVVTMAoIGVgZVBQ");
+        let shown = hidden(&STANDARD_NO_PAD.decode(encoded).unwrap(), otp.as_bytes());
+        assert_eq!(&shown[..], token.as_bytes());
+    }
+}

@@ -1,0 +1,187 @@
+//! Shares as requests and answers have them.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde::{Serialize, Serializer};
+use std::fmt::Write;
+use zeroize::Zeroizing;
+use conclave_vault::{errors::{Refusal, invalid}, fields::Fields, routes::{Field, Kind, field}};
+use conclave_api::Edge;
+use conclave_seal::{Encrypted, Given, Share, ShareError, Sharing};
+use conclave_service::{operations::Caller, operator::SharesError};
+
+/// The field that has one.
+pub(super) const KEY: Field = field("key", Kind::Text, "A share, in hexadecimal digits or in base64.");
+
+/// How a key is to be dealt.
+pub(super) const SECRET_SHARES: Field = field(
+    "secret_shares",
+    Kind::Integer,
+    "Into how many shares the key is dealt.",
+);
+pub(super) const SECRET_THRESHOLD: Field =
+    field("secret_threshold", Kind::Integer, "How many of them are needed.");
+
+/// The share that a body says.
+pub(super) fn said(fields: &Fields) -> Result<Share, Refusal> {
+    let key = fields.string(KEY.name)?.filter(|key| !key.trim().is_empty());
+    let key = key.ok_or_else(|| invalid("'key' must be specified in request body as JSON"))?;
+    read(&key)
+}
+
+/// A share as its holder kept it.
+fn read(text: &str) -> Result<Share, Refusal> {
+    let share = Share::from_text(conclave_types::credential::trim(text))
+        .ok_or_else(|| invalid("'key' must be a valid hex or base64 string"))?;
+    share.map_err(|error| Refusal::field(KEY.name, error))
+}
+
+/// How a request wants a key to be dealt.
+pub(super) fn sharing(fields: &Fields) -> Result<Sharing, Refusal> {
+    let count = |field: Field| {
+        let count = fields.integer(field.name)?.unwrap_or(0);
+        Ok::<_, Refusal>(u64::try_from(count).unwrap_or(0))
+    };
+    let (shares, threshold) = (count(SECRET_SHARES)?, count(SECRET_THRESHOLD)?);
+    let wrong = if (1..=255).contains(&shares) {
+        SECRET_THRESHOLD
+    } else {
+        SECRET_SHARES
+    };
+    Sharing::new(shares, threshold).map_err(|error| Refusal::field(wrong.name, error))
+}
+
+/// Shares that are given out: here, once, and nowhere else.
+#[derive(Serialize)]
+pub(super) struct GivenOut {
+    /// In hexadecimal digits.
+    keys: Vec<Shown>,
+    keys_base64: Vec<Shown>,
+}
+
+impl GivenOut {
+    pub(super) fn of(shares: &[Given<Share>]) -> Self {
+        let each = |write: fn(&Given<Share>) -> Zeroizing<String>| {
+            let shown = shares.iter().map(|share| Shown(write(share)));
+            shown.collect()
+        };
+        Self {
+            keys: each(|share| match share {
+                Given::InClear(share) => share.to_digits(),
+                Given::Encrypted(encrypted) => digits(&encrypted.message),
+            }),
+            keys_base64: each(|share| match share {
+                Given::InClear(share) => in_base64(share.as_bytes()),
+                Given::Encrypted(encrypted) => in_base64(&encrypted.message),
+            }),
+        }
+    }
+}
+
+/// Of the PGP keys that shares were encrypted for, as Vault tells them: nothing where there are none.
+pub(super) fn fingerprints(shares: &[Given<Share>]) -> Option<Vec<&str>> {
+    let fingerprint = |share| match share {
+        &Given::InClear(_) => None,
+        Given::Encrypted(Encrypted { fingerprint, .. }) => Some(fingerprint.as_str()),
+    };
+    shares.iter().map(fingerprint).collect()
+}
+
+fn digits(bytes: &[u8]) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(2 * bytes.len()));
+    for byte in bytes {
+        write!(text, "{byte:02x}").expect("writing to a string never fails");
+    }
+    text
+}
+
+pub(super) fn in_base64(bytes: &[u8]) -> Zeroizing<String> {
+    // Grown later it would leave copies.
+    let mut text = Zeroizing::new(String::with_capacity(bytes.len().div_ceil(3) * 4));
+    STANDARD.encode_string(bytes, &mut text);
+    text
+}
+
+/// A text for whoever asked, wiped afterwards.
+#[derive(Default)]
+pub(super) struct Shown(pub(super) Zeroizing<String>);
+
+impl Serialize for Shown {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.0)
+    }
+}
+
+/// Why something was not done by shares. Whoever enters wrong ones again and again is told to come back later; a right one
+/// counts all the same, so that nobody keeps its holder out who calls from the same address.
+pub(super) fn refused(edge: &Edge, caller: &Caller, error: SharesError) -> Refusal {
+    let error = match error {
+        SharesError::Operation(error) => return error.into(),
+        SharesError::Share(error) => error,
+    };
+    match error {
+        ShareError::WrongShare => {
+            let from = caller.remote.ip();
+            if let Err(limited) = edge.guesses.allow(from) {
+                return limited.into();
+            }
+            edge.guesses.count(from);
+            Refusal::field(KEY.name, error)
+        }
+        ShareError::Seal(error) => error.into(),
+        ShareError::NotInitialised => invalid("Vault is not initialized: `vault operator init` does that"),
+        ShareError::AlreadyInitialised => invalid("Vault is already initialized"),
+        error => invalid(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_vault::fields::tests::said as named;
+
+    fn fields(body: &str) -> Fields {
+        Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
+    }
+
+    #[test]
+    fn a_share_is_read_back_from_both_of_its_forms() {
+        let bytes: Vec<u8> = (200..233).collect();
+        let share = Share::read(&bytes).unwrap();
+        let given_out = GivenOut::of(&[Given::InClear(share)]);
+        let [digits, base64] = [&given_out.keys, &given_out.keys_base64].map(|keys| keys[0].0.as_str());
+        for text in [digits, &digits.to_uppercase(), base64, &format!(" {base64}\n")] {
+            let read = read(text).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            assert_eq!(&read.as_bytes()[..], &bytes[..], "{text}");
+        }
+        let digits = |count: usize| "ab".repeat(count);
+        for (text, why) in [
+            (digits(32), "this has 32"),
+            (digits(34), "this has 34"),
+            (STANDARD.encode([7; 40]), "this has 40"),
+            ("no share".to_owned(), "valid hex or base64"),
+            (digits(33).replace('a', "+"), ""),
+        ] {
+            let refusal = format!("{:?}", read(&text).err());
+            assert!(
+                refusal.starts_with("Some") && refusal.contains(why),
+                "{text}: {refusal}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_wrong_count_is_named() {
+        for (body, wrong) in [
+            ("{}", "secret_shares"),
+            (r#"{"secret_shares":-1,"secret_threshold":1}"#, "secret_shares"),
+            (r#"{"secret_shares":256,"secret_threshold":3}"#, "secret_shares"),
+            (r#"{"secret_shares":3,"secret_threshold":4}"#, "secret_threshold"),
+            (r#"{"secret_shares":3,"secret_threshold":1}"#, "secret_threshold"),
+            (r#"{"secret_shares":3}"#, "secret_threshold"),
+        ] {
+            assert_eq!(named(sharing(&fields(body)).unwrap_err()), wrong, "{body}");
+        }
+        let wanted = sharing(&fields(r#"{"secret_shares":5,"secret_threshold":"3"}"#));
+        assert!(wanted.is_ok_and(|wanted| (wanted.shares(), wanted.threshold()) == (5, 3)));
+    }
+}

@@ -1,0 +1,332 @@
+//! What is answered whatever else a node knows, also while it is sealed or cut off: how it stands, for clients and load
+//! balancers that know Vault, and how it gets its keys. Nobody needs a token for it.
+
+use axum::{
+    Router,
+    extract::{FromRequestParts, RawQuery, State},
+    routing::{get, post},
+};
+use hyper::{StatusCode, Uri, http::request::Parts};
+use serde_json::{Value, json};
+use std::{
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
+use super::{raft, seal};
+use conclave_vault::{body::{BodyFormat, BodyLimit}, envelope, errors::{self, Refusal}, query, routes::{At, Terms}, version::VERSION};
+use conclave_vault_policy::Operation;
+use conclave_api::{Answer, Edge, admission};
+use conclave_cluster::model::Action;
+use conclave_proto::audit_entry::AskedPath;
+use conclave_raft::node::Role;
+use conclave_seal::SharedSeal;
+use conclave_service::operations::{Caller, Dialect};
+
+const HEALTH: &str = "/sys/health";
+const SEAL_STATUS: &str = "/sys/seal-status";
+const LEADER: &str = "/sys/leader";
+const REPLICATION: &str = "/sys/replication/status";
+const INIT: &str = "/sys/init";
+const UNSEAL: &str = "/sys/unseal";
+
+/// Answers all of it.
+pub fn router() -> Router<Arc<Edge>> {
+    Router::new()
+        .route(HEALTH, get(health))
+        .route(SEAL_STATUS, get(seal::status))
+        .route(LEADER, get(leader))
+        .route(REPLICATION, get(replication_status))
+        .route(
+            INIT,
+            get(seal::init_status)
+                .post(seal::initialise)
+                .put(seal::initialise),
+        )
+        .route(UNSEAL, post(seal::unseal).put(seal::unseal))
+        .route(raft::JOIN, post(raft::join).put(raft::join))
+        .method_not_allowed_fallback(errors::unsupported_operation)
+}
+
+/// Whether a request asks that, and not what it is for.
+pub(crate) fn is_asked(uri: &Uri) -> bool {
+    let wants_help = || query::parameter(uri.query(), "help").is_some_and(|help| !help.is_empty());
+    matches!(
+        uri.path(),
+        HEALTH | SEAL_STATUS | LEADER | REPLICATION | INIT | UNSEAL | raft::JOIN
+    ) && !wants_help()
+}
+
+/// Whether a request only asks whether the node serves, as load balancers do.
+pub fn asks_for_health(uri: &Uri) -> bool {
+    uri.path() == HEALTH && is_asked(uri)
+}
+
+/// The same paths for the table, which tells what they are for.
+pub(super) fn routes() -> [(&'static str, At); 6] {
+    let terms = Terms {
+        ignores_field_case: true,
+        ..Terms::LOGIN
+    };
+    let open = |about| At::new(about).on(terms);
+    [
+        (
+            HEALTH,
+            open("Whether the node serves, by the status.").read(Action::Info, health),
+        ),
+        (
+            SEAL_STATUS,
+            open("Whether the node has its keys, and how many shares were entered to open it.")
+                .read(Action::Info, seal::status),
+        ),
+        (
+            LEADER,
+            open("Whether the node leads the cluster.").read(Action::Info, leader),
+        ),
+        (
+            REPLICATION,
+            open("The state of replication between clusters, which is not supported.")
+                .read(Action::Info, replication_status),
+        ),
+        (
+            INIT,
+            open("Whether the cluster has keys; a write makes them, and deals them in shares.")
+                .read(Action::Info, seal::init_status)
+                .write(Action::Operate, seal::initialise)
+                .fields(&seal::INIT_FIELDS),
+        ),
+        (
+            UNSEAL,
+            open("Takes a share to open the node.")
+                .write(Action::Operate, seal::unseal)
+                .fields(&seal::UNSEAL_FIELDS),
+        ),
+    ]
+}
+
+/// Whoever asks, of whom nothing is known but the address: a sealed node recognises no token.
+pub(super) struct Stranger(pub(super) Caller);
+
+impl FromRequestParts<Arc<Edge>> for Stranger {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+        let mut caller = admission::admit_anybody(edge, parts, Dialect::Vault, Action::Operate)?;
+        caller.asked = Some(Arc::new(AskedPath {
+            namespace: None,
+            operation: Operation::Update.as_str().to_owned(),
+            path: parts.uri.path().trim_start_matches('/').to_owned(),
+            policies: Vec::new(),
+            token: None,
+        }));
+        let is_initializing = parts.uri.path() == INIT && !Standing::of(edge).is_initialised;
+        let limit = if is_initializing {
+            BodyLimit::Initialization
+        } else {
+            BodyLimit::Unauthenticated
+        };
+        let mut format = BodyFormat::new(parts, limit);
+        format.ignores_case = true;
+        parts.extensions.insert(format);
+        Ok(Self(caller))
+    }
+}
+
+/// What is told of a node.
+pub(super) struct Standing {
+    /// Its cluster has keys.
+    pub(super) is_initialised: bool,
+    /// It has no keys.
+    pub(super) is_sealed: bool,
+    /// It is no member any more.
+    is_removed: bool,
+    /// A majority answers it, so that it serves.
+    serves: bool,
+    /// How people open it, if they do.
+    pub(super) shared: Option<SharedSeal>,
+    cluster_id: Option<String>,
+}
+
+impl Standing {
+    pub(super) fn of(edge: &Edge) -> Self {
+        let status = edge.cluster.status().borrow().clone();
+        let raft = status.raft;
+        let without_keys = edge.sealer.keyring().err();
+        let has_majority =
+            raft.leader.is_some() && !status.quorum_lost && raft.halted.is_none() && !status.removed;
+        let is_formed = raft.cluster_id.is_some();
+        let shared = edge.operator.shared_seal();
+        let (is_initialised, is_sealed) = match &shared {
+            // One that only waits for its keys has lost nothing.
+            None => (
+                is_formed,
+                without_keys.as_ref().is_some_and(|reason| !reason.is_awaited()),
+            ),
+            Some(SharedSeal::NotInitialised) => (false, true),
+            // Whatever it waits for, people have to open it then.
+            Some(SharedSeal::Unknown) => (edge.sealer.data_key_made_ms().is_some(), true),
+            Some(SharedSeal::Sealed(_)) => (true, true),
+            Some(SharedSeal::Open(_)) => (true, false),
+        };
+        Self {
+            is_initialised,
+            is_sealed,
+            is_removed: status.removed,
+            serves: has_majority && without_keys.is_none(),
+            shared,
+            cluster_id: raft.cluster_id.map(|id| id.to_string()),
+        }
+    }
+}
+
+/// Every node that serves is an active one, for each of them answers everything. Others are to Vault's users standbys that
+/// cannot reach the active one: no load balancer is to send them anybody.
+async fn health(State(edge): State<Arc<Edge>>, RawQuery(query): RawQuery) -> Result<Answer, Refusal> {
+    let (standing, wanted) = (Standing::of(&edge), Wanted::read(query.as_deref())?);
+    let status = if !standing.is_initialised {
+        wanted.uninitialised
+    } else if standing.is_removed {
+        wanted.removed
+    } else if standing.is_sealed {
+        wanted.sealed
+    } else if standing.serves {
+        wanted.active
+    } else {
+        wanted.cut_off
+    };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let mut body = json!({
+        "initialized": standing.is_initialised,
+        "sealed": standing.is_sealed,
+        "standby": !standing.serves,
+        "replication_performance_mode": "disabled",
+        "replication_dr_mode": "disabled",
+        "server_time_utc": now.as_secs(),
+        "version": VERSION,
+    });
+    name_cluster(&mut body, &edge, &standing);
+    Ok(Answer::json(status, &body))
+}
+
+/// The statuses that a load balancer wants to hear, as its query says.
+struct Wanted {
+    uninitialised: StatusCode,
+    removed: StatusCode,
+    sealed: StatusCode,
+    cut_off: StatusCode,
+    active: StatusCode,
+}
+
+/// These two only Vault has.
+const REMOVED: u16 = 530;
+const CUT_OFF: u16 = 474;
+
+impl Wanted {
+    fn read(query: Option<&str>) -> Result<Self, Refusal> {
+        let status = |name: &'static str, else_: u16| {
+            let wanted = query::parameter(query, name);
+            let status =
+                wanted.map_or_else(|| StatusCode::from_u16(else_).ok(), |wanted| wanted.parse().ok());
+            status
+                .filter(|status| status.as_u16() >= 200)
+                .ok_or_else(|| Refusal::field(name, "it must be a status from 200 to 999"))
+        };
+        // Nodes of these kinds there are none.
+        for name in ["standbycode", "drsecondarycode", "performancestandbycode"] {
+            status(name, 200)?;
+        }
+        for name in ["standbyok", "perfstandbyok"] {
+            query::flag_in(query, name)?;
+        }
+        // As OpenBao's client for Go spells it.
+        let cut_off = status("haunhealhty", CUT_OFF)?.as_u16();
+        Ok(Self {
+            uninitialised: status("uninitcode", 501)?,
+            removed: status("removedcode", REMOVED)?,
+            sealed: status("sealedcode", 503)?,
+            cut_off: status("haunhealthycode", cut_off)?,
+            active: status("activecode", 200)?,
+        })
+    }
+}
+
+async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
+    let mut body = json!({
+        "ha_enabled": true,
+        "is_self": edge.cluster.role() == Role::Leader,
+        // Nodes do not know by which addresses clients reach the others.
+        "leader_address": "",
+        "leader_cluster_address": "",
+        "performance_standby": false,
+        "performance_standby_last_remote_wal": 0,
+    });
+    // Elsewhere `sys/ha-status` tells it to whoever has a token.
+    let is_dev = edge.cluster.status().borrow().dev;
+    if is_dev {
+        let raft = edge.cluster.present_status().raft;
+        let leader = raft.leader.and_then(|id| raft.members.get(&id));
+        if let Some(leader) = leader {
+            body["leader_cluster_address"] = format!("https://{}", leader.record.address).into();
+        }
+        body["raft_committed_index"] = raft.committed_index.into();
+        body["raft_applied_index"] = raft.applied_index.into();
+    }
+    Answer::json(StatusCode::OK, &body)
+}
+
+/// Monitoring tools request this without a token. It is about Vault Enterprise's replication between clusters, not Raft.
+async fn replication_status(State(edge): State<Arc<Edge>>, parts: Parts) -> Result<Answer, Refusal> {
+    let caller = admission::admit_anybody(&edge, &parts, Dialect::Vault, Action::Info)?;
+    Ok(envelope::answer(&caller, &json!({ "mode": "disabled" })))
+}
+
+/// A sealed node does not say to which one it belongs, and only development clusters tell it to anybody.
+pub(super) fn name_cluster(body: &mut Value, edge: &Edge, standing: &Standing) {
+    let is_told = edge.cluster.status().borrow().dev && !standing.is_sealed;
+    if let Some(id) = standing.cluster_id.as_ref().filter(|_| is_told) {
+        body["cluster_id"] = id.as_str().into();
+        body["cluster_name"] = edge.cluster_name.as_str().into();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn load_balancers_choose_what_they_hear() {
+        let wanted = |query| Wanted::read(Some(query)).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let statuses = |wanted: Wanted| {
+            let Wanted {
+                uninitialised,
+                removed,
+                sealed,
+                cut_off,
+                active,
+            } = wanted;
+            [uninitialised, removed, sealed, cut_off, active].map(|status| status.as_u16())
+        };
+        assert_eq!(statuses(wanted("")), [501, 530, 503, 474, 200]);
+        // What is said of standbys holds for none: each node serves, or is cut off.
+        assert_eq!(
+            statuses(wanted("standbyok=true&standbycode=200")),
+            [501, 530, 503, 474, 200]
+        );
+        let chosen = "uninitcode=204&removedcode=205&sealedcode=299&haunhealthycode=202&activecode=201";
+        assert_eq!(statuses(wanted(chosen)), [204, 205, 299, 202, 201]);
+        assert_eq!(statuses(wanted("haunhealhty=299")), [501, 530, 503, 299, 200]);
+        for wrong in [
+            "activecode=99",
+            "sealedcode=1000",
+            "drsecondarycode=no",
+            "standbyok=perhaps",
+            "perfstandbyok=2",
+        ] {
+            let name = wrong.split('=').next();
+            let refusal = Wanted::read(Some(wrong)).err();
+            assert!(
+                matches!(refusal, Some(Refusal::Field { name: named, .. }) if Some(named) == name),
+                "{wrong}"
+            );
+        }
+    }
+}

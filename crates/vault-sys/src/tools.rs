@@ -1,0 +1,276 @@
+//! Random bytes, and hashes of a text. Nothing of either is kept or recorded.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde::Serialize;
+use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
+use sha3::{Sha3_224, Sha3_256, Sha3_384, Sha3_512};
+use std::fmt::Write;
+use zeroize::Zeroizing;
+use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, routes::{At, Field, Kind, Terms, field}};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_types::random::random_bytes;
+
+const RANDOM: &str = "tools/random";
+const HASH: &str = "tools/hash";
+
+/// Its paths.
+pub(super) fn routes() -> Vec<(&'static str, At)> {
+    const FORMAT: Field = field(
+        "format",
+        Kind::Text,
+        "How the answer is written: `hex` or `base64`.",
+    );
+    const BYTES: Field = field(
+        "bytes",
+        Kind::Integer,
+        "How many, where the path does not say it; else 32.",
+    );
+    const DRBG: Field = field(
+        "drbg",
+        Kind::Text,
+        "The bytes always come from the operating system's generator.",
+    )
+    .informational();
+    const INPUT: Field = field("input", Kind::Text, "What is hashed, in base64.");
+    const ALGORITHM: Field = field(
+        "algorithm",
+        Kind::Text,
+        "`sha2-` or `sha3-` and 224, 256, 384 or 512, where the path does not say it; else `sha2-256`.",
+    );
+    let random = || {
+        At::new("Random bytes. The path may say from where, and how many: `platform/32`.")
+            .write(Action::Info, random)
+            .fields(&[BYTES, FORMAT, DRBG])
+            .on(Terms::UNRECORDED)
+    };
+    let hash = || {
+        At::new("The hash of a text. The path may say by which algorithm.")
+            .write(Action::Info, hash)
+            .fields(&[INPUT, ALGORITHM, FORMAT])
+            .on(Terms::UNRECORDED)
+    };
+    vec![
+        ("/sys/tools/random", random()),
+        ("/sys/tools/random/{*wanted}", random()),
+        ("/sys/tools/hash", hash()),
+        ("/sys/tools/hash/{*algorithm}", hash()),
+    ]
+}
+
+/// How many bytes, unless somebody says it.
+const BYTES: i64 = 32;
+/// The most of them at once.
+const BYTES_MAX: usize = 128 * 1024;
+
+async fn random(call: Call, body: Body) -> Result<Answer, Refusal> {
+    #[derive(Serialize)]
+    struct Drawn<'a> {
+        random_bytes: &'a str,
+    }
+    let fields = Fields::read(&body)?;
+    let format = Format::read(&fields, Format::Base64)?;
+    let (source, said) = asked(in_path(&call, RANDOM))?;
+    let bytes = match said {
+        Some(said) => said,
+        None => fields.integer("bytes")?.unwrap_or(BYTES),
+    };
+    let bytes = match usize::try_from(bytes) {
+        Err(_) | Ok(0) => return Err(invalid("'bytes' cannot be less than 1")),
+        Ok(bytes) if bytes > BYTES_MAX => {
+            return Err(invalid(format!("'bytes' should be less than {BYTES_MAX}")));
+        }
+        Ok(bytes) => bytes,
+    };
+    let drawn = format.write(&drawn(bytes));
+    let warnings = match source {
+        Source::Platform => Vec::new(),
+        Source::Seal => {
+            let warning = "no seal/entropy augmentation available, using platform entropy source";
+            vec![warning.to_owned()]
+        }
+    };
+    let drawn = Drawn { random_bytes: &drawn };
+    Ok(envelope::answer_with_warnings(&call.caller, &drawn, &warnings))
+}
+
+/// From where random bytes are wanted. All are the operating system's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Source {
+    Platform,
+    /// It gives none.
+    Seal,
+}
+
+impl Source {
+    fn named(name: &str) -> Option<Self> {
+        match name {
+            "platform" | "all" => Some(Self::Platform),
+            "seal" => Some(Self::Seal),
+            _ => None,
+        }
+    }
+}
+
+/// From where a path wants bytes, and how many, if it says it.
+fn asked(path: &str) -> Result<(Source, Option<i64>), Refusal> {
+    let count = |text: &str| {
+        let count = text.parse::<i64>().map(Some);
+        count.map_err(|_| invalid("error parsing url-set byte count: it must be a whole number"))
+    };
+    match path.split_once('/') {
+        Some((source, bytes)) => {
+            let unknown = || {
+                let reason = format!(
+                    "unsupported entropy source {source:?}; must be \"platform\" or \"seal\", or \"all\""
+                );
+                invalid(reason)
+            };
+            Ok((Source::named(source).ok_or_else(unknown)?, count(bytes)?))
+        }
+        None if path.is_empty() => Ok((Source::Platform, None)),
+        None => match Source::named(path) {
+            Some(source) => Ok((source, None)),
+            None => Ok((Source::Platform, count(path)?)),
+        },
+    }
+}
+
+fn drawn(count: usize) -> Zeroizing<Vec<u8>> {
+    // Grown later it would leave copies.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(count));
+    while bytes.len() < count {
+        let drawn = Zeroizing::new(random_bytes::<256>());
+        let missing = count - bytes.len();
+        bytes.extend(drawn.iter().take(missing));
+    }
+    bytes
+}
+
+async fn hash(call: Call, body: Body) -> Result<Answer, Refusal> {
+    #[derive(Serialize)]
+    struct Sum<'a> {
+        sum: &'a str,
+    }
+    let fields = Fields::read(&body)?;
+    let input = fields.string("input")?.unwrap_or_default();
+    let input = STANDARD.decode(input.as_bytes()).map(Zeroizing::new);
+    let input = input.map_err(|error| invalid(format!("unable to decode input as base64: {error}")))?;
+    let format = Format::read(&fields, Format::Hexadecimal)?;
+    let said = fields.string("algorithm")?.filter(|said| !said.is_empty());
+    let algorithm = match (in_path(&call, HASH), &said) {
+        ("", Some(said)) => said.as_str(),
+        ("", None) => "sha2-256",
+        (in_path, _) => in_path,
+    };
+    let sum = sum(algorithm, &input).ok_or_else(|| invalid(format!("unsupported algorithm {algorithm}")))?;
+    let sum = format.write(&sum);
+    Ok(envelope::answer(&call.caller, &Sum { sum: &sum }))
+}
+
+/// `None`: nobody knows such an algorithm.
+fn sum(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
+    fn of<D: Digest>(input: &[u8]) -> Option<Vec<u8>> {
+        Some(D::digest(input).to_vec())
+    }
+    match algorithm {
+        "sha2-224" => of::<Sha224>(input),
+        "sha2-256" => of::<Sha256>(input),
+        "sha2-384" => of::<Sha384>(input),
+        "sha2-512" => of::<Sha512>(input),
+        "sha3-224" => of::<Sha3_224>(input),
+        "sha3-256" => of::<Sha3_256>(input),
+        "sha3-384" => of::<Sha3_384>(input),
+        "sha3-512" => of::<Sha3_512>(input),
+        _ => None,
+    }
+}
+
+/// What a path says behind the tool's own.
+fn in_path<'c>(call: &'c Call, tool: &str) -> &'c str {
+    let said = call.address.rest().strip_prefix(tool).unwrap_or_default();
+    said.trim_matches('/')
+}
+
+/// How bytes are written.
+#[derive(Clone, Copy)]
+enum Format {
+    Hexadecimal,
+    Base64,
+}
+
+impl Format {
+    fn read(fields: &Fields, default: Self) -> Result<Self, Refusal> {
+        match fields.string("format")?.as_deref().map(String::as_str) {
+            None | Some("") => Ok(default),
+            Some("hex") => Ok(Self::Hexadecimal),
+            Some("base64") => Ok(Self::Base64),
+            Some(other) => {
+                let reason = format!("unsupported encoding format {other:?}; must be \"hex\" or \"base64\"");
+                Err(invalid(reason))
+            }
+        }
+    }
+
+    fn write(self, bytes: &[u8]) -> Zeroizing<String> {
+        let mut text = Zeroizing::new(String::with_capacity(2 * bytes.len() + 4));
+        match self {
+            Self::Hexadecimal => {
+                for byte in bytes {
+                    let _ = write!(text, "{byte:02x}");
+                }
+            }
+            Self::Base64 => STANDARD.encode_string(bytes, &mut text),
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_says_from_where_and_how_many() {
+        for (path, expected) in [
+            ("", Some((Source::Platform, None))),
+            ("seal", Some((Source::Seal, None))),
+            ("16", Some((Source::Platform, Some(16)))),
+            ("platform/16", Some((Source::Platform, Some(16)))),
+            ("all/-1", Some((Source::Platform, Some(-1)))),
+            ("dice", None),
+            ("dice/16", None),
+            ("platform/many", None),
+            ("platform/16/2", None),
+        ] {
+            assert_eq!(asked(path).ok(), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn as_many_bytes_are_drawn_as_were_wanted() {
+        for count in [1, 255, 256, 257, BYTES_MAX] {
+            assert_eq!(drawn(count).len(), count);
+        }
+        assert_ne!(drawn(32), drawn(32));
+    }
+
+    /// Computed by Python's `hashlib`.
+    #[test]
+    fn hashes_are_the_published_ones() {
+        for (algorithm, beginning) in [
+            ("sha2-224", "23097d223405d8228642a477bda2"),
+            ("sha2-256", "ba7816bf8f01cfea414140de5dae"),
+            ("sha2-384", "cb00753f45a35e8bb5a03d699ac6"),
+            ("sha2-512", "ddaf35a193617abacc417349ae20"),
+            ("sha3-224", "e642824c3f8cf24ad09234ee7d3c"),
+            ("sha3-256", "3a985da74fe225b2045c172d6bd3"),
+            ("sha3-384", "ec01498288516fc926459f58e2c6"),
+            ("sha3-512", "b751850b1a57168a5693cd924b6b"),
+        ] {
+            let sum = Format::Hexadecimal.write(&sum(algorithm, b"abc").unwrap());
+            assert!(sum.starts_with(beginning), "{algorithm}: {}", *sum);
+        }
+        assert!(sum("md5", b"abc").is_none());
+    }
+}

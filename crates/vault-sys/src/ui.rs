@@ -1,0 +1,117 @@
+//! What clients ask before they begin: what is mounted where, and in which version of its API.
+
+use axum::extract::State;
+use serde_json::{Map, Value, json};
+use std::{collections::BTreeMap, sync::Arc};
+use conclave_vault::{address::Address, envelope, errors::Refusal, holder::Holder, judge::Bearer, paths::Rest};
+use conclave_vault_policy::Acl;
+use super::mounts::shown;
+use conclave_api::{Answer, Edge};
+use conclave_identity::By;
+use conclave_service::mounts::Mounted;
+
+/// The mounts in which the holder may do anything. Some clients ask before they have a token: they are shown what is to be
+/// shown to everybody.
+pub(super) async fn mounts(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Option<Bearer>,
+    address: Address,
+) -> Result<Answer, Refusal> {
+    let mut of_stores = Map::new();
+    let mut of_logins = Map::new();
+    for mounted in edge.mounts.all(&address.namespace, edge.deadline()).await? {
+        let is_for_everybody = mounted.mount.config.listing_visibility == "unauth";
+        let shown = match &bearer {
+            Some(bearer) if is_for_everybody || bearer.reaches(&mounted.path) => shown(&mounted),
+            None if is_for_everybody => shown_to_everybody(&mounted),
+            _ => continue,
+        };
+        match mounted.path.strip_prefix("auth/") {
+            Some(path) => of_logins.insert(path.to_owned(), shown),
+            None => of_stores.insert(mounted.path.clone(), shown),
+        };
+    }
+    let mounts = json!({ "secret": of_stores, "auth": of_logins });
+    Ok(envelope::answer(&caller, &mounts))
+}
+
+/// The mount at a path, or at what lies above it.
+pub(super) async fn mount_of_path(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+    path: Rest,
+) -> Result<Answer, Refusal> {
+    let path = path.as_str().trim_matches('/');
+    let within = address.namespace.path.as_str();
+    let found = edge
+        .mounts
+        .look(within, path, By::Namespaces, edge.deadline())
+        .await?;
+    let mounted = found.and_then(|found| found.mounted);
+    // It is not told whether there is one that the token may not use.
+    let is_reached = |mounted: &Arc<Mounted>| {
+        bearer.reaches_in(&mounted.namespace.path, &mounted.path)
+            && caller.grants.reach_into(&mounted.store())
+    };
+    let mounted = mounted.filter(is_reached);
+    let mounted = mounted.ok_or_else(|| Refusal::NoMount(path.to_owned()))?;
+    let mut shown = shown(&mounted);
+    shown["path"] = mounted.path.as_str().into();
+    Ok(envelope::answer(&caller, &shown))
+}
+
+/// The namespaces in which the holder may do anything, by their paths from this one.
+pub(super) async fn namespaces(
+    State(edge): State<Arc<Edge>>,
+    Holder(caller): Holder,
+    bearer: Bearer,
+    address: Address,
+) -> Result<Answer, Refusal> {
+    let here = &address.namespace;
+    let below = edge.mounts.namespaces(here, edge.deadline()).await?;
+    let from_here = |path: &str| {
+        path[here.path.as_str().len()..]
+            .trim_start_matches('/')
+            .to_owned()
+            + "/"
+    };
+    let reached = below
+        .iter()
+        .filter(|namespace| bearer.reaches_in(&namespace.path, ""));
+    let keys: Vec<String> = reached
+        .map(|namespace| from_here(namespace.path.as_str()))
+        .collect();
+    if keys.is_empty() {
+        return Err(Refusal::Nothing);
+    }
+    Ok(envelope::answer(&caller, &json!({ "keys": keys })))
+}
+
+/// What the token's policies come to.
+pub(super) async fn resultant_acl(Holder(caller): Holder, bearer: Option<Bearer>) -> Answer {
+    let Some(bearer) = bearer else {
+        return envelope::done(&caller, &[]);
+    };
+    let Some([exact, prefixes]) = bearer.rules().and_then(Acl::named) else {
+        return envelope::answer(&caller, &json!({ "root": true }));
+    };
+    let shown = |rules: BTreeMap<&str, Vec<&str>>| -> Value {
+        let rules = rules.into_iter();
+        rules
+            .map(|(path, capabilities)| (path.to_owned(), json!({ "capabilities": capabilities })))
+            .collect()
+    };
+    let rules = json!({ "root": false, "exact_paths": shown(exact), "glob_paths": shown(prefixes) });
+    envelope::answer(&caller, &rules)
+}
+
+fn shown_to_everybody(mounted: &Mounted) -> Value {
+    json!({
+        "description": mounted.mount.description,
+        "options": mounted.mount.options,
+        "type": mounted.mount.engine.name(),
+    })
+}

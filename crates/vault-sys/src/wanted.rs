@@ -1,0 +1,375 @@
+//! What a request wants of a mount: of a new one, or changed of one that is there.
+
+use std::collections::BTreeMap;
+use super::mount_config::{self, DEFAULT_LEASE_TTL, MAX_LEASE_TTL, REQUEST_HEADERS, RESPONSE_HEADERS, TOKEN_TYPE, TRIM_SLASHES, VISIBILITY};
+use conclave_vault::{backend::Backends, errors::{Refusal, invalid}, fields::{Field, Fields, Kind, field}};
+use conclave_service::mounts::{Engine, Mount, Mounted};
+
+const OWN_FIELDS: [Field; 8] = [
+    field(
+        "type",
+        Kind::Text,
+        "The secrets engine, which must be `kv`, or the auth method.",
+    ),
+    field("description", Kind::Text, "A note for operators.").informational(),
+    field(
+        "config",
+        Kind::Object,
+        "The settings of a new mount: the fields from `default_lease_ttl` on. A tune has them in its body.",
+    ),
+    field(
+        "options",
+        Kind::Pairs,
+        "The engine's options: `version` of a KV mount is 1 or 2.",
+    ),
+    field(PLUGIN_NAME, Kind::Text, "The type, if `type` is `plugin`."),
+    field(LOCAL, Kind::Flag, "There is no replication between clusters.").informational(),
+    field(
+        SEAL_WRAP,
+        Kind::Flag,
+        "All data is encrypted with the same keyring.",
+    )
+    .informational(),
+    field(
+        ENTROPY,
+        Kind::Flag,
+        "Randomness always comes from the operating system.",
+    )
+    .informational(),
+];
+
+const PLUGIN_NAME: &str = "plugin_name";
+const LOCAL: &str = "local";
+const SEAL_WRAP: &str = "seal_wrap";
+const ENTROPY: &str = "external_entropy_access";
+/// What names the version of a kv store's API.
+const VERSION: &str = "version";
+
+/// The fields of a request that enables or tunes a mount.
+pub(super) fn fields() -> Vec<Field> {
+    let settings = mount_config::SETTINGS.fields();
+    OWN_FIELDS.into_iter().chain(settings).collect()
+}
+
+/// A request that enables or tunes a mount.
+pub(super) struct Wanted {
+    kind: String,
+    description: Option<String>,
+    options: Option<BTreeMap<String, Option<String>>>,
+    /// Vault shows `"options": null`, which its CLI sends, differently from a missing field.
+    has_null_options: bool,
+    /// The whole body, in which a tune has its settings.
+    body: Fields,
+    /// The `config` object, in which a new mount has its settings.
+    config: Option<Fields>,
+}
+
+impl Wanted {
+    pub(super) fn read(body: Fields) -> Result<Self, Refusal> {
+        let text =
+            |fields: &Fields, name| Ok::<_, Refusal>(fields.string(name)?.map(|text| text.to_string()));
+        let config = body.nested_ignoring_case("config")?;
+        let mut kind = text(&body, "type")?.unwrap_or_default();
+        if kind == "plugin" {
+            kind = text(&body, PLUGIN_NAME)?.unwrap_or_default();
+            if let Some(config) = config.as_ref().filter(|_| kind.is_empty()) {
+                kind = text(config, PLUGIN_NAME)?.unwrap_or_default();
+            }
+            if kind.is_empty() {
+                return Err(invalid("plugin_name must be provided for plugin backend"));
+            }
+        }
+        let options = body.pairs("options")?;
+        Ok(Self {
+            kind,
+            description: text(&body, "description")?,
+            has_null_options: matches!(options, Some(None)),
+            options: options.flatten(),
+            config,
+            body,
+        })
+    }
+
+    /// A new store, or a new way to log in.
+    pub(super) fn made(&self, backends: Backends, is_login: bool) -> Result<Mount, Refusal> {
+        let mut options = self.options();
+        let engine = match (is_login, self.kind.as_str()) {
+            (_, "") => return Err(invalid("backend type must be specified as a string")),
+            (false, "kv" | "generic") => kv_version(options.get(VERSION).map_or("", |version| version))?,
+            (false, "kv-v1") => {
+                options.insert(VERSION.to_owned(), "1".to_owned());
+                Engine::KvV1
+            }
+            (false, "kv-v2") => {
+                options.insert(VERSION.to_owned(), "2".to_owned());
+                Engine::KvV2
+            }
+            (false, kind @ ("cubbyhole" | "identity" | "system" | "token")) => {
+                return Err(invalid(format!("mount type of {kind:?} is not mountable")));
+            }
+            (true, "token") => return Err(invalid("token credential backend cannot be instantiated")),
+            (_, kind) => match backends.named(kind, is_login) {
+                Some(backend) => backend.engine,
+                None => return Err(invalid(format!("plugin not found in the catalog: {kind}"))),
+            },
+        };
+        if engine.is_login() && options.get(VERSION).is_some_and(|version| !version.is_empty()) {
+            let reason = format!("auth method {:?} does not allow setting a version", self.kind);
+            return Err(invalid(reason));
+        }
+        let mut mount = Mount::new(engine);
+        mount.description = self.description.clone().unwrap_or_default();
+        mount.options = Some(options).filter(|options| !(options.is_empty() && self.has_null_options));
+        for name in [LOCAL, SEAL_WRAP, ENTROPY] {
+            mount
+                .kept
+                .insert(name.to_owned(), self.body.flag(name)?.unwrap_or_default());
+        }
+        if let Some(config) = &self.config {
+            mount_config::update(&mut mount.config, config)?;
+        }
+        mount_config::reject_misplaced_ttls(
+            &mount.config,
+            &self.body,
+            "in `config` when a mount is enabled",
+        )?;
+        Ok(mount)
+    }
+
+    /// The same mount, but for what is said.
+    pub(super) fn tuned(&self, present: &Mounted) -> Result<Mount, Refusal> {
+        let mut mount = Mount::clone(&present.mount);
+        let path = &present.path;
+        if matches!(
+            mount.engine,
+            Engine::Cubbyhole | Engine::Identity | Engine::System
+        ) && let Some(name) = self.said_beyond_lists()
+        {
+            return Err(invalid(format!("cannot tune parameter {name} of {path}")));
+        }
+        if self.body.has(TOKEN_TYPE) {
+            if !mount.engine.is_login() {
+                return Err(invalid("'token_type' can only be modified on auth mounts"));
+            }
+            if mount.engine == Engine::Token {
+                return Err(invalid(
+                    "'token_type' cannot be set for 'token' or 'ns_token' auth mounts",
+                ));
+            }
+        }
+        if let Some(description) = &self.description {
+            mount.description.clone_from(description);
+        }
+        mount_config::update(&mut mount.config, &self.body)?;
+        if let Some(config) = &self.config {
+            mount_config::reject_misplaced_ttls(
+                &mount.config,
+                config,
+                "outside `config` when a mount is tuned",
+            )?;
+        }
+        self.tune_options(&mut mount)?;
+        Ok(mount)
+    }
+
+    fn tune_options(&self, mount: &mut Mount) -> Result<(), Refusal> {
+        let Some(said) = self.options.as_ref().filter(|said| !said.is_empty()) else {
+            return Ok(());
+        };
+        if let Some(version) = said.get(VERSION) {
+            mount.engine = match (mount.engine, version.as_deref().unwrap_or_default()) {
+                (Engine::KvV1 | Engine::KvV2, "2") => Engine::KvV2,
+                (Engine::KvV1, "1") => Engine::KvV1,
+                (Engine::KvV2, "1") => return Err(invalid("cannot downgrade mount from version 2")),
+                (_, version) => return Err(invalid(format!("invalid version provided: {version:?}"))),
+            };
+        }
+        let options = mount.options.get_or_insert_default();
+        for (name, value) in said {
+            match value.as_ref().filter(|value| !value.is_empty()) {
+                Some(value) => drop(options.insert(name.clone(), value.clone())),
+                None => drop(options.remove(name)),
+            }
+        }
+        Ok(())
+    }
+
+    fn options(&self) -> BTreeMap<String, String> {
+        let said = self.options.iter().flatten();
+        said.filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
+            .collect()
+    }
+
+    /// The first field that says something, but for those that name what is recorded in clear.
+    fn said_beyond_lists(&self) -> Option<&'static str> {
+        // Vault's CLI sends empty TTLs with every tune.
+        let has_text = |name: &&'static str| {
+            self.body
+                .string(name)
+                .is_ok_and(|text| text.is_some_and(|text| !text.is_empty()))
+        };
+        let others = [
+            "description",
+            VISIBILITY,
+            TOKEN_TYPE,
+            "options",
+            REQUEST_HEADERS,
+            RESPONSE_HEADERS,
+        ];
+        let trims = self.body.says_something(TRIM_SLASHES).then_some(TRIM_SLASHES);
+        let ttl = [DEFAULT_LEASE_TTL, MAX_LEASE_TTL].into_iter().find(has_text);
+        ttl.or_else(|| others.into_iter().find(|name| self.body.has(name)))
+            .or(trims)
+    }
+}
+
+fn kv_version(said: &str) -> Result<Engine, Refusal> {
+    match said {
+        "" | "1" => Ok(Engine::KvV1),
+        "2" => Ok(Engine::KvV2),
+        _ => Err(Refusal::field(
+            "options",
+            format!("there is no version {said:?} of kv"),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_vault::backend::Backend;
+    use conclave_service::mounts::Namespace;
+
+    static APPROLE: Backend = Backend::new(Engine::Approle, "approle", Vec::new);
+    static USERPASS: Backend = Backend::new(Engine::Userpass, "userpass", Vec::new);
+    static JWT: Backend = Backend::new(Engine::Jwt, "jwt", Vec::new);
+    static BACKENDS: Backends = Backends(&[&APPROLE, &JWT, &USERPASS]);
+
+    fn made(is_login: bool, body: &str) -> Result<Mount, String> {
+        let wanted =
+            Fields::read(body.as_bytes()).and_then(|body| Wanted::read(body)?.made(BACKENDS, is_login));
+        wanted.map_err(|refusal| format!("{refusal:?}"))
+    }
+
+    fn tuned(mount: &Mount, body: &str) -> Result<Mount, String> {
+        let present = Mounted {
+            namespace: Namespace::root(),
+            path: "kv/".to_owned(),
+            mount: mount.clone().into(),
+        };
+        let mount = Fields::read(body.as_bytes()).and_then(|body| Wanted::read(body)?.tuned(&present));
+        mount.map_err(|refusal| format!("{refusal:?}"))
+    }
+
+    #[test]
+    fn a_kind_may_have_several_names() {
+        for (is_login, body, engine) in [
+            (false, r#"{"type":"kv"}"#, Engine::KvV1),
+            (false, r#"{"type":"kv","options":{"version":"2"}}"#, Engine::KvV2),
+            (false, r#"{"type":"kv","options":{"version":2}}"#, Engine::KvV2),
+            (false, r#"{"type":"kv-v2"}"#, Engine::KvV2),
+            (false, r#"{"type":"plugin","plugin_name":"kv-v1"}"#, Engine::KvV1),
+            (true, r#"{"type":"approle"}"#, Engine::Approle),
+        ] {
+            assert_eq!(made(is_login, body).unwrap().engine, engine, "{body}");
+        }
+        for (is_login, body, said) in [
+            (false, "", "backend type must be specified"),
+            (
+                false,
+                r#"{"type":"transit"}"#,
+                "plugin not found in the catalog: transit",
+            ),
+            (
+                false,
+                r#"{"type":"userpass"}"#,
+                "plugin not found in the catalog: userpass",
+            ),
+            (
+                true,
+                r#"{"type":"ldap"}"#,
+                "plugin not found in the catalog: ldap",
+            ),
+            (true, r#"{"type":"token"}"#, "cannot be instantiated"),
+            (false, r#"{"type":"cubbyhole"}"#, "is not mountable"),
+            (false, r#"{"type":"kv","options":{"version":"3"}}"#, "no version"),
+            (
+                true,
+                r#"{"type":"jwt","options":{"version":"1"}}"#,
+                "does not allow setting a version",
+            ),
+            (
+                true,
+                r#"{"type":"jwt","config":{"token_type":"other"}}"#,
+                "invalid value for 'token_type'",
+            ),
+            (
+                false,
+                r#"{"type":"kv","config":{"default_lease_ttl":"2h","max_lease_ttl":3600}}"#,
+                "greater than given max",
+            ),
+            (
+                false,
+                r#"{"type":"kv","config":{"listing_visibility":"always"}}"#,
+                "invalid listing_visibility",
+            ),
+            (
+                false,
+                r#"{"type":"kv","config":{"max_lease_ttl":"long"}}"#,
+                "max_lease_ttl",
+            ),
+            (
+                false,
+                r#"{"type":"kv","config":{"max_lease_ttl":"-1h"}}"#,
+                "max_lease_ttl",
+            ),
+        ] {
+            let refused = made(is_login, body).err().unwrap_or_default();
+            assert!(refused.contains(said), "{body}: {refused}");
+        }
+    }
+
+    #[test]
+    fn only_tuning_the_maximum_lifts_the_system_cap() {
+        let mut stored = Mount::new(Engine::Approle);
+        stored.config.max_lease_ttl = 8_760 * 3_600;
+        let described = tuned(&stored, r#"{"description":"d","max_lease_ttl":""}"#).unwrap();
+        assert!(!described.config.overrides_system_max);
+        assert!(mount_config::warnings(&described)[0].contains("capped at 768h"));
+        let raised = tuned(&stored, r#"{"max_lease_ttl":"8760h"}"#).unwrap();
+        assert!(raised.config.overrides_system_max && mount_config::warnings(&raised).is_empty());
+    }
+
+    #[test]
+    fn only_what_is_said_is_tuned() {
+        let config =
+            r#"{"type":"kv","description":"d","config":{"default_lease_ttl":"1h","max_lease_ttl":"2h"}}"#;
+        let mount = made(false, config).unwrap();
+        let changed = tuned(
+            &mount,
+            r#"{"max_lease_ttl":"system","options":{"version":"2","x":"y"}}"#,
+        )
+        .unwrap();
+        assert_eq!(
+            (changed.config.default_lease_ttl, changed.config.max_lease_ttl),
+            (3_600, 0)
+        );
+        assert_eq!(
+            (changed.engine, changed.description.as_str()),
+            (Engine::KvV2, "d")
+        );
+        assert_eq!(changed.accessor, mount.accessor);
+        for (mount, body, said) in [
+            (&changed, r#"{"options":{"version":"1"}}"#, "cannot downgrade"),
+            (&mount, r#"{"default_lease_ttl":"9h"}"#, "greater than given max"),
+            (
+                &mount,
+                r#"{"token_type":"service"}"#,
+                "only be modified on auth mounts",
+            ),
+        ] {
+            let refused = tuned(mount, body).err().unwrap_or_default();
+            assert!(refused.contains(said), "{body}: {refused}");
+        }
+    }
+}
