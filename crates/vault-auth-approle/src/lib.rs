@@ -15,16 +15,29 @@ mod secret_id;
 mod secret_ids;
 
 use axum::extract::State;
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_service::{leases::Lease, mounts::Engine, operations::OperationError};
+use conclave_types::credential;
+use conclave_vault::{
+    address::Address,
+    backend::{AuthMethod, Backend},
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    logins::{
+        LoggedIn, issue, login_field, names, networks, refused,
+        standing::{self, Presented},
+    },
+    routes::{At, Kind, Terms, field},
+};
 use futures::future::BoxFuture;
 use role::{Role, RoleOfId};
 use secret_id::SecretId;
 use std::{net::IpAddr, sync::Arc};
 use tokio::time::Instant;
-use conclave_vault::{logins::{LoggedIn, issue, names, networks, refused, standing::{self, Presented}, login_field}, address::Address, backend::{AuthMethod, Backend}, body::Body, envelope, errors::{Refusal, invalid}, fields::Fields, holder::Holder, routes::{At, Kind, Terms, field}};
-use conclave_api::{Answer, Edge};
-use conclave_cluster::model::Action;
-use conclave_service::{leases::Lease, mounts::Engine, operations::OperationError};
-use conclave_types::credential;
 
 /// The AppRole auth method.
 pub static BACKEND: Backend = Backend {

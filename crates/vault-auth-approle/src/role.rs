@@ -1,14 +1,26 @@
 //! A role: what programs log in as, by its id and by one of its secret-ids.
 
+use conclave_catalog::registry::Record;
+use conclave_cluster::model::LeaseId;
+use conclave_types::{
+    credential,
+    name::{NameError, NamespacePath},
+    plaintext,
+};
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::{
+        Field, Fields, Kind, Setting, Table,
+        codec::{Codec, Count, Flag, Millis},
+        field, setting,
+    },
+    logins::{Former, TokenParameters, networks},
+};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::{borrow::Cow, collections::BTreeMap};
 use zeroize::Zeroizing;
-use conclave_vault::{errors::{Refusal, invalid}, fields::{Field, Fields, Kind, Setting, Table, codec::{Codec, Count, Flag, Millis}, field, setting}, logins::{Former, TokenParameters, networks}};
-use conclave_catalog::registry::Record;
-use conclave_cluster::model::LeaseId;
-use conclave_types::{credential, name::{NameError, NamespacePath}, plaintext};
 
 /// A role as it is kept. What a later build adds has a default.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

@@ -1,12 +1,33 @@
 //! The roles: made, changed, shown and taken away, whole or by their parts.
 
-use std::{collections::BTreeMap, sync::Arc};
-use conclave_vault::{address::Address, body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::{self, Fields}, paths::Rest, routes::{At, Kind, Terms, field}, logins::{TokenParameters, names::{self, named}, records, within_change}};
 use super::role::{PARTS, Part, ROLE_ID, Role, RoleOfId};
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::{Planned, Record};
-use conclave_cluster::{command::Operation, model::{Action, LeaseId}};
-use conclave_service::{leases::{Anchor, Names, NewLease}, mounts::random_uuid, operations::OperationError};
+use conclave_cluster::{
+    command::Operation,
+    model::{Action, LeaseId},
+};
+use conclave_service::{
+    leases::{Anchor, Names, NewLease},
+    mounts::random_uuid,
+    operations::OperationError,
+};
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::{self, Fields},
+    logins::{
+        TokenParameters,
+        names::{self, named},
+        records, within_change,
+    },
+    paths::Rest,
+    routes::{At, Kind, Terms, field},
+};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

@@ -1,13 +1,22 @@
 //! A secret-id: what a program presents beside its role's id. It is a lease, which hangs on the role.
 
+use super::role::{ROLE_NAME, Role};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use conclave_service::leases::{Kept, Lease};
+use conclave_types::credential;
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::{
+        Fields,
+        codec::{Codec, Count, Millis},
+    },
+    logins::networks,
+    routes::{Field, Kind, field},
+    times,
+};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use conclave_vault::{errors::{Refusal, invalid}, fields::{Fields, codec::{Codec, Count, Millis}}, routes::{Field, Kind, field}, times, logins::networks};
-use super::role::{ROLE_NAME, Role};
-use conclave_service::leases::{Kept, Lease};
-use conclave_types::credential;
 
 /// What is said of one beside what its lease says. What a later build adds has a default.
 #[derive(Serialize, Deserialize)]

@@ -1,14 +1,35 @@
 //! The secret-ids of a role: made, looked at and destroyed, by themselves or by their accessors.
 
+use super::{
+    role::Role,
+    roles::{IfMissing, change, lives},
+    secret_id::{self, Said, SecretId, Shown},
+};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_service::{
+    leases::{By, Lease, Names, NewLease},
+    mounts::random_uuid,
+    operations::OperationError,
+};
+use conclave_types::name::NamespacePath;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    listing,
+    logins::{
+        names::{self, named},
+        standing,
+    },
+    paths::Rest,
+    routes::{At, Field, Kind, field},
+};
 use serde::Serialize;
 use std::sync::Arc;
 use zeroize::Zeroizing;
-use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, listing, paths::Rest, routes::{At, Field, Kind, field}, logins::{names::{self, named}, standing}};
-use super::{role::Role, roles::{IfMissing, change, lives}, secret_id::{self, Said, SecretId, Shown}};
-use conclave_api::Answer;
-use conclave_cluster::model::Action;
-use conclave_service::{leases::{By, Lease, Names, NewLease}, mounts::random_uuid, operations::OperationError};
-use conclave_types::name::NamespacePath;
 
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

@@ -1,16 +1,16 @@
 //! What a mount has beside its roles, once. A login is judged by it too: when the token is made it has to be as it was, or
 //! still not there.
 
-use futures::future::BoxFuture;
-use std::sync::Arc;
-use tokio::time::Instant;
-use conclave_vault::logins::standing::unjudged;
 use conclave_api::Edge;
 use conclave_catalog::registry::{Record, Seen};
 use conclave_cluster::command::Precondition;
 use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
+use conclave_vault::logins::standing::unjudged;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use tokio::time::Instant;
 
 /// Such a record, as it was found.
 pub(super) struct Beside<R> {

@@ -1,16 +1,28 @@
 //! What holds for all of a mount.
 
-use serde::{Deserialize, Serialize};
-use serde_json::json;
-use tokio::time::Instant;
-use zeroize::Zeroizing;
-use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::{Fields, Kind, Setting, Table, codec::{Count, Flag}, field, setting}, routes::At, logins::records};
 use super::beside::Beside;
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_types::{name::NamespacePath, plaintext};
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::Refusal,
+    fields::{
+        Fields, Kind, Setting, Table,
+        codec::{Count, Flag},
+        field, setting,
+    },
+    logins::records,
+    routes::At,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
 
 /// Its path.
 pub(super) fn route() -> (&'static str, At) {

@@ -25,8 +25,11 @@ mod role;
 mod roles;
 mod shown;
 
-use conclave_vault::{backend::{AuthMethod, Backend}, routes::At};
 use conclave_service::mounts::Engine;
+use conclave_vault::{
+    backend::{AuthMethod, Backend},
+    routes::At,
+};
 
 /// The TLS certificate auth method.
 pub static BACKEND: Backend = Backend {

@@ -1,13 +1,30 @@
 //! Logins with the certificate that the connection showed.
 
+use super::{
+    certificate::Certificate,
+    config::Config,
+    revoked::Lists,
+    role::{NotLetIn, Role},
+    shown::Shown,
+};
 use axum::extract::State;
-use std::{collections::BTreeMap, sync::Arc};
-use tokio::time::Instant;
-use conclave_vault::{address::Address, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, routes::{At, Kind, Terms, field}, logins::{LoggedIn, issue, names, networks, refused, standing::{self, Found}}};
-use super::{certificate::Certificate, config::Config, revoked::Lists, role::{NotLetIn, Role}, shown::Shown};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    logins::{
+        LoggedIn, issue, names, networks, refused,
+        standing::{self, Found},
+    },
+    routes::{At, Kind, Terms, field},
+};
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
 
 /// Its path.
 pub(super) fn route() -> (&'static str, At) {

@@ -1,9 +1,18 @@
 //! Renewing a token that was given for a certificate: whoever asks has to show that again, and its role has to let them in
 //! still.
 
-use conclave_vault::{logins::{TokenParameters, standing, Renewal, within_change}, errors::Refusal};
-use super::{certificate::Certificate, config::Config, revoked::Lists, role::{NotLetIn, Role}, shown::Shown};
+use super::{
+    certificate::Certificate,
+    config::Config,
+    revoked::Lists,
+    role::{NotLetIn, Role},
+    shown::Shown,
+};
 use conclave_service::operations::OperationError;
+use conclave_vault::{
+    errors::Refusal,
+    logins::{Renewal, TokenParameters, standing, within_change},
+};
 
 /// What a role says of its tokens now. `None`: there is none any more.
 ///

@@ -1,6 +1,28 @@
 //! Certificates that count no more, by the lists that their authorities publish (CRLs). Somebody has to bring these: nodes
 //! fetch nothing. A list holds on beyond its own end, until it is replaced or taken away.
 
+use super::beside::Beside;
+use conclave_api::{Answer, Edge};
+use conclave_catalog::registry::Record;
+use conclave_cluster::model::Action;
+use conclave_files::pem::parse_blocks;
+use conclave_raft::codec;
+use conclave_service::operations::OperationError;
+use conclave_types::name::NamespacePath;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    listing,
+    logins::{
+        names::{named, record},
+        within_change,
+    },
+    paths::Rest,
+    routes::{At, Field, Kind, field},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::{
@@ -14,15 +36,6 @@ use x509_parser::{
     prelude::{CertificateRevocationList, FromDer, X509Certificate},
 };
 use zeroize::Zeroizing;
-use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, listing, paths::Rest, routes::{At, Field, Kind, field}, logins::{names::{named, record}, within_change}};
-use super::beside::Beside;
-use conclave_api::{Answer, Edge};
-use conclave_catalog::registry::Record;
-use conclave_cluster::model::Action;
-use conclave_files::pem::parse_blocks;
-use conclave_raft::codec;
-use conclave_service::operations::OperationError;
-use conclave_types::name::NamespacePath;
 
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

@@ -1,5 +1,26 @@
 //! A role: whose certificates count, what they have to say, and which tokens their holders get.
 
+use super::{certificate::Certificate, revoked::Lists};
+use conclave_catalog::registry::Record;
+use conclave_files::{
+    certificate_flaws::{CertificateFlaw, tls_error_in_words},
+    pem,
+};
+use conclave_identity::{
+    Vouchers, check_use, is_authority,
+    jwt::{PublicKey, matches_glob},
+};
+use conclave_pki::certificate_pem;
+use conclave_types::plaintext;
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::{
+        Field, Fields, Kind, Setting, Table,
+        codec::{Codec, Count, Millis, Text, Texts},
+        field, setting,
+    },
+    logins::{Former, TokenParameters},
+};
 use rustls::CertificateError;
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject};
 use serde::{Deserialize, Serialize};
@@ -10,13 +31,6 @@ use x509_parser::{
     prelude::{FromDer, X509Certificate},
 };
 use zeroize::Zeroizing;
-use conclave_vault::{errors::{Refusal, invalid}, fields::{Field, Fields, Kind, Setting, Table, codec::{Codec, Count, Millis, Text, Texts}, field, setting}, logins::{Former, TokenParameters}};
-use super::{certificate::Certificate, revoked::Lists};
-use conclave_catalog::registry::Record;
-use conclave_files::{certificate_flaws::{CertificateFlaw, tls_error_in_words}, pem};
-use conclave_identity::{Vouchers, check_use, is_authority, jwt::{PublicKey, matches_glob}};
-use conclave_pki::certificate_pem;
-use conclave_types::plaintext;
 
 /// What is said of a role. What a later build adds has a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -1,13 +1,26 @@
 //! Roles: made, changed, shown and taken away. Whose certificates they name is known to every node by the same command, for
 //! handshakes.
 
-use rustls_pki_types::CertificateDer;
-use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::Fields, paths::Rest, routes::{At, Terms}, logins::{TokenParameters, names::{named, record}, records, within_change}};
 use super::role::{ORGANIZATIONS, Role};
 use conclave_api::Answer;
 use conclave_catalog::registry::{Draft, RegistryError};
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use conclave_service::{mounts::RoleCertificates, operations::OperationError};
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::Refusal,
+    fields::Fields,
+    logins::{
+        TokenParameters,
+        names::{named, record},
+        records, within_change,
+    },
+    paths::Rest,
+    routes::{At, Terms},
+};
+use rustls_pki_types::CertificateDer;
 
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

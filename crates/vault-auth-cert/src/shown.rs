@@ -1,16 +1,16 @@
 //! What the client of a request showed in the handshake of its connection.
 
 use axum::extract::FromRequestParts;
-use hyper::http::request::Parts;
-use rustls_pki_types::CertificateDer;
-use std::{convert::Infallible, sync::Arc};
-use tokio::time::Instant;
-use conclave_vault::errors::{Refusal, invalid};
 use conclave_api::Edge;
 use conclave_identity::{CHAIN_MAX, ConnectionIdentity};
 use conclave_raft::transport::certificates::Fingerprint;
 use conclave_server::Arrival;
 use conclave_service::operations::OperationError;
+use conclave_vault::errors::{Refusal, invalid};
+use hyper::http::request::Parts;
+use rustls_pki_types::CertificateDer;
+use std::{convert::Infallible, sync::Arc};
+use tokio::time::Instant;
 
 const NONE_SHOWN: &str = "no client certificate found: the connection showed none. A client that chooses by the authorities \
                           which a node names (Java's, a browser) needs `tls.api_asks_for_any_certificate` there";

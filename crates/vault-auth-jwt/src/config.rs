@@ -1,19 +1,32 @@
 //! Whose JWTs count in a mount: keys that were given, or those that a provider publishes.
 
 use axum::extract::State;
-use futures::future::try_join_all;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use std::sync::Arc;
-use tokio::time::Instant;
-use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
-use conclave_vault::{address::Address, body::Body, envelope, errors::{Refusal, invalid}, fields::{Fields, Kind, Setting, Table, codec::{Codec, Flag, Text, Texts}, field, setting}, holder::Holder, routes::At, logins::{names, standing}};
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use conclave_identity::jwt::{Algorithm, Client, Keys, ProviderError, PublicKey, Published, Site, SiteError};
 use conclave_service::operations::OperationError;
 use conclave_types::{plaintext, random::random_bytes};
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::{
+        Fields, Kind, Setting, Table,
+        codec::{Codec, Flag, Text, Texts},
+        field, setting,
+    },
+    holder::Holder,
+    logins::{names, standing},
+    routes::At,
+};
+use futures::future::try_join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tokio::time::Instant;
+use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 /// Its path.
 pub(super) fn route() -> (&'static str, At) {

@@ -20,11 +20,17 @@ mod role_codecs;
 mod template;
 mod who;
 
-use futures::future::BoxFuture;
-use role::Role;
-use conclave_vault::{logins::{method_roles, login_field}, address::Address, backend::{AuthMethod, Backend}, fields::Fields, routes::At};
 use conclave_api::Edge;
 use conclave_service::{mounts::Engine, operations::OperationError};
+use conclave_vault::{
+    address::Address,
+    backend::{AuthMethod, Backend},
+    fields::Fields,
+    logins::{login_field, method_roles},
+    routes::At,
+};
+use futures::future::BoxFuture;
+use role::Role;
 
 /// The JWT auth method.
 pub static JWT: Backend = Backend {

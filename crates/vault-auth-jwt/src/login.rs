@@ -1,16 +1,28 @@
 //! Logins with a JWT that somebody has already.
 
+use super::{
+    config::Config,
+    role::{LoginKind, Role},
+    who::who,
+};
 use axum::extract::State;
-use jiff::Timestamp;
-use std::{collections::BTreeMap, sync::Arc};
-use tokio::time::Instant;
-use conclave_vault::{address::Address, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, routes::{At, Kind, Terms, field}, logins::{issue, names, networks, refused, standing}};
-use super::{config::Config, role::{LoginKind, Role}, who::who};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_identity::jwt::{Claims, Expected, Jwt, VerifyError};
 use conclave_service::operations::OperationError;
 use conclave_types::credential;
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    logins::{issue, names, networks, refused, standing},
+    routes::{At, Kind, Terms, field},
+};
+use jiff::Timestamp;
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
 
 /// Its path.
 pub(super) fn route() -> (&'static str, At) {

@@ -1,14 +1,25 @@
 //! A role: what a JWT has to say to count for it, what is made of that, and which tokens its holders get.
 
+use super::{
+    role_codecs::{BoundClaims, ClaimMappings, ClaimsType, Leeway, Seconds},
+    template::Template,
+};
+use conclave_catalog::registry::Record;
+use conclave_identity::jwt::{Comparison, Leeways, each};
+use conclave_types::plaintext;
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::{
+        Field, Fields, Kind, Setting, Table,
+        codec::{Count, Flag, Text, Texts},
+        field, setting,
+    },
+    logins::{Former, TokenParameters, method_roles::MethodRole},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
-use conclave_vault::{errors::{Refusal, invalid}, fields::{Field, Fields, Kind, Setting, Table, codec::{Count, Flag, Text, Texts}, field, setting}, logins::{Former, TokenParameters, method_roles::MethodRole}};
-use super::{role_codecs::{BoundClaims, ClaimMappings, ClaimsType, Leeway, Seconds}, template::Template};
-use conclave_catalog::registry::Record;
-use conclave_identity::jwt::{Comparison, Leeways, each};
-use conclave_types::plaintext;
 
 /// What is said of a role. What a later build adds has a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]

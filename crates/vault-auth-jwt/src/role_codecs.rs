@@ -1,9 +1,12 @@
 //! Parsers and renderers for the fields of a JWT role that have a type of their own.
 
+use super::role::{Callback, LoginKind};
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::{Fields, Kind, codec::Codec},
+};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use super::role::{Callback, LoginKind};
-use conclave_vault::{errors::{Refusal, invalid}, fields::{Fields, Kind, codec::Codec}};
 
 impl Codec for LoginKind {
     type Stored = Self;

@@ -1,10 +1,13 @@
 //! Whom a JWT that counts makes its holder, by what a role says.
 
-use serde_json::Value;
-use std::collections::BTreeMap;
-use conclave_vault::{errors::{Refusal, invalid}, logins::LoggedIn};
 use super::{role::Role, template::Template};
 use conclave_identity::jwt::{Claims, each};
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    logins::LoggedIn,
+};
+use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// Who it is. `more`: what else is said of the token.
 pub(super) fn who(

@@ -5,12 +5,6 @@
 //! it sent nowhere else.
 
 use axum::extract::State;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use std::{path::Path, sync::Arc};
-use tokio::time::Instant;
-use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
-use conclave_vault::{address::Address, body::Body, envelope, errors::{Refusal, invalid}, fields::{Fields, Kind, Setting, Table, codec::{Flag, Text, Texts}, field, setting}, holder::Holder, routes::At, logins::{names, standing}};
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
@@ -18,6 +12,25 @@ use conclave_files::{pem, text};
 use conclave_identity::jwt::{KeyError, PublicKey, Site, SiteError};
 use conclave_service::operations::OperationError;
 use conclave_types::{credential, plaintext};
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::{
+        Fields, Kind, Setting, Table,
+        codec::{Flag, Text, Texts},
+        field, setting,
+    },
+    holder::Holder,
+    logins::{names, standing},
+    routes::At,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::{path::Path, sync::Arc};
+use tokio::time::Instant;
+use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 /// Its path.
 pub(super) fn route() -> (&'static str, At) {

@@ -18,11 +18,17 @@ mod login;
 mod role;
 mod selector;
 
-use futures::future::BoxFuture;
-use role::Role;
-use conclave_vault::{logins::{method_roles, login_field}, address::Address, backend::{AuthMethod, Backend}, fields::Fields, routes::At};
 use conclave_api::Edge;
 use conclave_service::{mounts::Engine, operations::OperationError};
+use conclave_vault::{
+    address::Address,
+    backend::{AuthMethod, Backend},
+    fields::Fields,
+    logins::{login_field, method_roles},
+    routes::At,
+};
+use futures::future::BoxFuture;
+use role::Role;
 
 /// The Kubernetes auth method.
 pub static BACKEND: Backend = Backend {

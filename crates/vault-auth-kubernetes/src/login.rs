@@ -1,17 +1,30 @@
 //! Logins with the JWT of a service account. The cluster's keys say that it signed it, and the cluster itself that it still
 //! counts; where only the keys are known, a JWT counts until its end.
 
+use super::{
+    account::Account,
+    cluster,
+    config::{Config, OwnFiles},
+    role::{AliasSource, Allowed, Role},
+};
 use axum::extract::State;
-use jiff::Timestamp;
-use std::{collections::BTreeMap, sync::Arc};
-use tokio::time::Instant;
-use conclave_vault::{address::Address, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, routes::{At, Kind, Terms, field}, logins::{LoggedIn, issue, names, networks, refused, standing}};
-use super::{account::Account, cluster, config::{Config, OwnFiles}, role::{AliasSource, Allowed, Role}};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_identity::jwt::{Algorithm, Claims, Expected, Jwt, JwtError, ProviderError};
 use conclave_service::operations::OperationError;
 use conclave_types::credential;
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    logins::{LoggedIn, issue, names, networks, refused, standing},
+    routes::{At, Kind, Terms, field},
+};
+use jiff::Timestamp;
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::login";
 

@@ -1,14 +1,22 @@
 //! A role: which service accounts of which namespaces may log in by it, and which tokens they get.
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use zeroize::Zeroizing;
-use conclave_vault::{errors::{Refusal, invalid}, fields::{Field, Fields, Kind, Setting, Table, codec::{Codec, Text, Texts}, field, setting}, logins::{Former, TokenParameters, method_roles::MethodRole}};
 use super::{account::Account, selector::Selector};
 use conclave_catalog::registry::Record;
 use conclave_identity::jwt::matches_glob;
 use conclave_types::plaintext;
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::{
+        Field, Fields, Kind, Setting, Table,
+        codec::{Codec, Text, Texts},
+        field, setting,
+    },
+    logins::{Former, TokenParameters, method_roles::MethodRole},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use zeroize::Zeroizing;
 
 /// What is said of a role. What a later build adds has a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]

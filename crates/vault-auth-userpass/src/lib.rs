@@ -6,14 +6,24 @@ mod passwords;
 mod users;
 
 use axum::extract::State;
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_service::{mounts::Engine, operations::OperationError};
+use conclave_vault::{
+    address::Address,
+    backend::{AuthMethod, Backend},
+    body::Body,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    logins::{LoggedIn, issue, lockout, names, networks, refused, standing},
+    paths::Rest,
+    routes::{At, Kind, Terms, field},
+};
 use futures::future::join;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until};
 use users::User;
-use conclave_vault::{logins::{LoggedIn, issue, lockout, names, networks, refused, standing}, address::Address, backend::{AuthMethod, Backend}, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, paths::Rest, routes::{At, Kind, Terms, field}};
-use conclave_api::{Answer, Edge};
-use conclave_cluster::model::Action;
-use conclave_service::{mounts::Engine, operations::OperationError};
 
 /// The userpass auth method.
 pub static BACKEND: Backend = Backend {

@@ -1,12 +1,12 @@
 //! Passwords. Of each only a hash is kept that takes long to compute, by bcrypt, for that is what others bring along. It is
 //! computed away from the threads that answer requests, and only a few at once: who wants many waits.
 
+use conclave_service::operations::{Caller, OperationError, Turns};
+use conclave_vault::{errors::Refusal, fields::Fields, logins::lockout::Queue};
 use serde::{Deserialize, Serialize};
 use std::{num::NonZero, sync::LazyLock, thread::available_parallelism};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
-use conclave_vault::{errors::Refusal, fields::Fields, logins::lockout::Queue};
-use conclave_service::operations::{Caller, OperationError, Turns};
 
 /// What is kept of a password.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

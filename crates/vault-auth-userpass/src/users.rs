@@ -1,13 +1,22 @@
 //! The users: made, changed, shown and taken away.
 
-use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
-use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, paths::Rest, routes::{At, Field, Kind, Terms, field}, logins::{Former, TokenParameters, names::named, records}};
 use super::passwords::PasswordHash;
 use conclave_api::Answer;
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
 use conclave_types::plaintext;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    logins::{Former, TokenParameters, names::named, records},
+    paths::Rest,
+    routes::{At, Field, Kind, Terms, field},
+};
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
 
 /// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

@@ -1,7 +1,7 @@
 //! What is said to those who take a store of version 2 for one of version 1, or have forgotten `data/`.
 
-use conclave_vault::{address::Address, envelope, errors::Refusal, holder::Holder};
 use conclave_api::Answer;
+use conclave_vault::{address::Address, envelope, errors::Refusal, holder::Holder};
 
 pub(super) async fn elsewhere(Holder(caller): Holder, address: Address) -> Answer {
     if matches!(

@@ -1,14 +1,29 @@
 //! A cubbyhole: objects at names, which only the holder of one token reads, and which go with it.
 
 use axum::extract::{RawQuery, State};
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::{Action, LeaseId, LeaseRecord};
+use conclave_service::{
+    leases::{Kept, Within},
+    mounts::Engine,
+    operations::{Caller, OperationError},
+};
+use conclave_types::object::{Object, ObjectError};
+use conclave_vault::{
+    address::Address,
+    backend::Backend,
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::SNAPSHOT_FIELDS,
+    holder::{self, Holder},
+    judge::Bearer,
+    query,
+    routes::At,
+};
 use hyper::HeaderMap;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, sync::Arc};
-use conclave_vault::{address::Address, backend::Backend, body::Body, envelope, errors::{Refusal, invalid}, fields::SNAPSHOT_FIELDS, holder::{self, Holder}, judge::Bearer, query, routes::At};
-use conclave_api::{Answer, Edge};
-use conclave_cluster::model::{Action, LeaseId, LeaseRecord};
-use conclave_service::{leases::{Kept, Within}, mounts::Engine, operations::{Caller, OperationError}};
-use conclave_types::object::{Object, ObjectError};
 
 /// The cubbyhole engine.
 pub static BACKEND: Backend = Backend {

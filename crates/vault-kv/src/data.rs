@@ -1,14 +1,23 @@
 //! `data/`: secrets' values, as objects.
 
-use axum::extract::{RawQuery, State};
-use serde::Serialize;
-use std::sync::Arc;
-use conclave_vault::{body::Body, envelope::{self, AsItIs, VersionMetadata}, errors::Refusal, fields::{FieldSource, Fields}, holder::Holder, query::{self, Numbered}};
 use super::{DATA, named::Named};
+use axum::extract::{RawQuery, State};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::{command::Which, model::Version};
-use conclave_service::operations::{Caller, Change, Fetched, Follows, New, OperationError, Rules, Versions, Written};
+use conclave_service::operations::{
+    Caller, Change, Fetched, Follows, New, OperationError, Rules, Versions, Written,
+};
 use conclave_types::{name::FullName, object::Object, plaintext::Plaintext};
+use conclave_vault::{
+    body::Body,
+    envelope::{self, AsItIs, VersionMetadata},
+    errors::Refusal,
+    fields::{FieldSource, Fields},
+    holder::Holder,
+    query::{self, Numbered},
+};
+use serde::Serialize;
+use std::sync::Arc;
 
 /// What a read answers.
 #[derive(Serialize)]

@@ -30,9 +30,13 @@ mod subkeys;
 mod v1;
 mod versions;
 
-use conclave_vault::{backend::Backend, fields::{Field, Kind, SNAPSHOT_FIELDS, field}, routes::{At, Terms}};
 use conclave_cluster::model::Action;
 use conclave_service::mounts::Engine;
+use conclave_vault::{
+    backend::Backend,
+    fields::{Field, Kind, SNAPSHOT_FIELDS, field},
+    routes::{At, Terms},
+};
 
 /// Version 1 of the KV engine.
 pub static V1: Backend = Backend {

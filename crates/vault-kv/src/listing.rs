@@ -1,13 +1,19 @@
 //! Which secrets there are: directly in a folder, or all below it; perhaps with what is said of each.
 
-use futures::future::try_join_all;
-use serde::Serialize;
-use std::collections::BTreeMap;
-use conclave_vault::{call::Call, envelope, errors::{Refusal, invalid}, fields::{Field, Kind, field}, listing, paths, query};
 use super::{metadata::Metadata, named::Named};
 use conclave_api::{Answer, Edge};
 use conclave_service::operations::{Caller, Depth, OperationError, Section};
 use conclave_types::name::SecretName;
+use conclave_vault::{
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::{Field, Kind, field},
+    listing, paths, query,
+};
+use futures::future::try_join_all;
+use serde::Serialize;
+use std::collections::BTreeMap;
 
 pub(super) const EXCLUDE_DELETED: Field = field(
     "exclude_deleted",

@@ -1,13 +1,27 @@
 //! `metadata/`: what is said of a secret and its versions, and the rules for them.
 
+use super::{
+    PATH,
+    listing::EXCLUDE_DELETED,
+    named::Named,
+    rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, WantedRules},
+};
 use axum::extract::State;
-use serde::Serialize;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use conclave_vault::{body::Body, envelope::{self, custom_metadata, deletion_time, is_destroyed}, errors::Refusal, fields::{Field, Fields, Kind, Pairs, field}, holder::Holder, times};
-use super::{PATH, listing::EXCLUDE_DELETED, named::Named, rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, WantedRules}};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::{EndAction, Version};
-use conclave_service::operations::{Caller, Change, Configuration, OperationError, SecretFacts, SecretMetadata, Seen, VersionFacts};
+use conclave_service::operations::{
+    Caller, Change, Configuration, OperationError, SecretFacts, SecretMetadata, Seen, VersionFacts,
+};
+use conclave_vault::{
+    body::Body,
+    envelope::{self, custom_metadata, deletion_time, is_destroyed},
+    errors::Refusal,
+    fields::{Field, Fields, Kind, Pairs, field},
+    holder::Holder,
+    times,
+};
+use serde::Serialize;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// What is said of a secret.
 #[derive(Serialize)]

@@ -1,9 +1,9 @@
 //! Which secret or folder a path names, in the store that it leads to.
 
 use axum::extract::FromRequestParts;
-use hyper::http::request::Parts;
-use conclave_vault::{address::Address, errors::Refusal};
 use conclave_types::name::{FullName, SecretName, StorePath};
+use conclave_vault::{address::Address, errors::Refusal};
+use hyper::http::request::Parts;
 
 /// What a request's path names.
 pub(super) struct Named {

@@ -1,8 +1,12 @@
 //! What a request says of the rules for versions: of one secret, or of all.
 
+use conclave_vault::{
+    errors::Refusal,
+    fields::{Field, Fields, Kind, codec::Codec, field},
+    times,
+};
 use serde_json::{Value, json};
 use std::time::Duration;
-use conclave_vault::{errors::Refusal, fields::{Field, Fields, Kind, codec::Codec, field}, times};
 
 /// The fields of a body that say it.
 pub(super) const FIELDS: [Field; 3] = [

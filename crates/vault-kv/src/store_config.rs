@@ -1,16 +1,23 @@
 //! `config`: the rules for all secrets of a mount.
 
+use super::rules::{FIELDS as RULES, Lifetime, METADATA_CAS_REQUIRED, VersionLimit};
 use axum::extract::State;
+use conclave_api::{Answer, Edge};
+use conclave_service::operations::{OperationError, StoreSettings};
+use conclave_types::name::StorePath;
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    envelope,
+    errors::Refusal,
+    fields::{Fields, Kind, Setting, Table, codec::Flag, field, setting},
+    holder::Holder,
+};
 use serde_json::Value;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
-use conclave_vault::{address::Address, body::Body, envelope, errors::Refusal, fields::{Fields, Kind, Setting, Table, codec::Flag, field, setting}, holder::Holder};
-use super::rules::{FIELDS as RULES, Lifetime, METADATA_CAS_REQUIRED, VersionLimit};
-use conclave_api::{Answer, Edge};
-use conclave_service::operations::{OperationError, StoreSettings};
-use conclave_types::name::StorePath;
 
 pub(super) const SETTINGS: Table<StoreSettings> = Table::new(&[
     setting!(

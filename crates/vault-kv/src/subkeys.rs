@@ -1,12 +1,17 @@
 //! `subkeys/`: which fields a value has, without what is in them.
 
-use axum::extract::{RawQuery, State};
-use serde::Serialize;
-use std::sync::Arc;
-use conclave_vault::{envelope::{self, AsItIs, VersionMetadata}, errors::Refusal, holder::Holder, query};
 use super::{data, named::Named};
+use axum::extract::{RawQuery, State};
 use conclave_api::{Answer, Edge};
 use conclave_types::object::Object;
+use conclave_vault::{
+    envelope::{self, AsItIs, VersionMetadata},
+    errors::Refusal,
+    holder::Holder,
+    query,
+};
+use serde::Serialize;
+use std::sync::Arc;
 
 #[derive(Serialize)]
 struct Subkeys<'a> {

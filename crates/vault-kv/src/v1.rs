@@ -1,13 +1,23 @@
 //! Version 1: one object at each name. Who writes another destroys it.
 
-use axum::extract::State;
-use std::{sync::Arc, time::Duration};
-use conclave_vault::{address::Address, body::Body, envelope, errors::{Refusal, invalid}, holder::Holder, times};
 use super::named::Named;
+use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_cluster::command::Which;
-use conclave_service::{mounts::Config, operations::{New, Rules}};
+use conclave_service::{
+    mounts::Config,
+    operations::{New, Rules},
+};
 use conclave_types::object::{self, Object, ObjectError};
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    holder::Holder,
+    times,
+};
+use std::{sync::Arc, time::Duration};
 
 /// How a value is written.
 const RULES: Rules = Rules::activating(Some(1));

@@ -1,12 +1,12 @@
 //! `delete/`, `undelete/` and `destroy/`: what becomes of versions that a request names.
 
-use axum::extract::State;
-use std::sync::Arc;
-use conclave_vault::{body::Body, envelope, errors::Refusal, fields::Fields, holder::Holder};
 use super::{VERSIONS, data, named::Named};
+use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Version;
 use conclave_service::operations::{Caller, Change, Versions};
+use conclave_vault::{body::Body, envelope, errors::Refusal, fields::Fields, holder::Holder};
+use std::sync::Arc;
 
 pub(super) async fn delete(
     State(edge): State<Arc<Edge>>,

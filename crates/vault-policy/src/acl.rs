@@ -317,16 +317,16 @@ impl Rules {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::DEFAULT;
     use Operation::{Create, Delete, Help, List, Patch, Read, Scan, Update};
+    use conclave_types::object::Object;
     use proptest::prelude::*;
     use std::{
         hint::black_box,
         sync::LazyLock,
         time::{Duration, Instant},
     };
-    use super::*;
-    use crate::DEFAULT;
-    use conclave_types::object::Object;
 
     static ROOT: LazyLock<NamespacePath> = LazyLock::new(NamespacePath::root);
 

@@ -27,7 +27,7 @@ pub(super) enum Token {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) enum Number {
+pub enum Number {
     Whole(i64),
     Real(f64),
 }

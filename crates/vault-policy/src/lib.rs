@@ -92,7 +92,7 @@ impl Policy {
     }
 
     /// The number of `path` blocks.
-    pub(crate) fn rule_count(&self) -> usize {
+    pub fn rule_count(&self) -> usize {
         self.rules.len()
     }
 
@@ -108,10 +108,7 @@ impl Policy {
 }
 
 /// Reads a text in the language of policies as whatever its fields say.
-pub fn read_as<T>(
-    text: &str,
-    read: impl FnOnce(Vec<Field>) -> Result<T, Fault>,
-) -> Result<T, PolicyError> {
+pub fn read_as<T>(text: &str, read: impl FnOnce(Vec<Field>) -> Result<T, Fault>) -> Result<T, PolicyError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(PolicyError::TooLong {
             limit_bytes: TEXT_BYTES_MAX,

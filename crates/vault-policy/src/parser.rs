@@ -8,13 +8,13 @@ use super::{
 
 /// A value, and where it begins.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Node {
-    pub(crate) at: usize,
-    pub(crate) value: Value,
+pub struct Node {
+    pub at: usize,
+    pub value: Value,
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Value {
+pub enum Value {
     Null,
     Bool(bool),
     Number(Number),
@@ -26,10 +26,10 @@ pub(crate) enum Value {
 
 /// A named value, and where its name begins.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Field {
-    pub(crate) at: usize,
-    pub(crate) name: String,
-    pub(crate) node: Node,
+pub struct Field {
+    pub at: usize,
+    pub name: String,
+    pub node: Node,
 }
 
 /// How deep values may be nested, labels included.

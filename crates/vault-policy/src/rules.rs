@@ -206,7 +206,7 @@ fn shorthand(node: Node) -> Result<&'static [Option<Capability>], Fault> {
 }
 
 /// An object's fields, or those of several: what writes JSON from HCL makes lists of them. `null` is none.
-pub(crate) fn objects(node: Node) -> Result<Vec<Vec<Field>>, Fault> {
+pub fn objects(node: Node) -> Result<Vec<Vec<Field>>, Fault> {
     let nodes = match node.value {
         Value::List(nodes) => nodes,
         Value::Null => Vec::new(),

@@ -1,12 +1,20 @@
 //! The audit device that there is: the cluster's own audit, which is always on. And what stands for a text where
 //! `conclave audit follow --format vault` writes it.
 
-use hyper::StatusCode;
-use serde_json::json;
-use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, paths::Rest, routes::{At, Kind, Terms, field}};
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
 use conclave_service::{operations::OperationError, stream};
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    paths::Rest,
+    routes::{At, Kind, Terms, field},
+};
+use hyper::StatusCode;
+use serde_json::json;
 
 /// Its path, as OpenBao has them.
 const DEVICE: &str = "conclave/";

@@ -1,13 +1,20 @@
 //! Which nodes there are, who leads, and handing the lead over.
 
-use hyper::StatusCode;
-use serde_json::{Value, json};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use super::standing;
-use conclave_vault::{call::Call, envelope, errors::Refusal, routes::{At, Terms}, times, version::VERSION};
 use conclave_api::Answer;
 use conclave_cluster::model::Action::Operate;
 use conclave_raft::{identity::RaftId, node::Member};
+use conclave_vault::{
+    call::Call,
+    envelope,
+    errors::Refusal,
+    routes::{At, Terms},
+    times,
+    version::VERSION,
+};
+use hyper::StatusCode;
+use serde_json::{Value, json};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

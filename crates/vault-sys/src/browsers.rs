@@ -6,6 +6,14 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
+use conclave_api::Answer;
+use conclave_cluster::model::Action::{Info, List, Put};
+use conclave_vault::{
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    routes::{At, Kind, Terms, field},
+};
 use hyper::{
     Method, StatusCode,
     header::{
@@ -14,9 +22,6 @@ use hyper::{
     },
 };
 use serde_json::json;
-use conclave_vault::{call::Call, envelope, errors::{Refusal, invalid}, routes::{At, Kind, Terms, field}};
-use conclave_api::Answer;
-use conclave_cluster::model::Action::{Info, List, Put};
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

@@ -1,13 +1,27 @@
 //! What a token's holder may do on some paths: his own, or another's whom he knows.
 
 use axum::{Extension, extract::State};
-use std::{collections::BTreeMap, sync::Arc};
-use conclave_vault::{body::Body, address::Address, envelope, errors::{Refusal, invalid}, fields::Fields, holder::{self, Holder}, judge::Bearer, policies, routes::{At, Field, Kind, Terms, field}};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_identity as identity;
 use conclave_server::Arrival;
-use conclave_service::{leases::{By, Token}, mounts::Namespace, operations::Caller};
+use conclave_service::{
+    leases::{By, Token},
+    mounts::Namespace,
+    operations::Caller,
+};
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::{self, Holder},
+    judge::Bearer,
+    policies,
+    routes::{At, Field, Kind, Terms, field},
+};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

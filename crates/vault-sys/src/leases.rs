@@ -1,14 +1,30 @@
 //! `sys/leases/`: what was lent, found by an id that says by which path it was asked for. Only service tokens and wrapping tokens have
 //! leases. Tokens are renewed at `auth/token/`.
 
-use hyper::StatusCode;
-use serde_json::json;
-use std::collections::BTreeSet;
 use super::revoke_prefix::revoke_prefix;
-use conclave_vault::{address::Address, belonging, body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, holder::Holder, lease_id::{ID, asked, parsed}, listing::{self, LISTED_MAX}, query, routes::{At, Field, Kind, Terms, field}, times, tokens::AnyToken, wrapping};
 use conclave_api::Answer;
 use conclave_cluster::model::{Action, LeaseId};
 use conclave_service::leases::{By, Indexed, PathScan, Token};
+use conclave_vault::{
+    address::Address,
+    belonging,
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    lease_id::{ID, asked, parsed},
+    listing::{self, LISTED_MAX},
+    query,
+    routes::{At, Field, Kind, Terms, field},
+    times,
+    tokens::AnyToken,
+    wrapping,
+};
+use hyper::StatusCode;
+use serde_json::json;
+use std::collections::BTreeSet;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Info, List, Renew, Revoke};

@@ -46,14 +46,21 @@ mod wanted;
 
 pub use standing::asks_for_health;
 
-use axum::{Router, extract::Request, middleware::from_fn};
-use std::sync::Arc;
-use tower::ServiceExt;
-use conclave_vault::{address::Dispatcher, backend::{Backend, Backends}, logins::lockout, openapi, policies, routes::{At, Terms, table}, wrapping};
 use crate::capabilities;
+use axum::{Router, extract::Request, middleware::from_fn};
 use conclave_api::Edge;
 use conclave_cluster::model::Action;
 use conclave_service::mounts::Engine;
+use conclave_vault::{
+    address::Dispatcher,
+    backend::{Backend, Backends},
+    logins::lockout,
+    openapi, policies,
+    routes::{At, Terms, table},
+    wrapping,
+};
+use std::sync::Arc;
+use tower::ServiceExt;
 
 /// The `system` backend, at `sys/`.
 pub static BACKEND: Backend = Backend::new(Engine::System, "sys", routes);
@@ -105,13 +112,7 @@ fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, ui::resultant_acl)
                 .on(Terms::SHOWN_TO_ALL),
         ),
-        (
-            openapi::ROUTE,
-            At::new("What can be done at every mount where the token may do anything, as an OpenAPI document.")
-                .read(Info, openapi::read)
-                .fields(&openapi::FIELDS)
-                .on(Terms::FOR_ALL),
-        ),
+        openapi::route(),
     ];
     paths.extend(standing::routes());
     paths.extend(mounts::routes());

@@ -1,9 +1,19 @@
 //! The settings of a mount: the `config` object when it is enabled, and the body when it is tuned.
 
+use conclave_service::mounts::{Config, Mount};
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::{
+        Fields, Kind, Setting, Table,
+        codec::{Codec, Flag},
+        field, setting,
+    },
+    logins::TokenParameters,
+    times,
+    tokens::{MAX_TTL, MountTtls},
+};
 use serde_json::{Value, json};
 use std::time::Duration;
-use conclave_vault::{errors::{Refusal, invalid}, fields::{Fields, Kind, Setting, Table, codec::{Codec, Flag}, field, setting}, logins::TokenParameters, times, tokens::{MAX_TTL, MountTtls}};
-use conclave_service::mounts::{Config, Mount};
 
 pub(super) const DEFAULT_LEASE_TTL: &str = "default_lease_ttl";
 pub(super) const MAX_LEASE_TTL: &str = "max_lease_ttl";

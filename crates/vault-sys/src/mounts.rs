@@ -1,13 +1,29 @@
 //! What is mounted in a namespace: stores at `sys/mounts`, ways to log in at `sys/auth`. Both are one, but for `auth/` before
 //! the path of the latter.
 
-use serde_json::{Map, Value, json};
-use std::sync::{Arc, Mutex, PoisonError};
-use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, logins::within_change, paths::Rest, routes::{At, Terms}, tokens::MAX_TTL};
-use super::{mount_config, wanted::{self, Wanted}};
+use super::{
+    mount_config,
+    wanted::{self, Wanted},
+};
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
-use conclave_service::{mounts::{Engine, Mounted}, operations::OperationError};
+use conclave_service::{
+    mounts::{Engine, Mounted},
+    operations::OperationError,
+};
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    logins::within_change,
+    paths::Rest,
+    routes::{At, Terms},
+    tokens::MAX_TTL,
+};
+use serde_json::{Map, Value, json};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Which of the two.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,12 +1,25 @@
 //! The namespaces that lie in one: made, changed, shown and deleted.
 
 use axum::extract::State;
-use serde_json::{Map, Value, json};
-use std::{collections::BTreeSet, sync::Arc};
-use conclave_vault::{body::Body, address::Address, envelope, errors::{Refusal, invalid}, fields::{Fields, Pairs}, holder::Holder, judge::Bearer, paths::Rest, routes::{At, Kind, field}};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
-use conclave_service::{mounts::{Metadata, Namespace}, operations::{Caller, OperationError}};
+use conclave_service::{
+    mounts::{Metadata, Namespace},
+    operations::{Caller, OperationError},
+};
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::{Fields, Pairs},
+    holder::Holder,
+    judge::Bearer,
+    paths::Rest,
+    routes::{At, Kind, field},
+};
+use serde_json::{Map, Value, json};
+use std::{collections::BTreeSet, sync::Arc};
 
 /// What is said of a namespace.
 const METADATA: &str = "custom_metadata";

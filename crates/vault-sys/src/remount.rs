@@ -1,12 +1,20 @@
 //! Moving a mount to another path. It is done when it is answered; how it went can be asked all the same, for clients do.
 
-use serde_json::json;
-use std::sync::Arc;
-use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, paths::Rest, routes::{At, Kind, Terms, field}};
 use super::mounts;
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
 use conclave_identity::By;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    paths::Rest,
+    routes::{At, Kind, Terms, field},
+};
+use serde_json::json;
+use std::sync::Arc;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![

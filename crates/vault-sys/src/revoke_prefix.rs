@@ -1,13 +1,19 @@
 //! Revokes all leases below a path prefix. All logins at a mount are revoked through one parent lease. Other leases are
 //! found through the path index and revoked individually, each batch with its own deadline.
 
-use futures::future::try_join_all;
-use std::sync::Arc;
 use super::leases::{done, find, folder};
-use conclave_vault::{body::Body, call::Call, errors::Refusal, fields::Fields, lease_id::asked, tokens::revoke_lease, wrapping};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::LeaseId;
-use conclave_service::{leases::{Indexed, Lease, PathScan, Token}, mounts::Mounted, operations::OperationError};
+use conclave_service::{
+    leases::{Indexed, Lease, PathScan, Token},
+    mounts::Mounted,
+    operations::OperationError,
+};
+use conclave_vault::{
+    body::Body, call::Call, errors::Refusal, fields::Fields, lease_id::asked, tokens::revoke_lease, wrapping,
+};
+use futures::future::try_join_all;
+use std::sync::Arc;
 
 /// The number of tokens that are revoked concurrently.
 const TOKEN_BATCH: usize = 256;

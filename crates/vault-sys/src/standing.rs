@@ -1,26 +1,33 @@
 //! What is answered whatever else a node knows, also while it is sealed or cut off: how it stands, for clients and load
 //! balancers that know Vault, and how it gets its keys. Nobody needs a token for it.
 
+use super::{raft, seal};
 use axum::{
     Router,
     extract::{FromRequestParts, RawQuery, State},
     routing::{get, post},
 };
-use hyper::{StatusCode, Uri, http::request::Parts};
-use serde_json::{Value, json};
-use std::{
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
-use super::{raft, seal};
-use conclave_vault::{body::{BodyFormat, BodyLimit}, envelope, errors::{self, Refusal}, query, routes::{At, Terms}, version::VERSION};
-use conclave_vault_policy::Operation;
 use conclave_api::{Answer, Edge, admission};
 use conclave_cluster::model::Action;
 use conclave_proto::audit_entry::AskedPath;
 use conclave_raft::node::Role;
 use conclave_seal::SharedSeal;
 use conclave_service::operations::{Caller, Dialect};
+use conclave_vault::{
+    body::{BodyFormat, BodyLimit},
+    envelope,
+    errors::{self, Refusal},
+    query,
+    routes::{At, Terms},
+    version::VERSION,
+};
+use conclave_vault_policy::Operation;
+use hyper::{StatusCode, Uri, http::request::Parts};
+use serde_json::{Value, json};
+use std::{
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 const HEALTH: &str = "/sys/health";
 const SEAL_STATUS: &str = "/sys/seal-status";

@@ -1,15 +1,22 @@
 //! Random bytes, and hashes of a text. Nothing of either is kept or recorded.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_types::random::random_bytes;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    routes::{At, Field, Kind, Terms, field},
+};
 use serde::Serialize;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 use sha3::{Sha3_224, Sha3_256, Sha3_384, Sha3_512};
 use std::fmt::Write;
 use zeroize::Zeroizing;
-use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, routes::{At, Field, Kind, Terms, field}};
-use conclave_api::Answer;
-use conclave_cluster::model::Action;
-use conclave_types::random::random_bytes;
 
 const RANDOM: &str = "tools/random";
 const HASH: &str = "tools/hash";

@@ -1,14 +1,16 @@
 //! What clients ask before they begin: what is mounted where, and in which version of its API.
 
-use axum::extract::State;
-use serde_json::{Map, Value, json};
-use std::{collections::BTreeMap, sync::Arc};
-use conclave_vault::{address::Address, envelope, errors::Refusal, holder::Holder, judge::Bearer, paths::Rest};
-use conclave_vault_policy::Acl;
 use super::mounts::shown;
+use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_identity::By;
 use conclave_service::mounts::Mounted;
+use conclave_vault::{
+    address::Address, envelope, errors::Refusal, holder::Holder, judge::Bearer, paths::Rest,
+};
+use conclave_vault_policy::Acl;
+use serde_json::{Map, Value, json};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The mounts in which the holder may do anything. Some clients ask before they have a token: they are shown what is to be
 /// shown to everybody.

@@ -1,9 +1,16 @@
 //! What a request wants of a mount: of a new one, or changed of one that is there.
 
-use std::collections::BTreeMap;
-use super::mount_config::{self, DEFAULT_LEASE_TTL, MAX_LEASE_TTL, REQUEST_HEADERS, RESPONSE_HEADERS, TOKEN_TYPE, TRIM_SLASHES, VISIBILITY};
-use conclave_vault::{backend::Backends, errors::{Refusal, invalid}, fields::{Field, Fields, Kind, field}};
+use super::mount_config::{
+    self, DEFAULT_LEASE_TTL, MAX_LEASE_TTL, REQUEST_HEADERS, RESPONSE_HEADERS, TOKEN_TYPE, TRIM_SLASHES,
+    VISIBILITY,
+};
 use conclave_service::mounts::{Engine, Mount, Mounted};
+use conclave_vault::{
+    backend::Backends,
+    errors::{Refusal, invalid},
+    fields::{Field, Fields, Kind, field},
+};
+use std::collections::BTreeMap;
 
 const OWN_FIELDS: [Field; 8] = [
     field(
@@ -237,8 +244,8 @@ fn kv_version(said: &str) -> Result<Engine, Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_vault::backend::Backend;
     use conclave_service::mounts::Namespace;
+    use conclave_vault::backend::Backend;
 
     static APPROLE: Backend = Backend::new(Engine::Approle, "approle", Vec::new);
     static USERPASS: Backend = Backend::new(Engine::Userpass, "userpass", Vec::new);

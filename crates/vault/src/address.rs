@@ -1,12 +1,28 @@
 //! Where a request goes: its namespace, which header and path name together, and what is mounted there. The table of routes
 //! knows the path by what answers at the mount, wherever that lies: `team/kv/data/a` as `/kv2/data/a`.
 
+use super::{
+    audit_path,
+    backend::{Backend, Backends},
+    errors::Refusal,
+    paths,
+};
 use axum::{
     Extension, Router,
     body::Body,
     extract::{FromRequestParts, Request},
     response::{IntoResponse, Response},
 };
+use conclave_api::Edge;
+use conclave_cluster::{apply::FETCH, command::Precondition, model::LeaseId};
+use conclave_identity::By;
+use conclave_proto::audit_entry::AskedPath;
+use conclave_service::{
+    mounts::{Engine, Found, Mounted, Namespace},
+    operations::OperationError,
+};
+use conclave_types::name::{NamespacePath, StorePath};
+use conclave_vault_policy::Operation;
 use futures::future::BoxFuture;
 use hyper::{
     HeaderMap, Method, StatusCode, Uri,
@@ -21,33 +37,25 @@ use std::{
 };
 use tokio::time::Instant;
 use tower::Service;
-use super::{audit_path, backend::{Backend, Backends}, errors::Refusal, paths};
-use conclave_vault_policy::Operation;
-use conclave_api::Edge;
-use conclave_cluster::{apply::FETCH, command::Precondition, model::LeaseId};
-use conclave_identity::By;
-use conclave_proto::audit_entry::AskedPath;
-use conclave_service::{mounts::{Engine, Found, Mounted, Namespace}, operations::OperationError};
-use conclave_types::name::{NamespacePath, StorePath};
 
 /// Where a request goes, for its handler.
 #[derive(Clone)]
-pub(crate) struct Address {
+pub struct Address {
     /// In which namespace.
-    pub(crate) namespace: Namespace,
+    pub namespace: Namespace,
     /// To which of its mounts.
-    pub(crate) mounted: Arc<Mounted>,
+    pub mounted: Arc<Mounted>,
     /// The path within the namespace, as policies see it: `kv/data/a`.
-    pub(crate) path: Arc<str>,
+    pub path: Arc<str>,
     /// What serves the mount.
-    pub(crate) backend: &'static Backend,
+    pub backend: &'static Backend,
     /// All that this node can serve.
-    pub(crate) backends: Backends,
+    pub backends: Backends,
 }
 
 impl Address {
     /// That of a request whose path led there. `None`: nothing is mounted there.
-    pub(super) fn of(way: &Way) -> Option<Self> {
+    pub fn of(way: &Way) -> Option<Self> {
         Some(Self {
             namespace: way.namespace.clone(),
             mounted: way.mounted.clone()?,
@@ -58,22 +66,22 @@ impl Address {
     }
 
     /// Under which all is stored that lies in the namespace.
-    pub(crate) fn home(&self) -> &NamespacePath {
+    pub fn home(&self) -> &NamespacePath {
         &self.namespace.home
     }
 
     /// Where the mount's secrets lie.
-    pub(crate) fn store(&self) -> StorePath {
+    pub fn store(&self) -> StorePath {
         self.mounted.store()
     }
 
     /// The mount's path within the namespace, which ends in a slash.
-    pub(crate) fn mount_path(&self) -> &str {
+    pub fn mount_path(&self) -> &str {
         &self.mounted.path
     }
 
     /// The path within the mount: `data/a`.
-    pub(crate) fn rest(&self) -> &str {
+    pub fn rest(&self) -> &str {
         self.path.get(self.mounted.path.len()..).unwrap_or_default()
     }
 }
@@ -88,18 +96,18 @@ impl<S: Sync> FromRequestParts<S> for Address {
 }
 
 /// What a request's path led to. It rides in the request's extensions.
-pub(super) struct Way {
-    pub(super) namespace: Namespace,
+pub struct Way {
+    pub namespace: Namespace,
     /// Those in which that lies, the root first.
-    pub(super) above: Vec<Namespace>,
+    pub above: Vec<Namespace>,
     /// The path within the namespace.
-    pub(super) path: Arc<str>,
+    pub path: Arc<str>,
     /// `None`: nothing answers there.
-    pub(super) mounted: Option<Arc<Mounted>>,
+    pub mounted: Option<Arc<Mounted>>,
     /// What serves the mount.
-    pub(super) backend: &'static Backend,
+    pub backend: &'static Backend,
     /// All that this node can serve.
-    pub(super) backends: Backends,
+    pub backends: Backends,
     /// That it still leads there.
     pub(super) by: Vec<Precondition>,
     /// It was seen that it does not.
@@ -108,7 +116,7 @@ pub(super) struct Way {
 
 impl Way {
     /// That of a request with these extensions.
-    pub(super) fn of(extensions: &Extensions) -> &Arc<Self> {
+    pub fn of(extensions: &Extensions) -> &Arc<Self> {
         let way = extensions.get();
         way.expect("a request is addressed before it comes to the table of routes")
     }
@@ -173,18 +181,13 @@ impl Way {
     }
 
     /// The path within the mount. `None`: nothing is mounted there.
-    pub(super) fn rest(&self) -> Option<&str> {
+    pub fn rest(&self) -> Option<&str> {
         let mounted = self.mounted.as_ref()?;
         Some(self.path.get(mounted.path.len()..).unwrap_or_default())
     }
 
     /// What a request for it asked, as its records say it: by a token with these policies, and by which lease, if it is one.
-    pub(super) fn asked(
-        &self,
-        operation: Operation,
-        policies: &[String],
-        token: Option<LeaseId>,
-    ) -> Arc<AskedPath> {
+    pub fn asked(&self, operation: Operation, policies: &[String], token: Option<LeaseId>) -> Arc<AskedPath> {
         let namespace = Some(self.namespace.path.as_str()).filter(|path| !path.is_empty());
         Arc::new(AskedPath {
             namespace: namespace.map(str::to_owned),

@@ -18,7 +18,7 @@ pub(super) fn token_names(namespace: &Namespace) -> Names {
 }
 
 /// What follows the name of something that lies in a namespace.
-pub(super) fn ending(namespace: &Namespace) -> String {
+pub fn ending(namespace: &Namespace) -> String {
     if namespace.is_root() {
         String::new()
     } else {

@@ -19,7 +19,7 @@ use std::{ops::Deref, sync::Arc};
 
 /// A request's parameters, in memory that is wiped. It is a handler's last argument, and dereferences to their JSON text.
 #[derive(Clone)]
-pub(super) struct Body {
+pub struct Body {
     /// `None`: the request has no parameters. An error is kept so that a malformed login still counts against its quota.
     parsed: Result<Option<Arc<Object>>, ObjectError>,
 }
@@ -29,10 +29,10 @@ pub(super) type FieldTypes = Arc<[(&'static str, Kind)]>;
 
 /// How a request's body is read. The router stores it in the request's extensions.
 #[derive(Clone, Default)]
-pub(super) struct BodyFormat {
-    pub(super) limit: BodyLimit,
+pub struct BodyFormat {
+    pub limit: BodyLimit,
     /// Whether field names are matched case-insensitively.
-    pub(super) ignores_case: bool,
+    pub ignores_case: bool,
     /// The fields that the route declares.
     pub(super) declared: Option<FieldTypes>,
     /// Whether the `Content-Type` is that of a form.
@@ -43,7 +43,7 @@ pub(super) struct BodyFormat {
 
 /// How much a body may contain. No limit exceeds `limits.body_bytes`.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum BodyLimit {
+pub enum BodyLimit {
     /// For a caller without a credential.
     #[default]
     Unauthenticated,
@@ -74,7 +74,7 @@ impl BodyLimit {
 
 impl BodyFormat {
     /// The format that a request's method and headers select.
-    pub(super) fn new(parts: &Parts, limit: BodyLimit) -> Self {
+    pub fn new(parts: &Parts, limit: BodyLimit) -> Self {
         let content_type = parts
             .headers
             .get(CONTENT_TYPE)
@@ -112,7 +112,7 @@ impl BodyFormat {
 
 impl Body {
     /// Reads and parses the body on the first call. Later calls, and the handler, get the same value.
-    pub(super) async fn read_early(edge: &Edge, extensions: &mut Extensions) -> Result<Self, Refusal> {
+    pub async fn read_early(edge: &Edge, extensions: &mut Extensions) -> Result<Self, Refusal> {
         if let Some(body) = extensions.get::<Self>() {
             return Ok(body.clone());
         }

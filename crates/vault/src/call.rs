@@ -12,11 +12,11 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Who asks, where, and with what.
-pub(crate) struct Call {
-    pub(crate) edge: Arc<Edge>,
-    pub(crate) caller: Caller,
-    pub(crate) address: Address,
-    pub(crate) bearer: Bearer,
+pub struct Call {
+    pub edge: Arc<Edge>,
+    pub caller: Caller,
+    pub address: Address,
+    pub bearer: Bearer,
     /// The connection, and when the request arrived.
     pub(crate) arrival: Arc<Arrival>,
     query: Option<String>,
@@ -42,21 +42,21 @@ impl FromRequestParts<Arc<Edge>> for Call {
 
 impl Call {
     /// Where all of the namespace is stored.
-    pub(crate) fn home(&self) -> &NamespacePath {
+    pub fn home(&self) -> &NamespacePath {
         self.address.home()
     }
 
-    pub(crate) fn query(&self) -> Option<&str> {
+    pub fn query(&self) -> Option<&str> {
         self.query.as_deref()
     }
 
     /// Until when what is begun now has to be done.
-    pub(crate) fn deadline(&self) -> Instant {
+    pub fn deadline(&self) -> Instant {
         self.edge.deadline()
     }
 
     /// Records that somebody looks at something, and brings this node up to date.
-    pub(crate) async fn look(&self, what: &str) -> Result<(), OperationError> {
+    pub async fn look(&self, what: &str) -> Result<(), OperationError> {
         let operations = &self.edge.operations;
         operations
             .look_at_records(&self.caller, what, self.deadline())
@@ -64,7 +64,7 @@ impl Call {
     }
 
     /// Changes what is kept, all of it or nothing.
-    pub(crate) async fn change<T: Send>(
+    pub async fn change<T: Send>(
         &self,
         what: &str,
         change: impl Fn(&mut Draft<'_>) -> Result<T, OperationError> + Send + Sync,

@@ -38,7 +38,7 @@ pub(super) struct WrapInfo<'a> {
 
 /// What is said of a version beside its value.
 #[derive(Serialize)]
-pub(super) struct VersionMetadata {
+pub struct VersionMetadata {
     created_time: String,
     custom_metadata: Option<BTreeMap<String, String>>,
     deletion_time: String,
@@ -47,7 +47,7 @@ pub(super) struct VersionMetadata {
 }
 
 impl VersionMetadata {
-    pub(super) fn new(secret: &SecretFacts, version: &VersionFacts) -> Self {
+    pub fn new(secret: &SecretFacts, version: &VersionFacts) -> Self {
         Self {
             created_time: times::time(version.made_ms),
             custom_metadata: custom_metadata(secret),
@@ -59,38 +59,38 @@ impl VersionMetadata {
 }
 
 /// `None` where nothing is said.
-pub(super) fn custom_metadata(secret: &SecretFacts) -> Option<BTreeMap<String, String>> {
+pub fn custom_metadata(secret: &SecretFacts) -> Option<BTreeMap<String, String>> {
     let custom = &secret.metadata.custom;
     (!custom.is_empty()).then(|| custom.clone())
 }
 
-pub(super) fn is_destroyed(version: &VersionFacts) -> bool {
+pub fn is_destroyed(version: &VersionFacts) -> bool {
     version.state == VersionState::Destroyed
 }
 
 /// When it was or will be deleted; empty where it was destroyed, which is told elsewhere.
-pub(super) fn deletion_time(version: &VersionFacts) -> String {
+pub fn deletion_time(version: &VersionFacts) -> String {
     times::time_or_nothing(version.hidden_ms.filter(|_| !is_destroyed(version)))
 }
 
 /// An object, as it is, within an answer.
 #[derive(Clone, Copy, Serialize)]
 #[serde(transparent)]
-pub(super) struct AsItIs<'a>(&'a RawValue);
+pub struct AsItIs<'a>(&'a RawValue);
 
 impl<'a> AsItIs<'a> {
-    pub(super) fn new(object: &'a Object) -> Self {
+    pub fn new(object: &'a Object) -> Self {
         Self(serde_json::from_str(object.as_str()).expect("an object's text is JSON"))
     }
 }
 
 /// Answers with content.
-pub(super) fn answer(caller: &Caller, data: &impl Serialize) -> Answer {
+pub fn answer(caller: &Caller, data: &impl Serialize) -> Answer {
     enveloped(StatusCode::OK, caller, Some(data), &[])
 }
 
 /// Answers with content that its reader should look at again after so long.
-pub(super) fn answer_for(caller: &Caller, data: &impl Serialize, lease: Duration) -> Answer {
+pub fn answer_for(caller: &Caller, data: &impl Serialize, lease: Duration) -> Answer {
     let envelope = Envelope {
         lease_duration: lease.as_secs(),
         ..Envelope::new(&caller.request_id, Some(data), &[])
@@ -99,22 +99,22 @@ pub(super) fn answer_for(caller: &Caller, data: &impl Serialize, lease: Duration
 }
 
 /// Answers with content, and with what the caller should know of the request.
-pub(super) fn answer_with_warnings(caller: &Caller, data: &impl Serialize, warnings: &[String]) -> Answer {
+pub fn answer_with_warnings(caller: &Caller, data: &impl Serialize, warnings: &[String]) -> Answer {
     enveloped(StatusCode::OK, caller, Some(data), warnings)
 }
 
 /// Says of what was asked for that it is gone, and what is still known of it.
-pub(super) fn gone(caller: &Caller, data: &impl Serialize) -> Answer {
+pub fn gone(caller: &Caller, data: &impl Serialize) -> Answer {
     enveloped(StatusCode::NOT_FOUND, caller, Some(data), &[])
 }
 
 /// Says only why there is nothing.
-pub(super) fn nothing_but(caller: &Caller, warning: String) -> Answer {
+pub fn nothing_but(caller: &Caller, warning: String) -> Answer {
     enveloped::<()>(StatusCode::NOT_FOUND, caller, None, &[warning])
 }
 
 /// Answers a change of which there is nothing to say, unless the caller should know something.
-pub(super) fn done(caller: &Caller, warnings: &[String]) -> Answer {
+pub fn done(caller: &Caller, warnings: &[String]) -> Answer {
     if warnings.is_empty() {
         Answer::empty(StatusCode::NO_CONTENT)
     } else {
@@ -123,12 +123,12 @@ pub(super) fn done(caller: &Caller, warnings: &[String]) -> Answer {
 }
 
 /// Answers that something was begun, or need not be.
-pub(super) fn accepted(caller: &Caller, warning: &str) -> Answer {
+pub fn accepted(caller: &Caller, warning: &str) -> Answer {
     enveloped::<()>(StatusCode::ACCEPTED, caller, None, &[warning.to_owned()])
 }
 
 /// Answers with content that stands beside `data` too: old clients look for it there.
-pub(super) fn answer_on_top(caller: &Caller, data: &impl Serialize) -> Answer {
+pub fn answer_on_top(caller: &Caller, data: &impl Serialize) -> Answer {
     #[derive(Serialize)]
     struct OnTop<'a, T: Serialize> {
         #[serde(flatten)]

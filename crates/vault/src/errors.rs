@@ -18,7 +18,7 @@ const LOG_TARGET: &str = "conclave::api::vault::errors";
 
 /// Why a request is not answered as asked.
 #[derive(Debug)]
-pub(super) enum Refusal {
+pub enum Refusal {
     /// No token was presented.
     TokenMissing,
     /// The presented token is unknown, revoked or expired.
@@ -71,7 +71,7 @@ pub(super) enum Refusal {
 
 impl Refusal {
     /// A field is wrong, for this reason.
-    pub(super) fn field(name: &'static str, reason: impl Display) -> Self {
+    pub fn field(name: &'static str, reason: impl Display) -> Self {
         let reason = reason.to_string();
         Self::Field { name, reason }
     }
@@ -91,7 +91,7 @@ impl Refusal {
 }
 
 /// What is asked for cannot be, for this reason: 400.
-pub(super) fn invalid(reason: impl Into<String>) -> Refusal {
+pub fn invalid(reason: impl Into<String>) -> Refusal {
     OperationError::Invalid(reason.into()).into()
 }
 
@@ -153,7 +153,7 @@ pub fn refuse(status: StatusCode, message: &str) -> Answer {
 }
 
 /// A method that a route does not have.
-pub(super) async fn unsupported_operation() -> Refusal {
+pub async fn unsupported_operation() -> Refusal {
     Refusal::UnsupportedOperation
 }
 

@@ -1,10 +1,10 @@
 //! Any address as a path.
 
+use super::paths;
+use conclave_fuzz::explore;
+use conclave_vault_policy::Operation;
 use hyper::{Uri, header::LOCATION};
 use std::sync::Arc;
-use super::paths;
-use conclave_vault_policy::Operation;
-use conclave_fuzz::explore;
 
 #[test]
 fn addresses() {

@@ -1,11 +1,17 @@
 //! What each path is for: `?help=1`, for whoever may do anything there.
 
+use super::{
+    address::Way,
+    errors::Refusal,
+    fields::{Field, Kind},
+    openapi,
+    routes::At,
+};
+use conclave_api::Answer;
+use conclave_vault_policy::Operation;
 use hyper::StatusCode;
 use serde_json::json;
 use std::fmt::Write;
-use super::{address::Way, errors::Refusal, fields::{Field, Kind}, openapi, routes::At};
-use conclave_vault_policy::Operation;
-use conclave_api::Answer;
 
 /// All paths of the table, as they are told.
 pub(super) struct Help {

@@ -1,23 +1,36 @@
 //! Who calls: whoever holds the token that is presented, and nobody without one, unless it is to get one. A certificate
 //! counts for nothing here, and an address only there.
 
+use super::{
+    address::Way,
+    belonging,
+    errors::Refusal,
+    judge::{self, Asked, Held},
+    keyed,
+};
 use axum::extract::FromRequestParts;
-use hyper::{HeaderMap, http::request::Parts};
-use std::{convert::Infallible, sync::Arc};
-use tokio::time::Instant;
-use zeroize::Zeroizing;
-use super::{address::Way, belonging, errors::Refusal, judge::{self, Asked, Held}, keyed};
-use conclave_vault_policy::Operation;
 use conclave_api::{self as api, Edge, admission, guesses};
 use conclave_identity::{Identity, Unidentified};
 use conclave_proto::audit_entry::AskedPath;
 use conclave_server::Arrival;
-use conclave_service::{leases::{Lease, Token}, mounts::Namespace, operations::{Caller, Dialect}};
-use conclave_types::{grants::{Grants, Principal, PrincipalKind}, name::NamespacePath};
+use conclave_service::{
+    leases::{Lease, Token},
+    mounts::Namespace,
+    operations::{Caller, Dialect},
+};
+use conclave_types::{
+    grants::{Grants, Principal, PrincipalKind},
+    name::NamespacePath,
+};
+use conclave_vault_policy::Operation;
+use hyper::{HeaderMap, http::request::Parts};
+use std::{convert::Infallible, sync::Arc};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
 
 /// Who may do what was asked: the holder of a known token, or where nobody needs one, whoever calls from an address.
 #[derive(Clone)]
-pub(super) struct Holder(pub(super) Caller);
+pub struct Holder(pub Caller);
 
 const TOKEN: &str = "x-vault-token";
 
@@ -163,7 +176,7 @@ fn named(name: String) -> Principal {
 }
 
 /// Whether a token is the root one of a development cluster, which is no lease.
-pub(super) fn is_of_development(edge: &Edge, arrival: &Arrival, token: &str) -> bool {
+pub fn is_of_development(edge: &Edge, arrival: &Arrival, token: &str) -> bool {
     let token = Some(token.as_bytes());
     edge.identifier
         .identify_by_token(&arrival.connection, token)
@@ -171,7 +184,7 @@ pub(super) fn is_of_development(edge: &Edge, arrival: &Arrival, token: &str) -> 
 }
 
 /// The token that is presented: in Vault's own header, or else as a bearer's.
-pub(super) fn token(headers: &HeaderMap) -> Option<&[u8]> {
+pub fn token(headers: &HeaderMap) -> Option<&[u8]> {
     let own = headers.get(TOKEN).map(|token| token.as_bytes());
     let own = own.filter(|token| !token.is_empty());
     own.or_else(|| api::keyed::bearer(headers).map(str::as_bytes))

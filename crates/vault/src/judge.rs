@@ -4,7 +4,33 @@
 //! A yes may come from what this node happens to know: the commands that follow hold only while it is still so, and where it
 //! is not, the request is judged again ([`Judge`]). A no is said only after a read barrier.
 
+use super::{
+    address::Way,
+    body::{Body, BodyFormat, FieldTypes},
+    errors::Refusal,
+    fields::FieldSource,
+    paths, policies, query,
+    routes::Terms,
+    wrapping,
+};
 use axum::extract::{FromRequestParts, OptionalFromRequestParts};
+use conclave_api::Edge;
+use conclave_audit::Subject;
+use conclave_cluster::{
+    command::Precondition,
+    model::{Action, LeaseId},
+};
+use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
+use conclave_service::{
+    leases::{self, Lease, Token},
+    mounts::Namespace,
+    operations::{Caller, OperationError},
+};
+use conclave_types::{
+    name::{FullName, NamespacePath, SecretName},
+    object::Object,
+};
+use conclave_vault_policy::{Acl, Operation, Parameters, Request, TypedBody};
 use futures::future::BoxFuture;
 use hyper::http::request::Parts;
 use std::{
@@ -17,14 +43,6 @@ use std::{
     time::Duration,
 };
 use tokio::time::Instant;
-use super::{address::Way, body::{Body, BodyFormat, FieldTypes}, errors::Refusal, fields::FieldSource, paths, policies, query, routes::Terms, wrapping};
-use conclave_vault_policy::{Acl, Operation, Parameters, Request, TypedBody};
-use conclave_api::Edge;
-use conclave_audit::Subject;
-use conclave_cluster::{command::Precondition, model::{Action, LeaseId}};
-use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
-use conclave_service::{leases::{self, Lease, Token}, mounts::Namespace, operations::{Caller, OperationError}};
-use conclave_types::{name::{FullName, NamespacePath, SecretName}, object::Object};
 
 /// What is asked, as its route knows it.
 #[derive(Clone, Copy)]
@@ -43,11 +61,11 @@ pub(super) struct Held {
 
 /// The token that came with a request, and what it may do.
 #[derive(Clone)]
-pub(super) struct Bearer {
+pub struct Bearer {
     /// `None`: the root token of a development cluster, which is no lease.
-    pub(super) token: Option<Lease<Token>>,
+    pub token: Option<Lease<Token>>,
     /// In which the token was made.
-    pub(super) namespace: Namespace,
+    pub namespace: Namespace,
     /// Whether the request was allowed with `sudo`.
     pub(super) has_sudo: bool,
     /// `None`: everything.
@@ -94,7 +112,7 @@ impl Bearer {
     }
 
     /// The policies that it has.
-    pub(super) fn policies(&self) -> Vec<String> {
+    pub fn policies(&self) -> Vec<String> {
         match &self.token {
             Some(token) => token.content.policies.clone(),
             None => vec![policies::ROOT.to_owned()],
@@ -102,24 +120,24 @@ impl Bearer {
     }
 
     /// Whether it may do anything at all in what is mounted there, in the request's namespace.
-    pub(super) fn reaches(&self, mount: &str) -> bool {
+    pub fn reaches(&self, mount: &str) -> bool {
         let asked = self.asked.as_ref();
         asked.is_none_or(|asked| self.reaches_in(asked.namespace(), mount))
     }
 
     /// The same in any namespace. An empty path stands for all that is mounted there.
-    pub(super) fn reaches_in(&self, namespace: &NamespacePath, mount: &str) -> bool {
+    pub fn reaches_in(&self, namespace: &NamespacePath, mount: &str) -> bool {
         let acl = self.acl.as_ref();
         acl.is_none_or(|acl| acl.reaches(namespace, mount))
     }
 
     /// What its policies come to. `None`: everything.
-    pub(super) fn rules(&self) -> Option<&Acl> {
+    pub fn rules(&self) -> Option<&Acl> {
         self.acl.as_deref()
     }
 
     /// Leaves of a list what it may be shown.
-    pub(super) fn retain_shown(&self, keys: &mut Vec<String>) {
+    pub fn retain_shown(&self, keys: &mut Vec<String>) {
         let (Some(acl), Some(asked)) = (&self.acl, &self.asked) else {
             return;
         };

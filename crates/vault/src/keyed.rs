@@ -1,16 +1,25 @@
 //! Whoever presents a key of Tailscale's API that has the scope `secrets`. It has no policies: grants decide, on the secrets of
 //! key/value stores. Nothing else here answers such a caller, for nothing else asks grants.
 
+use super::{
+    address::Way,
+    errors::Refusal,
+    holder::Holder,
+    judge::{Asked, Bearer},
+    wrapping,
+};
+use conclave_api::{Edge, admission::NotAdmitted, keyed};
+use conclave_audit::Subject;
+use conclave_identity::{By, Judge, Judgement, Unjudged};
+use conclave_service::{
+    mounts::Engine,
+    operations::{Dialect, OperationError},
+};
+use conclave_vault_policy::Operation;
 use futures::future::BoxFuture;
 use hyper::http::request::Parts;
 use std::sync::Arc;
 use tokio::time::Instant;
-use super::{address::Way, errors::Refusal, holder::Holder, judge::{Asked, Bearer}, wrapping};
-use conclave_vault_policy::Operation;
-use conclave_api::{Edge, admission::NotAdmitted, keyed};
-use conclave_audit::Subject;
-use conclave_identity::{By, Judge, Judgement, Unjudged};
-use conclave_service::{mounts::Engine, operations::{Dialect, OperationError}};
 
 /// What clients ask before they read a secret: what is mounted there.
 const MOUNT_OF_PATH: &str = "sys/internal/ui/mounts/";

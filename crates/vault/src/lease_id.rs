@@ -3,10 +3,10 @@
 use conclave_cluster::model::LeaseId;
 
 /// The field that names one.
-pub(crate) const ID: &str = "lease_id";
+pub const ID: &str = "lease_id";
 
 /// The path and the lease that an id names.
-pub(crate) fn parsed(id: &str) -> Option<(&str, LeaseId)> {
+pub fn parsed(id: &str) -> Option<(&str, LeaseId)> {
     let (path, name) = id.rsplit_once('/')?;
     let digits = name.strip_prefix('h')?.split('.').next()?;
     let is_hex = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -21,7 +21,7 @@ pub(crate) fn namespace_in_id(id: &str) -> Option<&str> {
 }
 
 /// What is to be done by a path below `sys/`, and to what, if it says so.
-pub(crate) fn asked(path: &str) -> (&str, Option<&str>) {
+pub fn asked(path: &str) -> (&str, Option<&str>) {
     let path = path.strip_prefix("leases/").unwrap_or(path);
     match path.split_once('/') {
         Some((done, to)) => (done, Some(to).filter(|to| !to.is_empty())),

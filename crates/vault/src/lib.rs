@@ -33,34 +33,34 @@
 //!
 //! May depend on `conclave-vault-policy`, `conclave-api` and the crates below them, never on another API or on a backend's crate.
 
-mod address;
+pub mod address;
 mod audit_path;
-mod backend;
-mod belonging;
-mod body;
-mod call;
-mod envelope;
-mod errors;
-mod fields;
+pub mod backend;
+pub mod belonging;
+pub mod body;
+pub mod call;
+pub mod envelope;
+pub mod errors;
+pub mod fields;
 mod form;
 #[cfg(test)]
 mod fuzz;
 mod help;
-mod holder;
-mod identity;
-mod judge;
+pub mod holder;
+pub mod identity;
+pub mod judge;
 mod keyed;
-mod lease_id;
-mod listing;
-mod logins;
-mod openapi;
-mod paths;
-mod policies;
-mod query;
-mod routes;
-mod times;
-mod tokens;
-mod version;
-mod wrapping;
+pub mod lease_id;
+pub mod listing;
+pub mod logins;
+pub mod openapi;
+pub mod paths;
+pub mod policies;
+pub mod query;
+pub mod routes;
+pub mod times;
+pub mod tokens;
+pub mod version;
+pub mod wrapping;
 
 pub use errors::refuse;

@@ -7,14 +7,14 @@ use conclave_types::name::NamespacePath;
 use serde::Serialize;
 
 /// The most names in one answer.
-pub(super) const LISTED_MAX: usize = 100_000;
+pub const LISTED_MAX: usize = 100_000;
 
 /// Answers with these names: in order, after one of them and so many where that is asked, and without those that the token is
 /// not to be shown.
 ///
 /// # Errors
 /// Nothing: there is none.
-pub(super) fn answer(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
+pub fn answer(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
     let after = query::parameter(call.query(), "after").unwrap_or_default();
     keys.retain(|key| *key > after);
     keys.sort_unstable();
@@ -23,13 +23,13 @@ pub(super) fn answer(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refus
 }
 
 /// Refuses a list with too many names.
-pub(super) fn too_many() -> Refusal {
+pub fn too_many() -> Refusal {
     let reason = format!("there are more than {LISTED_MAX}: ask for so many, and after which one (`after`)");
     Refusal::field("limit", reason)
 }
 
 /// Answers with the handles of all leases of a kind, in an order that says nothing, or so many after one of them.
-pub(super) async fn handles<T: Kept>(call: &Call, namespace: &NamespacePath) -> Result<Answer, Refusal> {
+pub async fn handles<T: Kept>(call: &Call, namespace: &NamespacePath) -> Result<Answer, Refusal> {
     let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
     let (wanted, leases) = (limit(call)?, &call.edge.leases);
     let most = wanted.unwrap_or(LISTED_MAX).min(LISTED_MAX);
@@ -56,7 +56,7 @@ pub(super) fn answer_as_they_are(call: &Call, mut keys: Vec<String>) -> Result<A
 }
 
 /// How many are asked for. `None`: all.
-pub(super) fn limit(call: &Call) -> Result<Option<usize>, Refusal> {
+pub fn limit(call: &Call) -> Result<Option<usize>, Refusal> {
     let limit = query::number_in(call.query(), "limit")?.unwrap_or(0);
     Ok(usize::try_from(limit).ok().filter(|limit| *limit > 0))
 }

@@ -1,20 +1,30 @@
 //! `sys/internal/specs/openapi`: what can be done at each mount that the caller reaches, for programs.
 
+use super::{
+    address::Address,
+    errors::Refusal,
+    fields::{Field, Kind, Location, field},
+    help::{Described, Help},
+    judge::Bearer,
+    query,
+    routes::{At, Terms},
+    version::VERSION,
+};
 use axum::{
     Extension,
     extract::{RawQuery, State},
 };
+use conclave_api::{Answer, Edge};
+use conclave_cluster::model::Action;
+use conclave_vault_policy::Operation;
 use hyper::StatusCode;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
-use super::{address::Address, errors::Refusal, fields::{Field, Kind, Location, field}, help::{Described, Help}, judge::Bearer, query, version::VERSION};
-use conclave_vault_policy::Operation;
-use conclave_api::{Answer, Edge};
 
 /// Where it is. It is told there of all others.
 pub(super) const ROUTE: &str = "/sys/internal/specs/openapi";
 
-pub(super) const FIELDS: [Field; 2] = [
+const FIELDS: [Field; 2] = [
     field(
         "generic_mount_paths",
         Kind::Flag,
@@ -30,7 +40,17 @@ pub(super) const FIELDS: [Field; 2] = [
     .in_query(),
 ];
 
-pub(super) async fn read(
+/// The route of the document.
+pub fn route() -> (&'static str, At) {
+    let at =
+        At::new("What can be done at every mount where the token may do anything, as an OpenAPI document.");
+    (
+        ROUTE,
+        at.read(Action::Info, read).fields(&FIELDS).on(Terms::FOR_ALL),
+    )
+}
+
+async fn read(
     State(edge): State<Arc<Edge>>,
     bearer: Bearer,
     address: Address,

@@ -1,7 +1,13 @@
 //! Paths as Vault has them: parts between single slashes, none of them `.` or `..`. Others are sent to the path that they
 //! stand for, as Go's servers do it. An encoded slash is a slash.
 
+use super::{
+    errors::{self, Refusal},
+    policies,
+};
 use axum::extract::{FromRequestParts, Path};
+use conclave_api::Answer;
+use conclave_vault_policy::Operation;
 use hyper::{
     StatusCode, Uri,
     header::{HeaderValue, LOCATION},
@@ -9,9 +15,6 @@ use hyper::{
 };
 use percent_encoding::{AsciiSet, CONTROLS, PercentEncode, percent_decode_str, utf8_percent_encode};
 use std::{borrow::Cow, sync::Arc};
-use super::{errors::{self, Refusal}, policies};
-use conclave_vault_policy::Operation;
-use conclave_api::Answer;
 
 /// Where the clean form of an address is, if it has another: whoever asks is sent there. The method and the body stay as they
 /// are.
@@ -91,7 +94,7 @@ fn is_clean(path: &str) -> bool {
 }
 
 /// Whether a path can have such a part.
-pub(super) fn is_name(part: &str) -> bool {
+pub fn is_name(part: &str) -> bool {
     !matches!(part, "" | "." | "..")
 }
 
@@ -118,11 +121,11 @@ fn listed(path: &Arc<str>, operation: Operation) -> Arc<str> {
 }
 
 /// The rest of a route's path.
-pub(super) struct Rest(String);
+pub struct Rest(String);
 
 impl Rest {
     /// The path, as it was asked for.
-    pub(super) fn as_str(&self) -> &str {
+    pub fn as_str(&self) -> &str {
         &self.0
     }
 }

@@ -1,13 +1,16 @@
 //! What the query of an address says.
 
-use hyper::Uri;
-use super::{errors::Refusal, fields::{flag, version}};
-use conclave_vault_policy::Operation;
+use super::{
+    errors::Refusal,
+    fields::{flag, version},
+};
 use conclave_cluster::model::Version;
+use conclave_vault_policy::Operation;
+use hyper::Uri;
 
 /// Which version is meant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Numbered {
+pub enum Numbered {
     /// The current one.
     Current,
     /// This one.
@@ -17,13 +20,13 @@ pub(super) enum Numbered {
 }
 
 /// A parameter of a query. Of several, the first counts.
-pub(super) fn parameter(query: Option<&str>, name: &str) -> Option<String> {
+pub fn parameter(query: Option<&str>, name: &str) -> Option<String> {
     let mut pairs = form_urlencoded::parse(query?.as_bytes());
     pairs.find_map(|(key, value)| (key == name).then(|| value.into_owned()))
 }
 
 /// A whole number in a query.
-pub(super) fn number_in(query: Option<&str>, name: &'static str) -> Result<Option<i64>, Refusal> {
+pub fn number_in(query: Option<&str>, name: &'static str) -> Result<Option<i64>, Refusal> {
     let Some(text) = parameter(query, name) else {
         return Ok(None);
     };
@@ -52,13 +55,13 @@ pub(super) fn asked(query: Option<&str>) -> Result<Operation, Refusal> {
 }
 
 /// Whether a query says yes to this.
-pub(super) fn flag_in(query: Option<&str>, name: &'static str) -> Result<bool, Refusal> {
+pub fn flag_in(query: Option<&str>, name: &'static str) -> Result<bool, Refusal> {
     let text = parameter(query, name).unwrap_or_default();
     flag(&text).ok_or_else(|| Refusal::field(name, "it must be true or false"))
 }
 
 /// Which version a query asks for: 0 and less stand for the current one.
-pub(super) fn version_in(query: Option<&str>) -> Result<Numbered, Refusal> {
+pub fn version_in(query: Option<&str>) -> Result<Numbered, Refusal> {
     let number = number_in(query, "version")?.unwrap_or(0);
     Ok(match version(number) {
         _ if number <= 0 => Numbered::Current,

@@ -1,8 +1,19 @@
 //! The table by which paths are routed, authorised, recorded and explained: what can be done at each, and as what the audit
 //! knows it.
 
-pub(super) use super::fields::{Field, Kind, field};
+pub use super::fields::{Field, Kind, field};
 
+use super::{
+    address::{self, Way},
+    backend::Backends,
+    body::{Body, BodyFormat, BodyLimit, FieldTypes},
+    errors::{Refusal, invalid},
+    fields::{Fields, Location},
+    help::Help,
+    holder,
+    judge::{self, Asked},
+    openapi, query, wrapping,
+};
 use axum::{
     Extension, Router,
     extract::Request,
@@ -10,18 +21,17 @@ use axum::{
     response::{IntoResponse, Response},
     routing::any,
 };
+use conclave_api::Edge;
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use conclave_vault_policy::Operation;
 use futures::future::BoxFuture;
 use hyper::{HeaderMap, Method, header::CONTENT_TYPE, http::request::Parts};
 use std::sync::Arc;
 use tokio::time::Instant;
-use super::{address::{self, Way}, backend::Backends, body::{Body, BodyFormat, BodyLimit, FieldTypes}, errors::{Refusal, invalid}, fields::{Fields, Location}, help::Help, holder, judge::{self, Asked}, openapi, query, wrapping};
-use conclave_vault_policy::Operation;
-use conclave_api::Edge;
-use conclave_cluster::model::Action;
-use conclave_service::operations::OperationError;
 
 /// One path.
-pub(super) struct At {
+pub struct At {
     /// What it is for, in a sentence.
     pub(super) about: &'static str,
     /// What bodies say there.
@@ -43,37 +53,36 @@ pub(super) struct At {
 
 /// What holds for a path beside its policies.
 #[derive(Clone, Copy)]
-pub(super) struct Terms {
-    pub(super) callers: Callers,
+pub struct Terms {
+    pub callers: Callers,
     /// It wants `sudo`.
-    pub(super) wants_sudo: bool,
+    pub wants_sudo: bool,
     /// Only a list there does.
-    pub(super) listing_wants_sudo: bool,
+    pub listing_wants_sudo: bool,
     /// Whoever holds a token may ask, and is shown what concerns it.
-    pub(super) is_for_all: bool,
+    pub is_for_all: bool,
     /// Tells whether there is what a write changes. Where there is not, it is judged as making it.
-    pub(super) is_there: Option<IsThere>,
+    pub is_there: Option<IsThere>,
     /// It is answered without a command, which else finds out whether the holder still has its rights.
-    pub(super) leaves_no_record: bool,
+    pub leaves_no_record: bool,
     /// What is written there is a file: it has no fields that policies could look at.
-    pub(super) takes_a_file: bool,
+    pub takes_a_file: bool,
     /// Field names are case-insensitive. Vault decodes these bodies into Go structs, and its CLI relies on that.
-    pub(super) ignores_field_case: bool,
+    pub ignores_field_case: bool,
 }
 
 /// Looks, by all that was committed before, whether there is what a request's path names.
-pub(super) type IsThere =
-    for<'a> fn(&'a Edge, &'a Way, Instant) -> BoxFuture<'a, Result<bool, OperationError>>;
+pub type IsThere = for<'a> fn(&'a Edge, &'a Way, Instant) -> BoxFuture<'a, Result<bool, OperationError>>;
 
 /// A check that runs once a caller without a token has been admitted, when the body may be read. Middleware puts an
 /// `Arc<dyn LoginCheck>` into the request's extensions.
-pub(super) trait LoginCheck: Send + Sync {
+pub trait LoginCheck: Send + Sync {
     fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), Refusal>>;
 }
 
 /// Who may ask at all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Callers {
+pub enum Callers {
     /// Whoever holds a token.
     Holders,
     /// Anybody: a token that is presented does not count. The caller is whoever calls from that address.
@@ -96,34 +105,34 @@ impl Terms {
         takes_a_file: false,
         ignores_field_case: false,
     };
-    pub(super) const WANTS_SUDO: Self = Self {
+    pub const WANTS_SUDO: Self = Self {
         wants_sudo: true,
         ..Self::ORDINARY
     };
-    pub(super) const LISTING_WANTS_SUDO: Self = Self {
+    pub const LISTING_WANTS_SUDO: Self = Self {
         listing_wants_sudo: true,
         ..Self::ORDINARY
     };
-    pub(super) const MAKES_SECRETS: Self = Self {
+    pub const MAKES_SECRETS: Self = Self {
         is_there: Some(judge::is_secret_there),
         ..Self::ORDINARY
     };
     /// Those of a path whose writes make things and change them.
-    pub(super) const fn making(is_there: IsThere) -> Self {
+    pub const fn making(is_there: IsThere) -> Self {
         Self {
             is_there: Some(is_there),
             ..Self::ORDINARY
         }
     }
-    pub(super) const UNRECORDED: Self = Self {
+    pub const UNRECORDED: Self = Self {
         leaves_no_record: true,
         ..Self::ORDINARY
     };
-    pub(super) const FOR_ALL: Self = Self {
+    pub const FOR_ALL: Self = Self {
         is_for_all: true,
         ..Self::UNRECORDED
     };
-    pub(super) const SHOWN_TO_ALL: Self = Self {
+    pub const SHOWN_TO_ALL: Self = Self {
         callers: Callers::WithOrWithoutToken,
         ..Self::FOR_ALL
     };
@@ -131,11 +140,11 @@ impl Terms {
         callers: Callers::WithOrWithoutToken,
         ..Self::ORDINARY
     };
-    pub(super) const TAKES_A_FILE: Self = Self {
+    pub const TAKES_A_FILE: Self = Self {
         takes_a_file: true,
         ..Self::ORDINARY
     };
-    pub(super) const LOGIN: Self = Self {
+    pub const LOGIN: Self = Self {
         callers: Callers::Anybody,
         ..Self::ORDINARY
     };
@@ -148,7 +157,7 @@ impl Terms {
 }
 
 /// The router of all backends' paths, and of what leads to none.
-pub(super) fn table(backends: Backends, edge: Arc<Edge>) -> Router {
+pub fn table(backends: Backends, edge: Arc<Edge>) -> Router {
     let paths = backends.routes();
     let help = Arc::new(Help::of(&paths));
     let routed = |route, at: At| {
@@ -211,7 +220,7 @@ impl Deed {
 macro_rules! deeds {
     ($($(#[$documentation:meta])* $name:ident;)*) => {$(
         $(#[$documentation])*
-        pub(super) fn $name<H, T>(self, action: Action, handler: H) -> Self
+        pub fn $name<H, T>(self, action: Action, handler: H) -> Self
         where
             H: Handler<T, Arc<Edge>>,
             T: 'static,
@@ -238,7 +247,7 @@ impl At {
     }
 
     /// A path at which nothing can be done yet. `about`: what it is for, in a sentence.
-    pub(super) fn new(about: &'static str) -> Self {
+    pub fn new(about: &'static str) -> Self {
         Self {
             about,
             fields: Vec::new(),
@@ -256,7 +265,7 @@ impl At {
     }
 
     /// A path at which nothing can be done: whatever is asked has this answer.
-    pub(super) fn anything<H, T>(about: &'static str, action: Action, handler: H) -> Self
+    pub fn anything<H, T>(about: &'static str, action: Action, handler: H) -> Self
     where
         H: Handler<T, Arc<Edge>>,
         T: 'static,
@@ -275,18 +284,18 @@ impl At {
     }
 
     /// The same path, whose bodies say this.
-    pub(super) fn fields(self, fields: &[Field]) -> Self {
+    pub fn fields(self, fields: &[Field]) -> Self {
         let fields = fields.to_vec();
         Self { fields, ..self }
     }
 
     /// The same path on these terms.
-    pub(super) fn on(self, terms: Terms) -> Self {
+    pub fn on(self, terms: Terms) -> Self {
         Self { terms, ..self }
     }
 
     /// The same path, for what concerns the whole cluster.
-    pub(super) fn only_in_root(self) -> Self {
+    pub fn only_in_root(self) -> Self {
         Self {
             is_only_in_root: true,
             ..self
@@ -294,7 +303,7 @@ impl At {
     }
 
     /// The same path, for a body that is the caller's own JSON. Only its size is limited, not its number of values.
-    pub(super) fn with_data_body(self) -> Self {
+    pub fn with_data_body(self) -> Self {
         Self {
             has_data_body: true,
             ..self
@@ -426,7 +435,7 @@ impl Route {
 }
 
 /// What a request asks to be done.
-pub(super) fn operation(parts: &Parts) -> Result<Operation, Refusal> {
+pub fn operation(parts: &Parts) -> Result<Operation, Refusal> {
     match parts.method {
         // `HEAD` is no reading: it would be recorded that a value left.
         Method::GET => query::asked(parts.uri.query()),

@@ -1,22 +1,22 @@
 //! Times and durations, read and written as Go does it, for Go's clients read them back.
 
-pub(super) use conclave_vault_policy::field_types::duration;
+pub use conclave_vault_policy::field_types::duration;
 
 use conclave_api::state_time::timestamp;
 use std::{fmt::Write, time::Duration};
 
 /// A state time in milliseconds, as RFC 3339 has it, without zeros at the end of the second.
-pub(super) fn time(time_ms: u64) -> String {
+pub fn time(time_ms: u64) -> String {
     timestamp(time_ms).to_string()
 }
 
 /// The same, or nothing where there is none.
-pub(super) fn time_or_nothing(time_ms: Option<u64>) -> String {
+pub fn time_or_nothing(time_ms: Option<u64>) -> String {
     time_ms.map(time).unwrap_or_default()
 }
 
 /// Writes a duration as Go does: `0s`, `1m30s`, `720h0m0s`, `1.5s`, `250ms`.
-pub(super) fn written(duration: Duration) -> String {
+pub fn written(duration: Duration) -> String {
     let (seconds, ms) = (duration.as_secs(), duration.subsec_millis());
     if seconds == 0 && ms > 0 {
         return format!("{ms}ms");

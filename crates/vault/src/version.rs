@@ -2,4 +2,4 @@
 
 /// Which server this is to clients that ask: the one whose behaviour this API has. Some of them stop where this is no
 /// plain `MAJOR.MINOR.PATCH`.
-pub(crate) const VERSION: &str = "2.6.2";
+pub const VERSION: &str = "2.6.2";

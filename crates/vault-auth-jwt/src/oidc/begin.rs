@@ -1,15 +1,30 @@
 //! Where somebody goes to log in.
 
+use super::{
+    super::{
+        login::{configured, role_name, unanswered},
+        role::{Callback, Role},
+    },
+    Begun, NAMESPACE, Way,
+    pending::NewLogin,
+};
 use axum::extract::State;
+use conclave_api::{Answer, Edge};
+use conclave_identity::jwt::{Attempt, Client, FlowError};
+use conclave_service::operations::Caller;
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    logins::{names, standing},
+};
 use reqwest::Url;
 use serde::Serialize;
 use std::sync::Arc;
 use tokio::time::Instant;
-use conclave_vault::{address::Address, body::Body, envelope, errors::{Refusal, invalid}, fields::Fields, holder::Holder, logins::{names, standing}};
-use super::{super::{login::{configured, role_name, unanswered}, role::{Callback, Role}}, Begun, NAMESPACE, Way, pending::NewLogin};
-use conclave_api::{Answer, Edge};
-use conclave_identity::jwt::{Attempt, Client, FlowError};
-use conclave_service::operations::Caller;
 
 #[derive(Serialize, Default)]
 struct Told {

@@ -1,14 +1,31 @@
 //! Who logged in at the issuer. Each login yields at most one token, however many nodes are asked.
 
+use super::{
+    super::{
+        config::Config,
+        login::{configured, unanswered},
+        role::Role,
+        who::who,
+    },
+    NAMESPACE, Way,
+    pending::PendingLogin,
+};
 use axum::extract::{RawQuery, State};
-use jiff::Timestamp;
-use std::{collections::BTreeMap, sync::Arc};
-use tokio::time::Instant;
-use conclave_vault::{address::Address, body::Body, errors::{Refusal, invalid}, fields::Fields, holder::Holder, query, logins::{LoggedIn, issue, names, networks, refused, standing}};
-use super::{super::{config::Config, login::{configured, unanswered}, role::Role, who::who}, NAMESPACE, Way, pending::PendingLogin};
 use conclave_api::{Answer, Edge};
 use conclave_identity::jwt::{Attempt, Client, FlowError, Tokens};
 use conclave_service::operations::{Caller, OperationError};
+use conclave_vault::{
+    address::Address,
+    body::Body,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    logins::{LoggedIn, issue, names, networks, refused, standing},
+    query,
+};
+use jiff::Timestamp;
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::vault::logins::jwt::oidc::finish";
 

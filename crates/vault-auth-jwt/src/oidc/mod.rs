@@ -8,11 +8,11 @@ mod begin;
 mod finish;
 mod pending;
 
-use serde::{Deserialize, Serialize};
-use conclave_vault::routes::{At, Kind, Terms, field};
 use conclave_cluster::model::Action;
 use conclave_identity::jwt::Attempt;
 use conclave_service::leases::Kept;
+use conclave_vault::routes::{At, Kind, Terms, field};
+use serde::{Deserialize, Serialize};
 
 /// Its paths.
 pub(super) fn routes() -> [(&'static str, At); 3] {

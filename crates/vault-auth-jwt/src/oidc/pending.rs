@@ -4,19 +4,25 @@
 //! while the budget for unauthenticated callers lasts. Otherwise it is encrypted into the `state` parameter, and
 //! nothing is stored until the provider has identified the user.
 
+use super::{Begun, PREFIX, TIME_MS};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use conclave_api::Edge;
+use conclave_cluster::{
+    apply::CHECKED_RETENTION,
+    model::{Action, Sealed, Token},
+};
+use conclave_raft::{codec, identity::ClusterId};
+use conclave_seal::Keyring;
+use conclave_service::{
+    leases::{By, Kept, Lease, Names, NewLease},
+    operations::{Caller, OperationError},
+};
+use conclave_types::{name::NamespacePath, plaintext};
+use conclave_vault::address::Address;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
-use super::{Begun, PREFIX, TIME_MS};
-use conclave_vault::address::Address;
-use conclave_api::Edge;
-use conclave_cluster::{apply::CHECKED_RETENTION, model::{Action, Sealed, Token}};
-use conclave_raft::{codec, identity::ClusterId};
-use conclave_seal::Keyring;
-use conclave_service::{leases::{By, Kept, Lease, Names, NewLease}, operations::{Caller, OperationError}};
-use conclave_types::{name::NamespacePath, plaintext};
 
 /// Begins a `state` that holds the encrypted login.
 const ENCRYPTED_PREFIX: &str = "sts_";

@@ -1,10 +1,15 @@
 //! How many tokens and entities there are, in the request's namespace and in those below it.
 
-use hyper::StatusCode;
-use serde_json::json;
-use conclave_vault::{call::Call, envelope, errors::{self, Refusal}, identity};
 use conclave_api::Answer;
 use conclave_service::{leases::Token, mounts::Namespace, operations::OperationError};
+use conclave_vault::{
+    call::Call,
+    envelope,
+    errors::{self, Refusal},
+    identity,
+};
+use hyper::StatusCode;
+use serde_json::json;
 
 pub(super) async fn tokens(call: Call) -> Result<Answer, Refusal> {
     call.look("how many tokens live").await?;

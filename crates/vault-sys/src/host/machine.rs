@@ -1,6 +1,9 @@
 //! Processors, memory, disks and the system, as Linux tells them to everybody. What could tell machines apart for good, as
 //! `/etc/machine-id` does, is left out.
 
+use conclave_api::Answer;
+use conclave_service::operations::OperationError;
+use conclave_vault::{call::Call, envelope, errors::Refusal, times};
 use procfs::{CpuInfo, CpuTime, Current, CurrentSI, KernelStats, Meminfo, ProcError, process::Process};
 use rustix::{fs::statvfs, system};
 use serde_json::{Map, Value, json};
@@ -10,9 +13,6 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 use tokio::task::spawn_blocking;
-use conclave_vault::{call::Call, envelope, errors::Refusal, times};
-use conclave_api::Answer;
-use conclave_service::operations::OperationError;
 
 pub(super) async fn show(call: Call) -> Result<Answer, Refusal> {
     call.look("the machine that a node runs on").await?;

@@ -1,5 +1,11 @@
 //! What a scrape of this node gets, by a token: Prometheus is better served by `metrics.listen`, where it leaves no records.
 
+use conclave_api::Answer;
+use conclave_vault::{
+    call::Call,
+    errors::{self, Refusal, invalid},
+    query, wrapping,
+};
 use hyper::{
     HeaderMap, StatusCode,
     header::{ACCEPT, CONTENT_TYPE, HeaderValue},
@@ -7,8 +13,6 @@ use hyper::{
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
-use conclave_vault::{call::Call, errors::{self, Refusal, invalid}, query, wrapping};
-use conclave_api::Answer;
 
 pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<Answer, Refusal> {
     let wants_text = match query::parameter(call.query(), "format").as_deref() {

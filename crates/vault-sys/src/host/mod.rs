@@ -10,10 +10,17 @@ mod counters;
 mod machine;
 mod metrics;
 
-use serde_json::json;
-use conclave_vault::{call::Call, envelope, errors::Refusal, routes::{At, Kind, Terms, field}, tokens::MAX_TTL, version::VERSION};
 use conclave_api::Answer;
 use conclave_cluster::model::Action::{Info, List};
+use conclave_vault::{
+    call::Call,
+    envelope,
+    errors::Refusal,
+    routes::{At, Kind, Terms, field},
+    tokens::MAX_TTL,
+    version::VERSION,
+};
+use serde_json::json;
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

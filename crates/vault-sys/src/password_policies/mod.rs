@@ -8,18 +8,28 @@
 mod draw;
 mod rules;
 
+use conclave_api::Answer;
+use conclave_catalog::registry::{DamagedRecord, Record};
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use conclave_types::plaintext;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{self, Refusal, invalid},
+    fields::Fields,
+    listing,
+    paths::Rest,
+    policies,
+    routes::{At, Kind, field},
+};
 use hyper::StatusCode;
 use rules::PasswordRules;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
-use conclave_vault::{body::Body, call::Call, envelope, errors::{self, Refusal, invalid}, fields::Fields, listing, paths::Rest, policies, routes::{At, Kind, field}};
-use conclave_api::Answer;
-use conclave_catalog::registry::{DamagedRecord, Record};
-use conclave_cluster::model::Action;
-use conclave_service::operations::OperationError;
-use conclave_types::plaintext;
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

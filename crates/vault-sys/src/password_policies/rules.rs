@@ -1,13 +1,13 @@
 //! What a password policy's text says: how long passwords are, from which sets their characters come, and how many from each.
 
+use super::draw::{self, Group};
+use conclave_types::name::is_format_character;
+use conclave_vault_policy::{self as policy, Fault, Field, Node, Number, PolicyError, Value};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
 };
 use zeroize::Zeroizing;
-use conclave_vault_policy::{self as policy, Fault, Field, Node, Number, PolicyError, Value};
-use super::draw::{self, Group};
-use conclave_types::name::is_format_character;
 
 /// A policy that some password satisfies.
 pub(super) struct PasswordRules {

@@ -1,11 +1,28 @@
 //! Around the table of routes: counts each request by its quota, before anybody looks who sends it, and refuses what is too
 //! much. As which role somebody wants to log in stands in the body: that is read, and counted, once the request was admitted.
 
+use super::{
+    counts::{Counts, Taken},
+    table::Table,
+};
 use axum::{
     Router,
     extract::{Request, State},
     middleware::{self, Next},
     response::{IntoResponse, Response},
+};
+use conclave_api::{Edge, admission};
+use conclave_audit::Subject;
+use conclave_cluster::model::Action;
+use conclave_server::Arrival;
+use conclave_service::operations::{Dialect, OperationError};
+use conclave_types::name::NamespacePath;
+use conclave_vault::{
+    address::{Address, Way},
+    body::Body,
+    errors::Refusal,
+    fields::Fields,
+    routes::{self, LoginCheck},
 };
 use futures::future::BoxFuture;
 use hyper::{
@@ -13,14 +30,6 @@ use hyper::{
     http::{Extensions, request::Parts},
 };
 use std::sync::{Arc, OnceLock};
-use super::{counts::{Counts, Taken}, table::Table};
-use conclave_vault::{address::{Address, Way}, body::Body, errors::Refusal, fields::Fields, routes::{self, LoginCheck}};
-use conclave_api::{Edge, admission};
-use conclave_audit::Subject;
-use conclave_cluster::model::Action;
-use conclave_server::Arrival;
-use conclave_service::operations::{Dialect, OperationError};
-use conclave_types::name::NamespacePath;
 
 /// The same router, whose requests are counted.
 pub(crate) fn limited(router: Router, edge: Arc<Edge>) -> Router {

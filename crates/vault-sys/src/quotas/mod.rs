@@ -19,15 +19,25 @@ mod table;
 
 pub(crate) use limiting::limited;
 
-use quota::{Quota, SETTINGS, Scope};
-use serde_json::json;
-use std::sync::Arc;
-use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields, listing, logins::names, paths::Rest, routes::{At, Field, Kind, field}};
 use conclave_api::Answer;
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    listing,
+    logins::names,
+    paths::Rest,
+    routes::{At, Field, Kind, field},
+};
+use quota::{Quota, SETTINGS, Scope};
+use serde_json::json;
+use std::sync::Arc;
 
 const PATH: &str = "path";
 const ROLE: &str = "role";

@@ -1,11 +1,18 @@
 //! What a quota is, and for what.
 
+use conclave_catalog::registry::Record;
+use conclave_types::{plaintext, random::random_bytes};
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::{
+        Fields, Kind, Setting, Table,
+        codec::{Codec, Flag},
+        field, setting,
+    },
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zeroize::Zeroizing;
-use conclave_vault::{errors::{Refusal, invalid}, fields::{Fields, Kind, Setting, Table, codec::{Codec, Flag}, field, setting}};
-use conclave_catalog::registry::Record;
-use conclave_types::{plaintext, random::random_bytes};
 
 /// So many requests of one source in an interval. What a later build adds has a default.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

@@ -1,14 +1,25 @@
 //! `sys/quotas/config`: what holds for all quotas.
 
-use serde::{Deserialize, Serialize};
-use std::sync::Arc;
-use zeroize::Zeroizing;
-use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::{Fields, Table, codec::{Flag, Texts}, setting}, routes::At};
 use conclave_api::Answer;
 use conclave_catalog::registry::{DamagedRecord, Record, Records};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_types::{name::NamespacePath, plaintext};
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::Refusal,
+    fields::{
+        Fields, Table,
+        codec::{Flag, Texts},
+        setting,
+    },
+    routes::At,
+};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use zeroize::Zeroizing;
 
 /// What was said last, all at once. What a later build adds has a default.
 #[derive(Clone, Serialize, Deserialize)]

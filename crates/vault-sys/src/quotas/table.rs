@@ -1,12 +1,12 @@
 //! By which quota a request is counted: the one that says most of it. No other counts beside that.
 
+use super::{quota::Quota, settings::Settings};
+use conclave_catalog::registry::{DamagedRecord, Record, Records};
+use conclave_vault::address::Way;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
 };
-use conclave_vault::address::Way;
-use super::{quota::Quota, settings::Settings};
-use conclave_catalog::registry::{DamagedRecord, Record, Records};
 
 /// All quotas, as they were at one index.
 pub(super) struct Table {

@@ -1,13 +1,19 @@
 //! How the members stand. The leader knows it, and every node asks the leader.
 
-use serde_json::{Map, Value, json};
-use std::{collections::BTreeSet, time::Duration};
 use super::{super::standing, members::name};
-use conclave_vault::{call::Call, envelope, errors::{Refusal, invalid}, times, version::VERSION};
 use conclave_api::Answer;
 use conclave_cluster::node::MemberStanding;
 use conclave_raft::{identity::RaftId, node::Member};
 use conclave_service::operator::StandingMembers;
+use conclave_vault::{
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    times,
+    version::VERSION,
+};
+use serde_json::{Map, Value, json};
+use std::{collections::BTreeSet, time::Duration};
 
 /// A member that was not heard for longer is told to be unwell.
 const LAST_CONTACT: Duration = Duration::from_secs(10);

@@ -1,13 +1,19 @@
 //! The members, by the names that people know. Where two bear one name, for an empty directory is to follow a lost one, they
 //! are told apart by their ids.
 
+use conclave_api::Answer;
+use conclave_raft::{identity::RaftId, node::Member};
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+};
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 use zeroize::Zeroizing;
-use conclave_vault::{body::Body, call::Call, envelope, errors::{Refusal, invalid}, fields::Fields};
-use conclave_api::Answer;
-use conclave_raft::{identity::RaftId, node::Member};
 
 /// Where nodes of Vault ask to be let in.
 pub(crate) const JOIN: &str = "/sys/storage/raft/join";

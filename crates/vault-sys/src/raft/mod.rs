@@ -14,8 +14,8 @@ mod snapshot;
 
 pub(super) use members::{JOIN, join};
 
-use conclave_vault::routes::{At, Field, Kind, Terms, field};
 use conclave_cluster::model::Action::Operate;
+use conclave_vault::routes::{At, Field, Kind, Terms, field};
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

@@ -1,13 +1,17 @@
 //! A backup as Vault's clients fetch one. Restoring it founds a cluster, which a node that serves cannot do.
 
+use super::archive::Archive;
+use conclave_api::Answer;
+use conclave_service::operations::OperationError;
+use conclave_vault::{
+    call::Call,
+    errors::{Refusal, invalid},
+    wrapping,
+};
 use hyper::{
     HeaderMap,
     header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue},
 };
-use conclave_vault::{call::Call, errors::{Refusal, invalid}, wrapping};
-use super::archive::Archive;
-use conclave_api::Answer;
-use conclave_service::operations::OperationError;
 
 pub(super) async fn save(headers: HeaderMap, call: Call) -> Result<Answer, Refusal> {
     if wrapping::wanted(&headers)?.is_some() {

@@ -1,10 +1,18 @@
 //! The keys that secrets are sealed with: which one is in use, and the next.
 
-use hyper::StatusCode;
-use serde_json::json;
-use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::Fields, routes::{At, Field, Kind, Terms, field}, times};
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::Refusal,
+    fields::Fields,
+    routes::{At, Field, Kind, Terms, field},
+    times,
+};
+use hyper::StatusCode;
+use serde_json::json;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::Operate;

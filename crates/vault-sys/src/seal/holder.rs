@@ -3,12 +3,16 @@
 //! could keep operators from it.
 
 use axum::extract::FromRequestParts;
-use hyper::http::request::Parts;
-use std::sync::Arc;
-use conclave_vault::{errors::Refusal, holder::Holder, routes::{Callers, Terms}};
-use conclave_vault_policy::Operation;
 use conclave_api::Edge;
 use conclave_service::operations::Caller;
+use conclave_vault::{
+    errors::Refusal,
+    holder::Holder,
+    routes::{Callers, Terms},
+};
+use conclave_vault_policy::Operation;
+use hyper::http::request::Parts;
+use std::sync::Arc;
 
 /// The terms of a path at which something is begun and given up. Anybody sees how far it is.
 pub(super) const BEGUN: Terms = for_share_holders(&[Operation::Read, Operation::Help]);

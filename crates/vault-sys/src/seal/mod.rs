@@ -22,7 +22,10 @@ mod share;
 
 pub(super) use opening::{INIT_FIELDS, UNSEAL_FIELDS, init_status, initialise, status, unseal};
 
-use conclave_vault::{errors::{Refusal, invalid}, routes::At};
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    routes::At,
+};
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

@@ -1,16 +1,27 @@
 //! A cluster's first keys, and opening and closing a node.
 
+use super::{
+    super::standing::{self, Standing, Stranger},
+    pgp::{self, PGP_KEYS},
+    share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD, Shown},
+};
 use axum::extract::State;
-use hyper::StatusCode;
-use serde::Serialize;
-use serde_json::json;
-use std::sync::Arc;
-use super::{super::standing::{self, Standing, Stranger}, pgp::{self, PGP_KEYS}, share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD, Shown}};
-use conclave_vault::{body::Body, call::Call, errors::{Refusal, invalid}, fields::Fields, routes::{At, Field, Kind, Terms, field}, version::VERSION};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_seal::{Given, ShareError, SharedSeal};
 use conclave_types::plaintext;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    routes::{At, Field, Kind, Terms, field},
+    version::VERSION,
+};
+use hyper::StatusCode;
+use serde::Serialize;
+use serde_json::json;
+use std::sync::Arc;
 
 /// What a sealed node is asked lies in `standing`.
 pub(super) fn routes() -> Vec<(&'static str, At)> {

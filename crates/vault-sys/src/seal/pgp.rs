@@ -2,9 +2,13 @@
 //! keys, and a root token for one.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use tokio::task::spawn_blocking;
-use conclave_vault::{errors::{Refusal, invalid}, fields::Fields, routes::{Field, Kind, field}};
 use conclave_seal::{Dealing, PgpKey, Sharing};
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::Fields,
+    routes::{Field, Kind, field},
+};
+use tokio::task::spawn_blocking;
 
 /// One for each share.
 pub(super) const PGP_KEYS: Field = field(

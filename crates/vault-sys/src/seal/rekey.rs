@@ -1,14 +1,25 @@
 //! Another seal key in place of the present one, once enough holders of its shares agree: `sys/rekey/`, and `sys/rotate/root/`
 //! as OpenBao calls it by now. The node at which it was begun has it in hand; the others know nothing of it until it is done.
 
-use hyper::StatusCode;
-use serde::Serialize;
-use serde_json::json;
-use conclave_vault::{body::Body, envelope, errors::{Refusal, invalid}, fields::Fields, routes::{At, Field, Kind, Terms, field}};
-use super::{holder::{BEGUN, ShareHolder, TAKES_SHARES}, no_recovery_keys, pgp::{self, PGP_KEYS}, share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD}};
+use super::{
+    holder::{BEGUN, ShareHolder, TAKES_SHARES},
+    no_recovery_keys,
+    pgp::{self, PGP_KEYS},
+    share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD},
+};
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
 use conclave_seal::{NewRekey, Rekeyed, Rekeying, Replacing, SharedSeal, Verified};
+use conclave_vault::{
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    routes::{At, Field, Kind, Terms, field},
+};
+use hyper::StatusCode;
+use serde::Serialize;
+use serde_json::json;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::Operate;

@@ -2,20 +2,30 @@
 //! OpenBao calls it by now. It is hidden by a one-time password, or encrypted for a PGP key, so that whoever enters the last
 //! share cannot read it alone.
 
+use super::{
+    holder::{BEGUN, ShareHolder, TAKES_SHARES},
+    pgp,
+    share::{self, KEY, Shown},
+};
 use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD},
+};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_seal::{NewRootToken, SharedSeal};
+use conclave_service::{leases::random_characters, operator::RootToken};
+use conclave_vault::{
+    body::Body,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    routes::{At, Field, Kind, field},
 };
 use hyper::StatusCode;
 use serde::Serialize;
 use std::sync::Arc;
 use zeroize::Zeroizing;
-use conclave_vault::{body::Body, envelope, errors::{Refusal, invalid}, fields::Fields, routes::{At, Field, Kind, field}};
-use super::{holder::{BEGUN, ShareHolder, TAKES_SHARES}, pgp, share::{self, KEY, Shown}};
-use conclave_api::Answer;
-use conclave_cluster::model::Action;
-use conclave_seal::{NewRootToken, SharedSeal};
-use conclave_service::{leases::random_characters, operator::RootToken};
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::Operate;

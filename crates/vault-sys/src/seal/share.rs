@@ -1,13 +1,17 @@
 //! Shares as requests and answers have them.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde::{Serialize, Serializer};
-use std::fmt::Write;
-use zeroize::Zeroizing;
-use conclave_vault::{errors::{Refusal, invalid}, fields::Fields, routes::{Field, Kind, field}};
 use conclave_api::Edge;
 use conclave_seal::{Encrypted, Given, Share, ShareError, Sharing};
 use conclave_service::{operations::Caller, operator::SharesError};
+use conclave_vault::{
+    errors::{Refusal, invalid},
+    fields::Fields,
+    routes::{Field, Kind, field},
+};
+use serde::{Serialize, Serializer};
+use std::fmt::Write;
+use zeroize::Zeroizing;
 
 /// The field that has one.
 pub(super) const KEY: Field = field("key", Kind::Text, "A share, in hexadecimal digits or in base64.");

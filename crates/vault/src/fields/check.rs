@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 impl Fields {
     /// Rejects a body in which a field has the wrong type, or a rejected field has a value.
-    pub(crate) fn check(&self, known: &[Field]) -> Result<(), Refusal> {
+    pub fn check(&self, known: &[Field]) -> Result<(), Refusal> {
         let in_body = || known.iter().filter(|field| field.location == Location::Body);
         // Types come first, so that the error names a malformed field whatever else the body holds.
         in_body().try_for_each(|field| self.check_type(field))?;
@@ -29,7 +29,7 @@ impl Fields {
     }
 
     /// The warnings for a write: those of individual fields, then one that names all unknown fields.
-    pub(crate) fn warnings(&self, known: &[Field]) -> Vec<String> {
+    pub fn warnings(&self, known: &[Field]) -> Vec<String> {
         let in_body = || known.iter().filter(|field| field.location == Location::Body);
         let mut warnings: Vec<String> = in_body()
             .filter_map(|field| field.warning.and_then(|warning| warning(self, field)))
@@ -40,7 +40,7 @@ impl Fields {
     }
 
     /// Whether the request has the field, with a value other than `null`.
-    pub(crate) fn has(&self, name: &str) -> bool {
+    pub fn has(&self, name: &str) -> bool {
         self.text(name).is_some_and(|text| text != "null")
     }
 

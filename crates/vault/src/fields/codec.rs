@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Parses one type of field and renders it again.
-pub(crate) trait Codec {
+pub trait Codec {
     /// The type of the record's member.
     type Stored;
 
@@ -18,7 +18,7 @@ pub(crate) trait Codec {
 }
 
 /// A `String`. It is not wiped, so it must not be a credential.
-pub(crate) struct Text;
+pub struct Text;
 
 impl Codec for Text {
     type Stored = String;
@@ -35,7 +35,7 @@ impl Codec for Text {
 }
 
 /// A `Vec<String>`.
-pub(crate) struct Texts;
+pub struct Texts;
 
 impl Codec for Texts {
     type Stored = Vec<String>;
@@ -52,7 +52,7 @@ impl Codec for Texts {
 }
 
 /// A `bool`.
-pub(crate) struct Flag;
+pub struct Flag;
 
 impl Codec for Flag {
     type Stored = bool;
@@ -69,7 +69,7 @@ impl Codec for Flag {
 }
 
 /// A `u32`.
-pub(crate) struct Count;
+pub struct Count;
 
 impl Codec for Count {
     type Stored = u32;
@@ -91,7 +91,7 @@ impl Codec for Count {
 }
 
 /// A duration that is not negative, stored as `u64` milliseconds and rendered in seconds.
-pub(crate) struct Millis;
+pub struct Millis;
 
 impl Codec for Millis {
     type Stored = u64;

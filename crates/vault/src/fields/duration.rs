@@ -7,7 +7,7 @@ use std::time::Duration;
 
 impl Fields {
     /// A duration, which is negative where the flag says so. `null` says nothing.
-    pub(crate) fn duration(&self, name: &'static str) -> Result<Option<(bool, Duration)>, Refusal> {
+    pub fn duration(&self, name: &'static str) -> Result<Option<(bool, Duration)>, Refusal> {
         let text = match self.text(name) {
             None | Some("null") => return Ok(None),
             Some(text) => text,
@@ -23,7 +23,7 @@ impl Fields {
     }
 
     /// How long something is to live. Nothing is zero.
-    pub(crate) fn lifetime(&self, name: &'static str) -> Result<Duration, Refusal> {
+    pub fn lifetime(&self, name: &'static str) -> Result<Duration, Refusal> {
         match self.duration(name)? {
             None => Ok(Duration::ZERO),
             Some((true, _)) => Err(Refusal::field(name, format!("{name} must be positive"))),

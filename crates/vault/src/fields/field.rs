@@ -8,14 +8,14 @@ use crate::errors::Refusal;
 
 /// One field of a request.
 #[derive(Clone, Copy)]
-pub(crate) struct Field {
-    pub(crate) name: &'static str,
-    pub(crate) kind: Kind,
+pub struct Field {
+    pub name: &'static str,
+    pub kind: Kind,
     /// What the field does, in a sentence. For a rejected field, why it is not supported.
-    pub(crate) about: &'static str,
+    pub about: &'static str,
     pub(crate) class: Class,
     pub(crate) location: Location,
-    pub(super) warning: Option<Warning>,
+    pub warning: Option<Warning>,
 }
 
 /// Returns a warning if the request's value for the field deserves one.
@@ -23,7 +23,7 @@ pub(crate) type Warning = fn(&Fields, &Field) -> Option<String>;
 
 /// What Conclave does with a field's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Class {
+pub enum Class {
     /// The value has the documented effect.
     Enforced,
     /// The value changes no behaviour, and no value could restrict access.
@@ -39,14 +39,14 @@ pub(crate) enum Class {
 
 /// Where a request carries a field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Location {
+pub enum Location {
     Body,
     /// The query string of a read or a list.
     Query,
 }
 
 /// An enforced body field. The methods of [`Field`] give it another class or location.
-pub(crate) const fn field(name: &'static str, kind: Kind, about: &'static str) -> Field {
+pub const fn field(name: &'static str, kind: Kind, about: &'static str) -> Field {
     Field {
         name,
         kind,
@@ -59,7 +59,7 @@ pub(crate) const fn field(name: &'static str, kind: Kind, about: &'static str) -
 
 /// The query parameters by which Vault Enterprise reads a secret from a snapshot. Ignoring them would return
 /// or overwrite the current value.
-pub(crate) const SNAPSHOT_FIELDS: [Field; 2] = [
+pub const SNAPSHOT_FIELDS: [Field; 2] = [
     field("read_snapshot_id", Kind::Text, "Snapshots cannot be loaded.")
         .rejected()
         .in_query(),
@@ -70,13 +70,13 @@ pub(crate) const SNAPSHOT_FIELDS: [Field; 2] = [
 
 impl Field {
     /// Marks a field that no caller expects to change behaviour: a label, or a copy of a path parameter.
-    pub(crate) const fn informational(mut self) -> Self {
+    pub const fn informational(mut self) -> Self {
         self.class = Class::Informational;
         self
     }
 
     /// Marks an informational field that changes Vault's behaviour. Setting it returns a warning.
-    pub(crate) const fn without_effect(self) -> Self {
+    pub const fn without_effect(self) -> Self {
         self.informational().warns(|fields, field| {
             let warning = format!("{} has no effect. {}", field.name, field.about);
             fields.is_set(field).then_some(warning)
@@ -84,24 +84,24 @@ impl Field {
     }
 
     /// Marks a field that is accepted only with an empty value: `null`, `false`, `0`, `""`, `[]` or `{}`.
-    pub(crate) const fn rejected(self) -> Self {
+    pub const fn rejected(self) -> Self {
         self.rejected_unless(&[])
     }
 
     /// Like [`Self::rejected`], for a field whose default is not empty.
-    pub(crate) const fn rejected_unless(mut self, accepted: &'static [&'static str]) -> Self {
+    pub const fn rejected_unless(mut self, accepted: &'static [&'static str]) -> Self {
         self.class = Class::Rejected { accepted };
         self
     }
 
     /// Marks a field that the route's handler rejects with an error of its own.
-    pub(crate) const fn rejected_by_handler(mut self) -> Self {
+    pub const fn rejected_by_handler(mut self) -> Self {
         self.class = Class::RejectedByHandler;
         self
     }
 
     /// Marks a query parameter of a read or a list.
-    pub(crate) const fn in_query(mut self) -> Self {
+    pub const fn in_query(mut self) -> Self {
         self.location = Location::Query;
         self
     }
@@ -120,7 +120,7 @@ impl Field {
 
 impl Class {
     /// The name of the class in the help text and the OpenAPI document.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Enforced => "enforced",
             Self::Informational => "informational",

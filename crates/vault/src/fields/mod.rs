@@ -11,16 +11,16 @@
 //! | `table`    | the settings of one resource           |
 
 mod check;
-pub(super) mod codec;
+pub mod codec;
 mod duration;
 mod field;
 mod several;
 mod table;
 
-pub(super) use field::{Class, Field, Location, SNAPSHOT_FIELDS, field};
-pub(super) use several::Pairs;
-pub(super) use table::{Setting, Table, setting};
-pub(super) use conclave_vault_policy::field_types::{Kind, flag, integer, plain};
+pub use conclave_vault_policy::field_types::{Kind, flag, integer, plain};
+pub use field::{Class, Field, Location, SNAPSHOT_FIELDS, field};
+pub use several::Pairs;
+pub use table::{Setting, Table, setting};
 
 use super::errors::Refusal;
 use conclave_cluster::model::Version;
@@ -32,7 +32,7 @@ use zeroize::Zeroizing;
 const LEVELS: usize = 1;
 
 /// A body's fields.
-pub(super) struct Fields(Option<Arc<Object>>);
+pub struct Fields(Option<Arc<Object>>);
 
 impl From<Object> for Fields {
     fn from(object: Object) -> Self {
@@ -41,7 +41,7 @@ impl From<Object> for Fields {
 }
 
 /// What [`Fields`] are read from: a request's [`Body`](super::body::Body), which is already parsed, or JSON text.
-pub(super) trait FieldSource {
+pub trait FieldSource {
     /// `None`: there are no fields.
     fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal>;
 }
@@ -59,7 +59,7 @@ impl<const LENGTH: usize> FieldSource for [u8; LENGTH] {
 }
 
 /// Parses JSON text whose size is already limited.
-pub(super) fn parsed(body: &[u8]) -> Result<Option<Object>, Refusal> {
+pub fn parsed(body: &[u8]) -> Result<Option<Object>, Refusal> {
     parse_json(body, usize::MAX).map_err(Refusal::Json)
 }
 
@@ -74,7 +74,7 @@ pub(super) fn parse_json(body: &[u8], values_max: usize) -> Result<Option<Object
 
 impl Fields {
     /// Reads a body; an empty one has none.
-    pub(super) fn read(body: &(impl FieldSource + ?Sized)) -> Result<Self, Refusal> {
+    pub fn read(body: &(impl FieldSource + ?Sized)) -> Result<Self, Refusal> {
         body.to_object().map(Self)
     }
 
@@ -84,7 +84,7 @@ impl Fields {
     }
 
     /// A field that is an object. `null` is none.
-    pub(super) fn object(&self, name: &'static str) -> Result<Option<Object>, Refusal> {
+    pub fn object(&self, name: &'static str) -> Result<Option<Object>, Refusal> {
         let Some(object) = self.0.as_ref() else {
             return Ok(None);
         };
@@ -98,7 +98,7 @@ impl Fields {
     }
 
     /// The fields of a nested object that Vault decodes into a Go struct, which matches names case-insensitively.
-    pub(super) fn nested_ignoring_case(&self, name: &'static str) -> Result<Option<Self>, Refusal> {
+    pub fn nested_ignoring_case(&self, name: &'static str) -> Result<Option<Self>, Refusal> {
         let Some(object) = self.object(name)? else {
             return Ok(None);
         };
@@ -108,7 +108,7 @@ impl Fields {
     }
 
     /// A text. A number is the one that it came as, and `null` is none.
-    pub(super) fn string(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, Refusal> {
+    pub fn string(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, Refusal> {
         match self.text(name) {
             None | Some("null") => Ok(None),
             Some(text) => plain(text)
@@ -118,7 +118,7 @@ impl Fields {
     }
 
     /// A whole number.
-    pub(super) fn integer(&self, name: &'static str) -> Result<Option<i64>, Refusal> {
+    pub fn integer(&self, name: &'static str) -> Result<Option<i64>, Refusal> {
         let Some(text) = self.text(name) else {
             return Ok(None);
         };
@@ -128,7 +128,7 @@ impl Fields {
     }
 
     /// Yes or no.
-    pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, Refusal> {
+    pub fn flag(&self, name: &'static str) -> Result<Option<bool>, Refusal> {
         let Some(text) = self.text(name) else {
             return Ok(None);
         };
@@ -143,13 +143,13 @@ impl Fields {
     }
 
     /// Whether a field is there, and neither `null` nor `false`.
-    pub(super) fn says_something(&self, name: &str) -> bool {
+    pub fn says_something(&self, name: &str) -> bool {
         let said = self.text(name).unwrap_or("null");
         !matches!(said.trim_matches('"'), "null" | "false" | "")
     }
 
     /// What the caller said and nobody knows here, to be told so.
-    pub(super) fn unknown(&self, known: &[&str]) -> Vec<String> {
+    pub fn unknown(&self, known: &[&str]) -> Vec<String> {
         let names = self
             .0
             .iter()

@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 /// What a request says of pairs: `None` for `null`.
-pub(crate) type Pairs = Option<BTreeMap<String, Option<String>>>;
+pub type Pairs = Option<BTreeMap<String, Option<String>>>;
 
 /// The most versions that one request can name.
 const VERSIONS_MAX: usize = 4_096;
 
 impl Fields {
     /// A list of texts, or one text with commas.
-    pub(crate) fn strings(&self, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+    pub fn strings(&self, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
         let wrong = || Refusal::field(name, "it must be a list of texts");
         let text = match self.text(name) {
             None | Some("null") => return Ok(None),
@@ -43,7 +43,7 @@ impl Fields {
     }
 
     /// Numbers of versions: a list, or text with commas. Those that no version has are left out.
-    pub(crate) fn versions(&self) -> Result<Vec<Version>, Refusal> {
+    pub fn versions(&self) -> Result<Vec<Version>, Refusal> {
         const NAME: &str = "versions";
         let wrong = || Refusal::field(NAME, "it must be a list of whole numbers");
         let text = self.text(NAME).ok_or(Refusal::NoVersions)?;
@@ -70,7 +70,7 @@ impl Fields {
     }
 
     /// A value with a structure of its own. `expected` says in the error what it must be.
-    pub(crate) fn deserialized<T: DeserializeOwned>(
+    pub fn deserialized<T: DeserializeOwned>(
         &self,
         name: &'static str,
         expected: &str,
@@ -101,7 +101,7 @@ impl Fields {
     }
 
     /// Pairs of texts. `null` takes all of them away, or the one that has it.
-    pub(crate) fn pairs(&self, name: &'static str) -> Result<Option<Pairs>, Refusal> {
+    pub fn pairs(&self, name: &'static str) -> Result<Option<Pairs>, Refusal> {
         if self.text(name).is_none() {
             return Ok(None);
         }

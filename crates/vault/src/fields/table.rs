@@ -15,10 +15,10 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The settings of the record type `R`.
-pub(crate) struct Table<R: 'static>(&'static [Setting<R>]);
+pub struct Table<R: 'static>(&'static [Setting<R>]);
 
 /// One row of a [`Table`].
-pub(crate) struct Setting<R> {
+pub struct Setting<R> {
     field: Field,
     parse: Parse<R>,
     render: Option<fn(&R) -> Value>,
@@ -60,7 +60,7 @@ pub use setting;
 
 impl<R> Setting<R> {
     /// A row with its own conversions. Prefer [`setting!`].
-    pub(crate) const fn new(field: Field, parse: Parse<R>, render: fn(&R) -> Value) -> Self {
+    pub const fn new(field: Field, parse: Parse<R>, render: fn(&R) -> Value) -> Self {
         Self {
             field,
             parse,
@@ -70,7 +70,7 @@ impl<R> Setting<R> {
     }
 
     /// A row for an informational or rejected field that is neither stored nor rendered.
-    pub(crate) const fn unstored(field: Field) -> Self {
+    pub const fn unstored(field: Field) -> Self {
         assert!(
             !matches!(field.class, Class::Enforced),
             "an enforced setting must be stored"
@@ -84,31 +84,31 @@ impl<R> Setting<R> {
     }
 
     /// See [`Field::informational`].
-    pub(crate) const fn informational(mut self) -> Self {
+    pub const fn informational(mut self) -> Self {
         self.field = self.field.informational();
         self
     }
 
     /// See [`Field::without_effect`].
-    pub(crate) const fn without_effect(mut self) -> Self {
+    pub const fn without_effect(mut self) -> Self {
         self.field = self.field.without_effect();
         self
     }
 
     /// Leaves the setting out of reads: a credential, or a deprecated name for another row.
-    pub(crate) const fn write_only(mut self) -> Self {
+    pub const fn write_only(mut self) -> Self {
         self.render = None;
         self
     }
 
     /// Renders an empty string, list or object as `null`.
-    pub(crate) const fn null_if_empty(mut self) -> Self {
+    pub const fn null_if_empty(mut self) -> Self {
         self.when_empty = WhenEmpty::Null;
         self
     }
 
     /// Leaves an empty string, list or object out of reads.
-    pub(crate) const fn omitted_if_empty(mut self) -> Self {
+    pub const fn omitted_if_empty(mut self) -> Self {
         self.when_empty = WhenEmpty::Omitted;
         self
     }
@@ -130,17 +130,17 @@ impl<R> Setting<R> {
 }
 
 impl<R: 'static> Table<R> {
-    pub(crate) const fn new(rows: &'static [Setting<R>]) -> Self {
+    pub const fn new(rows: &'static [Setting<R>]) -> Self {
         Self(rows)
     }
 
     /// The fields, for the route and for [`Fields::warnings`].
-    pub(crate) fn fields(&self) -> Vec<Field> {
+    pub fn fields(&self) -> Vec<Field> {
         self.0.iter().map(|row| row.field).collect()
     }
 
     /// Stores what the request sets, in the order of the rows, and leaves the other settings unchanged.
-    pub(crate) fn update(&self, record: &mut R, fields: &Fields) -> Result<(), Refusal> {
+    pub fn update(&self, record: &mut R, fields: &Fields) -> Result<(), Refusal> {
         self.0.iter().try_for_each(|row| {
             fields.check_class(&row.field)?;
             (row.parse)(record, fields, row.field.name)
@@ -160,7 +160,7 @@ impl<R: 'static> Table<R> {
     }
 
     /// The record as a read returns it.
-    pub(crate) fn render(&self, record: &R) -> BTreeMap<&'static str, Value> {
+    pub fn render(&self, record: &R) -> BTreeMap<&'static str, Value> {
         self.0.iter().filter_map(|row| row.rendered(record)).collect()
     }
 }

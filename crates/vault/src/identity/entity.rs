@@ -113,7 +113,7 @@ impl By<'_> {
 /// An alias name as the audit log shows it. AppRole's alias name is the role ID, which can be a whole credential.
 ///
 /// It is left out rather than hashed, because a role ID that an operator chose could be guessed from its hash.
-pub(crate) fn audit_alias<'a>(mount_accessor: &str, name: &'a str) -> &'a str {
+pub fn audit_alias<'a>(mount_accessor: &str, name: &'a str) -> &'a str {
     let engine = mount_accessor
         .strip_prefix("auth_")
         .and_then(|rest| rest.split('_').next());
@@ -263,11 +263,7 @@ fn ways_to(entity: Option<&Entity>) -> BTreeSet<String> {
 }
 
 /// How many entities a namespace has, as this node has applied it.
-pub(crate) async fn count(
-    edge: &Edge,
-    home: &NamespacePath,
-    deadline: Instant,
-) -> Result<usize, OperationError> {
+pub async fn count(edge: &Edge, home: &NamespacePath, deadline: Instant) -> Result<usize, OperationError> {
     let all = page(edge, home, None, usize::MAX, |_| Some(()), deadline);
     Ok(all.await?.picked.len())
 }

@@ -1,14 +1,17 @@
 //! Who holds a token, as it is judged: their policies, those of their groups, and what is filled into paths.
 
-use std::sync::Arc;
-use tokio::time::Instant;
-use super::{entity::{self, By, Entity}, group::{Changes, Group, Groups}};
-use conclave_vault_policy as policy;
+use super::{
+    entity::{self, By, Entity},
+    group::{Changes, Group, Groups},
+};
 use conclave_api::Edge;
 use conclave_catalog::registry::{DamagedRecord, Records};
 use conclave_cluster::command::Precondition;
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
+use conclave_vault_policy as policy;
+use std::sync::Arc;
+use tokio::time::Instant;
 
 /// Who holds a token.
 pub(crate) struct Known {

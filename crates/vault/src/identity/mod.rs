@@ -34,7 +34,7 @@ mod merge;
 mod said;
 mod shown;
 
-pub(crate) use entity::{audit_alias, count as count_entities};
+pub use entity::{audit_alias, count as count_entities};
 pub use forget::alias_clean_up;
 pub(crate) use holder::{Known, policies_of};
 pub(crate) use login::{Met, entity};

@@ -26,7 +26,7 @@ const SAID_BYTES_MAX: usize = 16 * 1024;
 const NAME_BYTES_MAX: usize = 512;
 
 /// Gives whoever logged in a token. It hangs on the mount: disabling that ends it.
-pub(crate) async fn issue(
+pub async fn issue(
     edge: &Edge,
     caller: &Caller,
     address: &Address,
@@ -120,7 +120,7 @@ pub(crate) async fn issue(
 
 /// Records that somebody failed to log in, alone or with others from the same address. `who`: as whom, in the caller's own
 /// words. Answers `refusal`, or why it could not be recorded.
-pub(crate) async fn refused(
+pub async fn refused(
     edge: &Edge,
     caller: &Caller,
     address: &Address,

@@ -24,7 +24,7 @@ use std::{
 };
 
 /// A role that is kept under its name.
-pub(crate) trait MethodRole: Record + Clone + Default {
+pub trait MethodRole: Record + Clone + Default {
     /// What bodies say of it.
     fn fields() -> Vec<Field>;
 
@@ -36,7 +36,7 @@ pub(crate) trait MethodRole: Record + Clone + Default {
 }
 
 /// At the paths of all, with and without a slash, and at that of one.
-pub(crate) fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'static str, At)> {
+pub fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let of_all = || At::new("The names of all roles.").list(List, records::list::<R>);
     let of_one = At::new("A role, as which somebody logs in.")

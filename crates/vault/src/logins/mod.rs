@@ -13,18 +13,18 @@
 //! | `method_roles` | role endpoints that several methods share                             |
 
 mod issue;
-pub(crate) mod lockout;
-mod method_roles;
-pub(crate) mod names;
-pub(crate) mod networks;
+pub mod lockout;
+pub mod method_roles;
+pub mod names;
+pub mod networks;
 mod parameters;
-pub(crate) mod records;
+pub mod records;
 mod renewal;
-pub(crate) mod standing;
+pub mod standing;
 
-pub(crate) use issue::{issue, refused};
-pub(crate) use parameters::{Former, TokenParameters};
-pub(crate) use renewal::{Renewal, RenewalFuture, renewed_by};
+pub use issue::{issue, refused};
+pub use parameters::{Former, TokenParameters};
+pub use renewal::{Renewal, RenewalFuture, renewed_by};
 
 use super::{errors::Refusal, fields::Fields};
 use conclave_service::operations::OperationError;
@@ -32,26 +32,26 @@ use conclave_types::credential;
 use std::collections::BTreeMap;
 
 /// Who proved to be somebody, in the words of a method.
-pub(crate) struct LoggedIn {
+pub struct LoggedIn {
     /// By which the method knows them, for good: a user's name, a role's id, a claim.
-    pub(crate) alias: String,
+    pub alias: String,
     /// What the method says of that, for templates in policies.
-    pub(crate) alias_metadata: BTreeMap<String, String>,
+    pub alias_metadata: BTreeMap<String, String>,
     /// The record of the method that decided: the name of a user or a role. While there is none any more, the token is not
     /// renewed.
-    pub(crate) role: String,
+    pub role: String,
     /// What follows the mount's path in the name of the token's holder. Often nothing.
-    pub(crate) display_name: String,
+    pub display_name: String,
     /// What is said of the token.
-    pub(crate) metadata: BTreeMap<String, String>,
+    pub metadata: BTreeMap<String, String>,
     /// What the role or the user says of its tokens.
-    pub(crate) parameters: TokenParameters,
+    pub parameters: TokenParameters,
     /// The groups that the method says they are in, by the names that it gives these.
-    pub(crate) groups: Vec<String>,
+    pub groups: Vec<String>,
 }
 
 /// A text field of a login, trimmed. `None`: it is missing, empty or malformed.
-pub(crate) fn login_field(fields: &Fields, name: &'static str) -> Option<String> {
+pub fn login_field(fields: &Fields, name: &'static str) -> Option<String> {
     let value = fields
         .string(name)
         .ok()
@@ -61,7 +61,7 @@ pub(crate) fn login_field(fields: &Fields, name: &'static str) -> Option<String>
 }
 
 /// The same refusal for those who change records, and know no dialect.
-pub(crate) fn within_change(refusal: Refusal) -> OperationError {
+pub fn within_change(refusal: Refusal) -> OperationError {
     match refusal {
         Refusal::Operation(error) => error,
         Refusal::Field { name, reason } => OperationError::Invalid(format!("{name}: {reason}")),

@@ -6,7 +6,7 @@ use super::super::{address::Address, errors::Refusal, paths::Rest};
 const NAME_BYTES_MAX: usize = 512;
 
 /// Whether a path can name a user or a role so: by letters, digits and `_`, and between them by `-` and `.`.
-pub(crate) fn is_name(name: &str) -> bool {
+pub fn is_name(name: &str) -> bool {
     let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
     let is_inner = |character: char| is_word(character) || matches!(character, '-' | '.');
     name.len() <= NAME_BYTES_MAX
@@ -16,12 +16,12 @@ pub(crate) fn is_name(name: &str) -> bool {
 }
 
 /// Under which name a record of a mount is kept.
-pub(crate) fn record(address: &Address, name: &str) -> String {
+pub fn record(address: &Address, name: &str) -> String {
     format!("{}/{name}", address.mounted.mount.accessor)
 }
 
 /// The name of a user or a role that a path has. Capitals make no difference.
-pub(crate) fn named(name: &Rest) -> Result<String, Refusal> {
+pub fn named(name: &Rest) -> Result<String, Refusal> {
     let name = name.as_str().to_lowercase();
     Some(name)
         .filter(|name| is_name(name))

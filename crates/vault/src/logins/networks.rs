@@ -8,7 +8,7 @@ use std::net::IpAddr;
 const COUNT_MAX: usize = 256;
 
 /// The networks that a field names.
-pub(crate) fn read(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
+pub fn read(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
     let Some(texts) = fields.strings(name)? else {
         return Ok(None);
     };
@@ -44,13 +44,13 @@ pub(crate) fn written(networks: &[IpNet]) -> Vec<String> {
 }
 
 /// Whether an address lies in one of them. Where there are none, it does.
-pub(crate) fn include(networks: &[IpNet], address: IpAddr) -> bool {
+pub fn include(networks: &[IpNet], address: IpAddr) -> bool {
     let address = address.to_canonical();
     networks.is_empty() || networks.iter().any(|network| network.contains(&address))
 }
 
 /// Whether each of these lies in one of those. Where there are none of those, anything does.
-pub(crate) fn are_within(networks: &[IpNet], whole: &[IpNet]) -> bool {
+pub fn are_within(networks: &[IpNet], whole: &[IpNet]) -> bool {
     let is_within = |network: &IpNet| whole.iter().any(|whole| whole.contains(network));
     whole.is_empty() || networks.iter().all(is_within)
 }

@@ -21,38 +21,38 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What a role or a user says of its tokens. It is part of their records: what a later build adds has a default.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct TokenParameters {
+pub struct TokenParameters {
     /// Milliseconds that a token lives, and lives on when it is renewed; 0: nothing is said.
-    pub(crate) ttl_ms: u64,
+    pub ttl_ms: u64,
     /// So many at most in all, as the role says it when the token is renewed; 0: nothing is said.
-    pub(crate) max_ttl_ms: u64,
+    pub max_ttl_ms: u64,
     /// So many at most in all, as the role said it when the token was made; 0: nothing is said.
-    pub(crate) explicit_max_ttl_ms: u64,
+    pub explicit_max_ttl_ms: u64,
     /// It can be renewed for ever, for so many each time; 0: it cannot.
-    pub(crate) period_ms: u64,
-    pub(crate) policies: Vec<String>,
+    pub period_ms: u64,
+    pub policies: Vec<String>,
     /// It does not have `default` unless `policies` names it.
-    pub(crate) no_default_policy: bool,
+    pub no_default_policy: bool,
     /// 0: they are not counted.
-    pub(crate) num_uses: u32,
+    pub num_uses: u32,
     /// Whether it was said that they are service tokens. There are no others.
-    pub(super) is_service: bool,
+    pub is_service: bool,
     /// The role asks for batch tokens. It gets service tokens, and reads back what was written.
-    pub(crate) wants_batch: bool,
+    pub wants_batch: bool,
     /// The custom metadata that a login sets on its entity alias, for policy templates.
-    pub(crate) alias_metadata: BTreeMap<String, String>,
+    pub alias_metadata: BTreeMap<String, String>,
     /// From where they can be used; none: from everywhere.
-    pub(crate) bound_cidrs: Vec<IpNet>,
+    pub bound_cidrs: Vec<IpNet>,
     /// They can be used only from where their holder logged in.
-    pub(crate) strictly_bind_ip: bool,
+    pub strictly_bind_ip: bool,
     /// What was said by its former name, and is shown by that too.
-    pub(super) former: BTreeSet<Former>,
+    pub former: BTreeSet<Former>,
 }
 
 /// The names that some parameters had before they began with `token_`. Each method knows some of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Former {
+pub enum Former {
     BoundCidrs,
     ExplicitMaxTtl,
     MaxTtl,
@@ -63,7 +63,7 @@ pub(crate) enum Former {
 }
 
 impl Former {
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::BoundCidrs => "bound_cidrs",
             Self::ExplicitMaxTtl => "explicit_max_ttl",
@@ -172,11 +172,11 @@ const SETTINGS: Table<TokenParameters> = Table::new(&[
 
 impl TokenParameters {
     /// The warning for a role or a mount that asks for batch tokens.
-    pub(crate) const BATCH_WARNING: &'static str =
+    pub const BATCH_WARNING: &'static str =
         "batch tokens are not supported: service tokens are issued instead";
 
     /// The request fields. `known` lists the deprecated names that the auth method also accepts.
-    pub(crate) fn fields(known: &[Former]) -> Vec<Field> {
+    pub fn fields(known: &[Former]) -> Vec<Field> {
         const DEPRECATED: &str = "Deprecated name of the same field with the prefix `token_`.";
         let mut fields = SETTINGS.fields();
         for former in known {
@@ -189,7 +189,7 @@ impl TokenParameters {
 
     /// Fails a write that sets `alias_metadata` while nodes of an older release are running. They would log in
     /// without the metadata, which a deny rule may depend on.
-    pub(super) async fn require_upgraded_nodes(call: &Call, fields: &Fields) -> Result<(), Refusal> {
+    pub async fn require_upgraded_nodes(call: &Call, fields: &Fields) -> Result<(), Refusal> {
         if fields
             .key_values(ALIAS_METADATA)?
             .is_some_and(|pairs| !pairs.is_empty())
@@ -203,7 +203,7 @@ impl TokenParameters {
     }
 
     /// Stores what the request sets and leaves the rest unchanged.
-    pub(crate) fn update(&mut self, fields: &Fields, known: &[Former]) -> Result<(), Refusal> {
+    pub fn update(&mut self, fields: &Fields, known: &[Former]) -> Result<(), Refusal> {
         // The deprecated names come first, so that the current name wins if a request has both.
         for former in known {
             self.update_by(fields, *former)?;
@@ -213,7 +213,7 @@ impl TokenParameters {
     }
 
     /// Like [`Self::update`], for the policies alone.
-    pub(crate) fn update_policies(&mut self, fields: &Fields) -> Result<(), Refusal> {
+    pub fn update_policies(&mut self, fields: &Fields) -> Result<(), Refusal> {
         self.update_by(fields, Former::Policies)?;
         SETTINGS.update_one(self, POLICIES, fields, POLICIES)
     }
@@ -267,7 +267,7 @@ impl TokenParameters {
     }
 
     /// As a reading of the role or the user shows them, to be [flattened](https://serde.rs/attr-flatten.html) into it.
-    pub(crate) fn shown(&self) -> BTreeMap<&'static str, Value> {
+    pub fn shown(&self) -> BTreeMap<&'static str, Value> {
         let mut shown = SETTINGS.render(self);
         for former in &self.former {
             let value = shown[former.current_name()].clone();

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Whether there is the record that a path names: the part after the first one, as in `users/alice`.
-pub(crate) fn is_there<'a, R: Record>(
+pub fn is_there<'a, R: Record>(
     edge: &'a Edge,
     way: &'a Way,
     deadline: Instant,
@@ -44,7 +44,7 @@ pub(crate) fn is_there<'a, R: Record>(
 }
 
 /// The record of this name, once it is recorded that somebody looks at it.
-pub(crate) async fn look<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, Refusal> {
+pub async fn look<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, Refusal> {
     let name = record(&call.address, name);
     call.look(&format!("{} {name}", R::KIND)).await?;
     let registry = call.edge.operations.registry();
@@ -54,7 +54,7 @@ pub(crate) async fn look<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, R
 
 /// Makes the record of this name, or changes it. `change` is given the present one, and asked again where somebody else
 /// changed that meanwhile.
-pub(crate) async fn change<R: Record>(
+pub async fn change<R: Record>(
     call: &Call,
     name: &str,
     change: impl Fn(Option<&R>) -> Result<R, Refusal> + Send + Sync,
@@ -68,7 +68,7 @@ pub(crate) async fn change<R: Record>(
 }
 
 /// Takes the record of this name away, if there is one.
-pub(crate) async fn delete<R: Record>(call: &Call, name: &str) -> Result<Answer, Refusal> {
+pub async fn delete<R: Record>(call: &Call, name: &str) -> Result<Answer, Refusal> {
     write::<R>(call, name, &|_| Ok(None)).await?;
     Ok(envelope::done(&call.caller, &[]))
 }
@@ -80,7 +80,7 @@ async fn write<R: Record>(call: &Call, name: &str, change: &ChangeRecord<'_, R>)
 }
 
 /// The names of all records of a kind that belong to a mount, in order.
-pub(crate) async fn list<R: Record>(call: Call) -> Result<Answer, Refusal> {
+pub async fn list<R: Record>(call: Call) -> Result<Answer, Refusal> {
     call.look(&format!("all {}s", R::KIND)).await?;
     let (mount, registry) = (
         &call.address.mounted.mount.accessor,

@@ -16,27 +16,24 @@ use tokio::time::Instant;
 
 /// A request to renew a token that a user or role issued.
 #[derive(Clone, Copy)]
-pub(crate) struct Renewal<'a> {
-    pub(crate) edge: &'a Edge,
+pub struct Renewal<'a> {
+    pub edge: &'a Edge,
     /// Where the token's namespace is stored.
-    pub(crate) home: &'a NamespacePath,
-    pub(crate) token: &'a Token,
+    pub home: &'a NamespacePath,
+    pub token: &'a Token,
     /// The user or role that issued the token.
-    pub(crate) role: &'a Role,
+    pub role: &'a Role,
     /// The connection of the caller.
-    pub(crate) connection: &'a Arc<ConnectionIdentity>,
-    pub(crate) deadline: Instant,
+    pub connection: &'a Arc<ConnectionIdentity>,
+    pub deadline: Instant,
 }
 
 /// Yields the current token parameters of a user or role. `None`: it no longer exists.
-pub(crate) type RenewalFuture<'a> = BoxFuture<'a, Result<Option<TokenParameters>, OperationError>>;
+pub type RenewalFuture<'a> = BoxFuture<'a, Result<Option<TokenParameters>, OperationError>>;
 
 impl<'a> Renewal<'a> {
     /// Reads the user or role, which is a record of type `R`, and returns its token parameters.
-    pub(crate) fn parameters_of<R: Record>(
-        self,
-        parameters: fn(&R) -> &TokenParameters,
-    ) -> RenewalFuture<'a> {
+    pub fn parameters_of<R: Record>(self, parameters: fn(&R) -> &TokenParameters) -> RenewalFuture<'a> {
         Box::pin(async move {
             let name = format!("{}/{}", self.role.accessor, self.role.name);
             let found = standing::find_now::<R>(self.edge, self.home, name, self.deadline).await?;
@@ -47,10 +44,7 @@ impl<'a> Renewal<'a> {
 
 /// The limits that a user or role now sets for one of its tokens, without those of the mount. `None`: that is gone, or a
 /// user who has other policies now, and the token is not renewed.
-pub(crate) async fn renewed_by(
-    backends: Backends,
-    renewal: Renewal<'_>,
-) -> Result<Option<Terms>, OperationError> {
+pub async fn renewed_by(backends: Backends, renewal: Renewal<'_>) -> Result<Option<Terms>, OperationError> {
     let Renewal { token, role, .. } = renewal;
     let method = backends
         .named(&role.method, true)

@@ -15,15 +15,15 @@ use std::sync::{
 use tokio::time::Instant;
 
 /// A record by which somebody may log in, as it was found.
-pub(crate) struct Found<R> {
+pub struct Found<R> {
     /// Its name in the registry.
     name: String,
-    pub(crate) record: Arc<R>,
+    pub record: Arc<R>,
     unchanged: Precondition,
 }
 
 /// Finds the record of this name. That there is none is said only after asking the others.
-pub(crate) async fn find<R: Record>(
+pub async fn find<R: Record>(
     edge: &Edge,
     home: &NamespacePath,
     name: String,
@@ -36,7 +36,7 @@ pub(crate) async fn find<R: Record>(
 }
 
 /// The same as of now: all that was committed before counts.
-pub(crate) async fn find_now<R: Record>(
+pub async fn find_now<R: Record>(
     edge: &Edge,
     home: &NamespacePath,
     name: String,
@@ -64,15 +64,15 @@ async fn look<R: Record>(
 
 /// A lease that was presented to log in.
 #[derive(Clone, Copy)]
-pub(crate) struct Presented {
-    pub(crate) lease: LeaseId,
+pub struct Presented {
+    pub lease: LeaseId,
     /// Whether its uses are counted: the login spends one.
-    pub(crate) is_counted: bool,
+    pub is_counted: bool,
 }
 
 impl<R: Record + PartialEq> Found<R> {
     /// The basis of a call that makes the token.
-    pub(crate) fn basis(self, edge: &Arc<Edge>, home: &NamespacePath, presented: Option<Presented>) -> Basis {
+    pub fn basis(self, edge: &Arc<Edge>, home: &NamespacePath, presented: Option<Presented>) -> Basis {
         let living = presented.map(|Presented { lease, .. }| Precondition::Living { lease });
         let by = living.into_iter().chain([self.unchanged]).collect();
         let judge = Standing {
@@ -138,7 +138,7 @@ impl<R: Record + PartialEq> Judge for Standing<R> {
 }
 
 /// Why a login cannot be judged again.
-pub(crate) fn unjudged(error: OperationError) -> Unjudged {
+pub fn unjudged(error: OperationError) -> Unjudged {
     match error {
         OperationError::Sealed { reason } => reason.into(),
         OperationError::Damaged(what) => Unjudged::Damaged(what),

@@ -5,25 +5,35 @@ mod rights;
 mod stored;
 mod wanted;
 
-pub(super) use rights::rights;
-pub(super) use stored::{ROOT, missing, present_ms};
-pub(super) use wanted::plain;
+pub use rights::rights;
+pub use stored::{ROOT, missing, present_ms};
+pub use wanted::plain;
 
-use axum::extract::State;
-use serde::Serialize;
-use std::sync::Arc;
-use stored::{DEFAULT, Kept, RESPONSE_WRAPPING, Stored};
-use wanted::Wanted;
+use super::{
+    address::Address,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder::Holder,
+    judge::Bearer,
+    paths::Rest,
+    routes::At,
+    times,
+};
 use crate::body::Body;
-use super::{address::Address, envelope, errors::{Refusal, invalid}, fields::Fields, holder::Holder, judge::Bearer, paths::Rest, routes::At, times};
-use conclave_vault_policy::Policy;
+use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::{DamagedRecord, Record};
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use conclave_service::operations::{Caller, OperationError};
+use conclave_vault_policy::Policy;
+use serde::Serialize;
+use std::sync::Arc;
+use stored::{DEFAULT, Kept, RESPONSE_WRAPPING, Stored};
+use wanted::Wanted;
 
 /// Their paths.
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     const ALL: &str = "The names of all policies.";
     const ONE: &str = "A policy: what tokens that have it may do.";

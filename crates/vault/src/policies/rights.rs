@@ -1,14 +1,17 @@
 //! What a token may do: its own policies, with those of who holds it and of their groups.
 
-use std::sync::Arc;
-use tokio::time::Instant;
-use super::{super::identity::Known, stored::{Stored, find, in_force, present_ms}};
-use conclave_vault_policy::{Acl, Identity};
+use super::{
+    super::identity::Known,
+    stored::{Stored, find, in_force, present_ms},
+};
 use conclave_api::Edge;
 use conclave_catalog::registry::{ComputedCache, Records};
 use conclave_cluster::command::Precondition;
 use conclave_identity::By;
 use conclave_service::{leases::Token, mounts::Namespace, operations::OperationError};
+use conclave_vault_policy::{Acl, Identity};
+use std::sync::Arc;
+use tokio::time::Instant;
 
 /// With more policies than this a token is judged by whether any changed, not by whether its own did.
 const JUDGED_ONE_BY_ONE_MAX: usize = 32;
@@ -18,7 +21,7 @@ const RULE_BYTES: usize = 256;
 const TEMPLATE_GROWTH: usize = 16;
 
 /// What a token of this namespace may do, and by what that was judged. `root` does not count here.
-pub(crate) async fn rights(
+pub async fn rights(
     edge: &Edge,
     namespace: &Namespace,
     token: &Token,

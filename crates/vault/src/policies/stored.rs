@@ -2,6 +2,11 @@
 //!
 //! `default` and `response-wrapping` are there from the start; the first can be replaced. `root` has no text.
 
+use conclave_api::Edge;
+use conclave_catalog::registry::{Record, Records};
+use conclave_service::operations::OperationError;
+use conclave_types::{name::NamespacePath, plaintext};
+use conclave_vault_policy::{self as policy, Filling, Granted, Policy};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{
@@ -12,14 +17,9 @@ use std::{
 };
 use tokio::time::Instant;
 use zeroize::Zeroizing;
-use conclave_vault_policy::{self as policy, Filling, Granted, Policy};
-use conclave_api::Edge;
-use conclave_catalog::registry::{Record, Records};
-use conclave_service::operations::OperationError;
-use conclave_types::{name::NamespacePath, plaintext};
 
 /// It allows everything, and no other counts beside it.
-pub(crate) const ROOT: &str = "root";
+pub const ROOT: &str = "root";
 /// What tokens have unless somebody says otherwise.
 pub(super) const DEFAULT: &str = "default";
 /// What wrapped answers are fetched with.
@@ -144,7 +144,7 @@ pub(super) fn names(records: &Records, now_ms: u64) -> Vec<String> {
 }
 
 /// Those of these names that no policy has. `root` has no text, and is none of them.
-pub(crate) async fn missing(
+pub async fn missing(
     edge: &Edge,
     namespace: &NamespacePath,
     names: &[String],
@@ -157,7 +157,7 @@ pub(crate) async fn missing(
 }
 
 /// By which time a policy has ended: the leader's, which all nodes know, where this one's clock is behind it.
-pub(crate) fn present_ms(edge: &Edge) -> u64 {
+pub fn present_ms(edge: &Edge) -> u64 {
     now_ms().max(edge.cluster.view().time_ms())
 }
 

@@ -1,11 +1,19 @@
 //! What a request wants of a policy, and what becomes of the present one.
 
+use super::{
+    super::{
+        errors::Refusal,
+        fields::Fields,
+        routes::{Field, Kind, field},
+    },
+    invalid,
+    stored::{Kept, now_ms},
+};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use conclave_service::operations::OperationError;
+use conclave_vault_policy::Policy;
 use jiff::Timestamp;
 use zeroize::Zeroizing;
-use super::{super::{errors::Refusal, fields::Fields, routes::{Field, Kind, field}}, invalid, stored::{Kept, now_ms}};
-use conclave_vault_policy::Policy;
-use conclave_service::operations::OperationError;
 
 /// The fields that have a meaning.
 pub(super) const KNOWN: [&str; 9] = [
@@ -131,7 +139,7 @@ impl Wanted {
 }
 
 /// The text, which may come in base64.
-pub(crate) fn plain(text: &str) -> Result<String, Refusal> {
+pub fn plain(text: &str) -> Result<String, Refusal> {
     let encoded: Zeroizing<String> = text
         .chars()
         .filter(|at| !matches!(at, '\r' | '\n'))

@@ -12,14 +12,14 @@ use conclave_service::{
     operations::{Caller, OperationError},
 };
 
-pub(crate) enum AnyToken {
+pub enum AnyToken {
     Service(Lease<Token>),
     Wrapping(Lease<Wrapped>),
 }
 
 impl AnyToken {
     /// Finds a valid token in the request's namespace, after a read barrier.
-    pub(crate) async fn find(edge: &Edge, address: &Address, by: By<'_>) -> Result<Option<Self>, Refusal> {
+    pub async fn find(edge: &Edge, address: &Address, by: By<'_>) -> Result<Option<Self>, Refusal> {
         if let Some(token) = super::named::find(edge, address, by).await? {
             return Ok(Some(Self::Service(token)));
         }
@@ -28,7 +28,7 @@ impl AnyToken {
     }
 
     /// The token as a lookup describes it.
-    pub(crate) fn description(&self) -> Lease<Token> {
+    pub fn description(&self) -> Lease<Token> {
         match self {
             Self::Service(token) => token.clone(),
             Self::Wrapping(wrapped) => wrapping::describe(wrapped),
@@ -36,7 +36,7 @@ impl AnyToken {
     }
 
     /// Writes the audit entry for a lookup.
-    pub(crate) async fn record_lookup(&self, edge: &Edge, caller: &Caller) -> Result<(), Refusal> {
+    pub async fn record_lookup(&self, edge: &Edge, caller: &Caller) -> Result<(), Refusal> {
         let (leases, deadline) = (&edge.leases, edge.deadline());
         Ok(match self {
             Self::Service(token) => leases.record_look(caller, token, deadline).await,
@@ -45,7 +45,7 @@ impl AnyToken {
     }
 
     /// Revokes the token and its children.
-    pub(crate) async fn revoke(&self, edge: &Edge, caller: &Caller) -> Result<(), Refusal> {
+    pub async fn revoke(&self, edge: &Edge, caller: &Caller) -> Result<(), Refusal> {
         match self {
             Self::Service(token) => revoke_lease(edge, caller, token, false).await,
             Self::Wrapping(wrapped) => revoke_lease(edge, caller, wrapped, false).await,
@@ -54,7 +54,7 @@ impl AnyToken {
 }
 
 /// Revokes a lease. It is no error if the lease expired or was revoked after it was found.
-pub(crate) async fn revoke_lease<T: Kept>(
+pub async fn revoke_lease<T: Kept>(
     edge: &Edge,
     caller: &Caller,
     lease: &Lease<T>,

@@ -4,11 +4,11 @@ use super::{super::times, MountTtls};
 use std::time::Duration;
 
 /// The system's default and maximum TTL. They apply to a mount that sets none.
-pub(crate) const MAX: Duration = Duration::from_secs(32 * 24 * 3_600);
+pub const MAX: Duration = Duration::from_secs(32 * 24 * 3_600);
 
 /// What was said of a token's lifetime. Zero is nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Terms {
+pub struct Terms {
     /// How long it lives.
     pub(crate) ttl: Duration,
     /// It lives so long after each renewal, as often as it is renewed.
@@ -16,9 +16,9 @@ pub(crate) struct Terms {
     /// But never longer than this in all.
     pub(crate) explicit_max: Duration,
     /// The same of one without a period: what its role allows.
-    pub(crate) max: Duration,
+    pub max: Duration,
     /// The limits of the mount that issues it.
-    pub(crate) mount: MountTtls,
+    pub mount: MountTtls,
 }
 
 /// A lifetime, and what whoever asked for another should know.
@@ -77,7 +77,7 @@ impl Terms {
     }
 
     /// The shortest of all that is said to be the longest.
-    pub(crate) fn max(&self) -> Duration {
+    pub fn max(&self) -> Duration {
         let said = [self.explicit_max, self.max]
             .into_iter()
             .filter(|max| !max.is_zero());

@@ -30,9 +30,9 @@ mod role;
 mod roles;
 mod token;
 
-pub(super) use any_token::{AnyToken, revoke_lease};
-pub(super) use lifetime::{MAX as MAX_TTL, Terms};
-pub(super) use mount_ttls::MountTtls;
+pub use any_token::{AnyToken, revoke_lease};
+pub use lifetime::{MAX as MAX_TTL, Terms};
+pub use mount_ttls::MountTtls;
 pub(super) use policies::cleaned as cleaned_policies;
 pub(super) use token::{Auth, identity_policies};
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 /// A mount's `default_lease_ttl` and `max_lease_ttl`, with the system's value where the mount sets none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct MountTtls {
-    pub(crate) default: Duration,
-    pub(crate) max: Duration,
+pub struct MountTtls {
+    pub default: Duration,
+    pub max: Duration,
 }
 
 impl Default for MountTtls {
@@ -25,7 +25,7 @@ impl Default for MountTtls {
 }
 
 impl MountTtls {
-    pub(crate) fn of(config: &Config) -> Self {
+    pub fn of(config: &Config) -> Self {
         let or_system = |ttl_s| {
             if ttl_s == 0 {
                 MAX
@@ -47,7 +47,7 @@ impl MountTtls {
     /// The limits of the mount with this accessor, or of the token mount, and the cluster's time in milliseconds.
     ///
     /// The mount that a request was routed to may be stale. A read barrier makes every acknowledged tune apply.
-    pub(crate) async fn current(
+    pub async fn current(
         edge: &Edge,
         namespace: &Namespace,
         accessor: Option<&str>,

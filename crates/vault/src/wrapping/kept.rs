@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// A wrapped answer.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Wrapped {
+pub struct Wrapped {
     /// By which path it was asked for.
     pub(super) path: String,
     /// The path of the mount that produced it. Empty if an earlier version stored it.

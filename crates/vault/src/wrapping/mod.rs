@@ -14,8 +14,8 @@ mod unwrap;
 mod wrap;
 
 pub(super) use kept::Wrapped;
-pub(super) use stored::{describe, find_in, scan};
-pub(super) use wrap::{Wrap, wanted};
+pub use stored::{describe, find_in, scan};
+pub use wrap::{Wrap, wanted};
 
 use super::{
     fields::{Field, Kind, field},
@@ -24,7 +24,7 @@ use super::{
 use conclave_cluster::model::Action;
 
 /// Its paths.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
+pub fn routes() -> Vec<(&'static str, At)> {
     use Action::{Info, Redeem};
     vec![
         (

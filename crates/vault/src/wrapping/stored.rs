@@ -15,7 +15,7 @@ use std::sync::Arc;
 const POLICY: &str = "response-wrapping";
 
 /// Finds a wrapped response of a namespace, after a read barrier.
-pub(crate) async fn find_in(
+pub async fn find_in(
     edge: &Edge,
     namespace: &Namespace,
     by: By<'_>,
@@ -29,7 +29,7 @@ pub(crate) async fn find_in(
 }
 
 /// Scans the wrapped responses of a namespace whose request paths are in a directory.
-pub(crate) async fn scan<'a>(
+pub async fn scan<'a>(
     edge: &'a Edge,
     namespace: &Namespace,
     directory: &'a str,
@@ -43,7 +43,7 @@ pub(crate) async fn scan<'a>(
 }
 
 /// A wrapping token as a token lookup describes it. The response is not part of that.
-pub(crate) fn describe(wrapped: &Lease<Wrapped>) -> Lease<Token> {
+pub fn describe(wrapped: &Lease<Wrapped>) -> Lease<Token> {
     let token = Token {
         policies: vec![POLICY.to_owned()],
         path: wrapped.content.path().to_owned(),

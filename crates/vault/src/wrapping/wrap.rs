@@ -39,7 +39,7 @@ const QUOTA: Quota = Quota {
 };
 
 /// For how long an answer is to be wrapped, if it is.
-pub(crate) fn wanted(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
+pub fn wanted(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
     let Some(said) = headers.get(HEADER) else {
         return Ok(None);
     };
@@ -54,7 +54,7 @@ pub(crate) fn wanted(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
 }
 
 /// A request whose answer is to be wrapped.
-pub(crate) struct Wrap {
+pub struct Wrap {
     ttl: Duration,
     caller: Caller,
     address: Address,
@@ -67,7 +67,7 @@ pub(crate) struct Wrap {
 impl Wrap {
     /// That of a request that was let in, if it wants that. Whoever presents no token could leave here as much as they like:
     /// for them only the token of a login is wrapped, or again what they took out, and for no longer than tokens live.
-    pub(crate) fn wanted(parts: &Parts, action: Action) -> Result<Option<Self>, Refusal> {
+    pub fn wanted(parts: &Parts, action: Action) -> Result<Option<Self>, Refusal> {
         let Some(ttl) = wanted(&parts.headers)? else {
             return Ok(None);
         };
@@ -121,7 +121,7 @@ impl Wrap {
 
     /// Keeps an answer for whoever takes it out, and answers with the token for that. What says that nothing was done, or
     /// nothing at all, is answered as it is.
-    pub(crate) async fn answer(&self, edge: &Edge, response: Response) -> Response {
+    pub async fn answer(&self, edge: &Edge, response: Response) -> Response {
         let is_wrapped = response.extensions().get::<IsWrapped>().is_some();
         if !response.status().is_success() || is_wrapped {
             return response;

@@ -1,7 +1,7 @@
 //! Auth mount accessors in policies. Each server generates its own, so a copied policy must name the destination's.
 
-use std::collections::BTreeMap;
 use conclave_vault_policy::RuleOutline;
+use std::collections::BTreeMap;
 
 /// The destination's accessor for each source mount that exists on both servers.
 #[derive(Default)]

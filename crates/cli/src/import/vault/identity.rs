@@ -1,12 +1,15 @@
 //! What a role's entity and groups add to its tokens. Identities are not copied, so this is lost in the move.
 
+use super::{
+    accessors::alias_selector,
+    server::{Server, path_of},
+};
+use conclave_client::ClientError;
+use conclave_vault_policy::RuleOutline;
 use reqwest::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use super::{accessors::alias_selector, server::{Server, path_of}};
-use conclave_client::ClientError;
-use conclave_vault_policy::RuleOutline;
 
 /// The entity that a role's logins belong to.
 pub(super) struct RoleEntity {

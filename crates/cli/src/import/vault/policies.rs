@@ -1,12 +1,17 @@
 //! Copies ACL policies, and remembers their rules for the check of the roles.
 
-use serde::Deserialize;
-use serde_json::json;
-use std::collections::BTreeMap;
-use super::{super::report::{Imported, Outcome, Report}, accessors::AccessorMap, rights::Servers, server::path_of};
+use super::{
+    super::report::{Imported, Outcome, Report},
+    accessors::AccessorMap,
+    rights::Servers,
+    server::path_of,
+};
 use crate::Failure;
 use conclave_client::ClientError;
 use conclave_vault_policy::{Policy, RuleOutline};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::BTreeMap;
 
 pub(super) const DEFAULT: &str = "default";
 /// Every server has its own.

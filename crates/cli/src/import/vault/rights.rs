@@ -3,12 +3,22 @@
 //! Invariant: no role is created that grants more here than at the source, and an existing one that does is reported as
 //! a difference. Where the token cannot read enough to check this, the report says so.
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
-use super::{super::{into::changed, report::{Imported, Outcome, Report}}, accessors::AccessorMap, here::Here, identity::{EntityLookup, depends_on_entity, loss_may_grant_more}, policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier}, server::{Server, path_of, warnings_of}};
+use super::{
+    super::{
+        into::changed,
+        report::{Imported, Outcome, Report},
+    },
+    accessors::AccessorMap,
+    here::Here,
+    identity::{EntityLookup, depends_on_entity, loss_may_grant_more},
+    policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier},
+    server::{Server, path_of, warnings_of},
+};
 use crate::Failure;
 use conclave_client::ClientError;
 use conclave_vault_policy::RuleOutline;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
 const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities: the token needs `update` on identity/lookup/entity and \
     `read` on identity/group/id/* there. A role whose entity is disabled or has a restricting policy grants more here.";

@@ -25,7 +25,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 const SHOWN_MAX: usize = 10_000;
 
 /// Where those who are locked out are shown, and let in again.
-pub(crate) fn routes() -> Vec<(&'static str, At)> {
+pub fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/locked-users",

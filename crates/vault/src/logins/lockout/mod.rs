@@ -13,8 +13,8 @@
 mod locked_users;
 mod queue;
 
-pub(crate) use locked_users::routes;
-pub(super) use queue::Queue;
+pub use locked_users::routes;
+pub use queue::Queue;
 
 use super::super::address::Address;
 use conclave_api::Edge;
@@ -54,7 +54,7 @@ fn handle(accessor: &str, alias: &str) -> String {
 }
 
 /// As whom somebody tries to log in at a mount.
-pub(super) struct Name<'a> {
+pub struct Name<'a> {
     address: &'a Address,
     handle: String,
     /// Whether anybody can be called so. Else nothing is counted: such a name may be long.
@@ -62,10 +62,10 @@ pub(super) struct Name<'a> {
 }
 
 /// Somebody failed too often: nobody can log in as them now.
-pub(super) struct LockedOut;
+pub struct LockedOut;
 
 impl<'a> Name<'a> {
-    pub(super) fn new(address: &'a Address, alias: &str) -> Self {
+    pub fn new(address: &'a Address, alias: &str) -> Self {
         Self {
             address,
             handle: handle(&address.mounted.mount.accessor, alias),
@@ -74,12 +74,12 @@ impl<'a> Name<'a> {
     }
 
     /// Those who try this name at this node.
-    pub(super) fn queue(&self) -> Queue {
+    pub fn queue(&self) -> Queue {
         Queue::of(&self.handle)
     }
 
     /// Whether nobody can log in as them now. Afterwards this node has applied all that was committed before.
-    pub(super) async fn is_locked_out(&self, edge: &Edge, deadline: Instant) -> Result<bool, OperationError> {
+    pub async fn is_locked_out(&self, edge: &Edge, deadline: Instant) -> Result<bool, OperationError> {
         let by = By::Handle(&self.handle);
         let failures = edge
             .leases
@@ -90,7 +90,7 @@ impl<'a> Name<'a> {
     }
 
     /// Counts a failure.
-    pub(super) async fn fail(
+    pub async fn fail(
         &self,
         edge: &Edge,
         caller: &Caller,
@@ -107,7 +107,7 @@ impl<'a> Name<'a> {
     }
 
     /// Somebody knew the password: earlier failures count no more.
-    pub(super) async fn succeed(
+    pub async fn succeed(
         &self,
         edge: &Edge,
         caller: &Caller,

@@ -11,10 +11,10 @@ use tokio::sync::OwnedMutexGuard;
 
 /// Whoever tries the same name at this time.
 #[derive(Clone)]
-pub(in super::super) struct Queue(Arc<Shared>);
+pub struct Queue(Arc<Shared>);
 
 /// Whose turn it is to be told, until dropped.
-pub(in super::super) struct Place(#[expect(dead_code, reason = "it is held")] OwnedMutexGuard<()>);
+pub struct Place(#[expect(dead_code, reason = "it is held")] OwnedMutexGuard<()>);
 
 #[derive(Default)]
 struct Shared {
@@ -34,7 +34,7 @@ fn queues() -> MutexGuard<'static, Queues> {
 const KEPT: usize = 1_024;
 
 impl Queue {
-    pub(in super::super) fn of(name: &str) -> Self {
+    pub fn of(name: &str) -> Self {
         let mut queues = queues();
         if let Some(present) = queues.get(name).and_then(Weak::upgrade) {
             return Self(present);
@@ -48,16 +48,16 @@ impl Queue {
     }
 
     /// Waits until all are told who came before.
-    pub(in super::super) async fn place(&self) -> Place {
+    pub async fn place(&self) -> Place {
         Place(self.0.turn.clone().lock_owned().await)
     }
 
     /// Nobody can log in by this name now, or they can again: those who wait need not be tried.
-    pub(in super::super) fn close(&self, is_closed: bool) {
+    pub fn close(&self, is_closed: bool) {
         self.0.is_closed.store(is_closed, Ordering::Release);
     }
 
-    pub(in super::super) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.0.is_closed.load(Ordering::Acquire)
     }
 }
