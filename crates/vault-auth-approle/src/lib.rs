@@ -14,7 +14,6 @@ mod roles;
 mod secret_id;
 mod secret_ids;
 
-use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_service::{leases::Lease, mounts::Engine, operations::OperationError};
@@ -23,10 +22,10 @@ use conclave_vault::{
     address::Address,
     backend::{AuthMethod, Backend},
     body::Body,
+    call::{Call, PublicCall},
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::Holder,
     logins::{
         LoggedIn, issue, login_field, names, networks, refused,
         standing::{self, Presented},
@@ -36,7 +35,7 @@ use conclave_vault::{
 use futures::future::BoxFuture;
 use role::{Role, RoleOfId};
 use secret_id::SecretId;
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
 use tokio::time::Instant;
 
 /// The AppRole auth method.
@@ -70,12 +69,13 @@ fn routes() -> Vec<(&'static str, At)> {
     own.chain(roles::routes()).chain(secret_ids::routes()).collect()
 }
 
-async fn login(
-    State(edge): State<Arc<Edge>>,
-    Holder(mut caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+    let Call {
+        edge,
+        mut caller,
+        address,
+        ..
+    } = call;
     let fields = Fields::read(&body)?;
     let said = |name| {
         let said = fields.string(name)?.unwrap_or_default();
@@ -214,9 +214,9 @@ fn logged_in(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> 
     }
 }
 
-async fn tidy(Holder(caller): Holder) -> Answer {
+async fn tidy(call: Call) -> Answer {
     envelope::accepted(
-        &caller,
+        &call.caller,
         "There is nothing to tidy: secret-ids that ended go by themselves.",
     )
 }

@@ -7,16 +7,15 @@ use super::{
     role::{NotLetIn, Role},
     shown::Shown,
 };
-use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_vault::{
     address::Address,
     body::Body,
+    call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::Holder,
     logins::{
         LoggedIn, issue, names, networks, refused,
         standing::{self, Found},
@@ -42,13 +41,13 @@ pub(super) fn route() -> (&'static str, At) {
 /// So many roles are tried where none is named.
 const TRIED_MAX: usize = 1_000;
 
-async fn login(
-    State(edge): State<Arc<Edge>>,
-    Holder(mut caller): Holder,
-    address: Address,
-    shown: Shown,
-    body: Body,
-) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, shown: Shown, body: Body) -> Result<Answer, Refusal> {
+    let Call {
+        edge,
+        mut caller,
+        address,
+        ..
+    } = call;
     let deadline = edge.deadline();
     let name = Fields::read(&body)?
         .string("name")?

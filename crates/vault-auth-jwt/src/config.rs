@@ -1,6 +1,5 @@
 //! Whose JWTs count in a mount: keys that were given, or those that a provider publishes.
 
-use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
@@ -10,6 +9,7 @@ use conclave_types::{plaintext, random::random_bytes};
 use conclave_vault::{
     address::Address,
     body::Body,
+    call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::{
@@ -17,7 +17,6 @@ use conclave_vault::{
         codec::{Codec, Flag, Text, Texts},
         field, setting,
     },
-    holder::Holder,
     logins::{names, standing},
     routes::At,
 };
@@ -442,18 +441,15 @@ fn record(address: &Address) -> String {
     names::record(address, "config")
 }
 
-async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-) -> Result<Answer, Refusal> {
-    let what = format!("{} {}", Config::KIND, record(&address));
-    edge.operations
-        .look_at_records(&caller, &what, edge.deadline())
+async fn read(call: Call) -> Result<Answer, Refusal> {
+    let what = format!("{} {}", Config::KIND, record(&call.address));
+    call.edge
+        .operations
+        .look_at_records(&call.caller, &what, call.deadline())
         .await?;
-    let config = Config::of(&edge, &address, edge.deadline()).await?;
+    let config = Config::of(&call.edge, &call.address, call.deadline()).await?;
     let config = config.ok_or(Refusal::Nothing)?;
-    let asked = config.ask(&edge, edge.deadline()).await;
+    let asked = config.ask(&call.edge, call.deadline()).await;
     let mut shown = SETTINGS.render(&config);
     shown.insert("status", json!(if asked.is_ok() { "valid" } else { "invalid" }));
     let warnings: Vec<String> = asked
@@ -461,15 +457,10 @@ async fn read(
         .map(|error| config.unasked(&error))
         .into_iter()
         .collect();
-    Ok(envelope::answer_with_warnings(&caller, &shown, &warnings))
+    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
 }
 
-async fn write(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let config = Config::from(&fields)?;
     let mut warnings = config.warnings();
@@ -479,11 +470,12 @@ async fn write(
     );
     if !config.jwks_pairs.is_empty() {
         // Nodes of an older release would find no keys.
-        edge.operations
-            .wait_briefly_for_rules(CHECKED_RETENTION, edge.deadline())
+        call.edge
+            .operations
+            .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
             .await?;
     }
-    if let Err(error) = config.ask(&edge, edge.deadline()).await {
+    if let Err(error) = config.ask(&call.edge, call.deadline()).await {
         let unasked = config.unasked(&error);
         if !fields.flag("skip_jwks_validation")?.unwrap_or(false) {
             return Err(invalid(unasked));
@@ -498,12 +490,18 @@ async fn write(
         }
         Ok(Some(config))
     };
-    let (operations, deadline) = (&edge.operations, edge.deadline());
+    let (operations, deadline) = (&call.edge.operations, call.deadline());
     operations
-        .change_record::<Config>(&caller, address.home(), &record(&address), &change, deadline)
+        .change_record::<Config>(
+            &call.caller,
+            call.home(),
+            &record(&call.address),
+            &change,
+            deadline,
+        )
         .await?;
     warnings.extend(fields.warnings(&SETTINGS.fields()));
-    Ok(envelope::done(&caller, &warnings))
+    Ok(envelope::done(&call.caller, &warnings))
 }
 
 #[cfg(test)]

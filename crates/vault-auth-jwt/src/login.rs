@@ -5,7 +5,6 @@ use super::{
     role::{LoginKind, Role},
     who::who,
 };
-use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_identity::jwt::{Claims, Expected, Jwt, VerifyError};
@@ -14,9 +13,9 @@ use conclave_types::credential;
 use conclave_vault::{
     address::Address,
     body::Body,
+    call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::Holder,
     logins::{issue, names, networks, refused, standing},
     routes::{At, Kind, Terms, field},
 };
@@ -46,12 +45,13 @@ pub(super) fn route() -> (&'static str, At) {
     ("/jwt/login", at)
 }
 
-async fn login(
-    State(edge): State<Arc<Edge>>,
-    Holder(mut caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+    let Call {
+        edge,
+        mut caller,
+        address,
+        ..
+    } = call;
     let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
     let (role, jwt) = (fields.string("role")?, fields.string("jwt")?);
     let config = configured(&edge, &address, deadline).await?;

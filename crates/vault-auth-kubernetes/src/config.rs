@@ -4,7 +4,6 @@
 //! ask with. That JWT goes only where the cluster's own authority vouches for the address: who may configure a mount has
 //! it sent nowhere else.
 
-use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
@@ -15,6 +14,7 @@ use conclave_types::{credential, plaintext};
 use conclave_vault::{
     address::Address,
     body::Body,
+    call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::{
@@ -22,7 +22,6 @@ use conclave_vault::{
         codec::{Flag, Text, Texts},
         field, setting,
     },
-    holder::Holder,
     logins::{names, standing},
     routes::At,
 };
@@ -264,36 +263,28 @@ fn record(address: &Address) -> String {
     names::record(address, "config")
 }
 
-async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-) -> Result<Answer, Refusal> {
-    let what = format!("{} {}", Config::KIND, record(&address));
-    edge.operations
-        .look_at_records(&caller, &what, edge.deadline())
+async fn read(call: Call) -> Result<Answer, Refusal> {
+    let what = format!("{} {}", Config::KIND, record(&call.address));
+    call.edge
+        .operations
+        .look_at_records(&call.caller, &what, call.deadline())
         .await?;
-    let config = Config::of(&edge, &address, edge.deadline()).await?;
+    let config = Config::of(&call.edge, &call.address, call.deadline()).await?;
     let config = config.ok_or(Refusal::Nothing)?;
     let mut shown = SETTINGS.render(&config);
     shown.insert(
         "token_reviewer_jwt_set",
         Value::Bool(!config.reviewer.0.is_empty()),
     );
-    Ok(envelope::answer(&caller, &shown))
+    Ok(envelope::answer(&call.caller, &shown))
 }
 
-async fn write(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let config = Config::from(&fields)?;
     let mut warnings = PublicKey::check_pem_entries(&config.public_keys)
         .map_err(|fault| Refusal::field("pem_keys", fault))?;
-    let (operations, deadline) = (&edge.operations, edge.deadline());
+    let (operations, deadline) = (&call.edge.operations, call.deadline());
     if config.uses_annotations {
         // Nodes of an older release would log in without the metadata, which a deny rule may depend on.
         operations
@@ -302,14 +293,20 @@ async fn write(
     }
     let change = |_: Result<Option<Arc<Config>>, _>| Ok(Some(config.clone()));
     operations
-        .change_record::<Config>(&caller, address.home(), &record(&address), &change, deadline)
+        .change_record::<Config>(
+            &call.caller,
+            call.home(),
+            &record(&call.address),
+            &change,
+            deadline,
+        )
         .await?;
     warnings.extend(fields.warnings(&SETTINGS.fields()));
     if config.host.starts_with("http://") {
         let warning = "the cluster is asked without TLS: whoever sits between can log in as anybody";
         warnings.push(warning.to_owned());
     }
-    Ok(envelope::done(&caller, &warnings))
+    Ok(envelope::done(&call.caller, &warnings))
 }
 
 #[cfg(test)]

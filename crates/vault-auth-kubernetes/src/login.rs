@@ -7,23 +7,21 @@ use super::{
     config::{Config, OwnFiles},
     role::{AliasSource, Allowed, Role},
 };
-use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_identity::jwt::{Algorithm, Claims, Expected, Jwt, JwtError, ProviderError};
 use conclave_service::operations::OperationError;
 use conclave_types::credential;
 use conclave_vault::{
-    address::Address,
     body::Body,
+    call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::Holder,
     logins::{LoggedIn, issue, names, networks, refused, standing},
     routes::{At, Kind, Terms, field},
 };
 use jiff::Timestamp;
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::login";
@@ -58,12 +56,13 @@ const ALGORITHMS: [Algorithm; 5] = [
     Algorithm::Es384,
 ];
 
-async fn login(
-    State(edge): State<Arc<Edge>>,
-    Holder(mut caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+    let Call {
+        edge,
+        mut caller,
+        address,
+        ..
+    } = call;
     let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
     let said = |name: &'static str| {
         let said = fields.string(name)?.filter(|said| !said.is_empty());

@@ -5,23 +5,21 @@
 mod passwords;
 mod users;
 
-use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use conclave_api::Answer;
 use conclave_cluster::model::Action;
 use conclave_service::{mounts::Engine, operations::OperationError};
 use conclave_vault::{
-    address::Address,
     backend::{AuthMethod, Backend},
     body::Body,
+    call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::Holder,
     logins::{LoggedIn, issue, lockout, names, networks, refused, standing},
     paths::Rest,
     routes::{At, Kind, Terms, field},
 };
 use futures::future::join;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep_until};
 use users::User;
 
@@ -50,13 +48,13 @@ fn routes() -> Vec<(&'static str, At)> {
 /// as long.
 const FAILED: Duration = Duration::from_millis(500);
 
-async fn login(
-    State(edge): State<Arc<Edge>>,
-    Holder(mut caller): Holder,
-    address: Address,
-    name: Rest,
-    body: Body,
-) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let Call {
+        edge,
+        mut caller,
+        address,
+        ..
+    } = call;
     let (came, deadline) = (Instant::now(), edge.deadline());
     let password = Fields::read(&body)?.string("password")?;
     let password = password.filter(|password| !password.is_empty());

@@ -1,32 +1,32 @@
 //! What is said to those who take a store of version 2 for one of version 1, or have forgotten `data/`.
 
 use conclave_api::Answer;
-use conclave_vault::{address::Address, envelope, errors::Refusal, holder::Holder};
+use conclave_vault::{call::Call, envelope, errors::Refusal};
 
-pub(super) async fn elsewhere(Holder(caller): Holder, address: Address) -> Answer {
+pub(super) async fn elsewhere(call: Call) -> Answer {
     if matches!(
-        address.rest(),
+        call.address.rest(),
         "data" | "metadata" | "delete" | "undelete" | "destroy"
     ) {
-        return at_the_root(Holder(caller)).await;
+        return at_the_root(call).await;
     }
     // Clients look for the first sentence, and then for the secret below `data/`.
     let said = format!(
         "Invalid path for a versioned K/V secrets engine. Values lie below {}data/; `vault kv` finds them by itself.",
-        address.mount_path()
+        call.address.mount_path()
     );
-    envelope::nothing_but(&caller, said)
+    envelope::nothing_but(&call.caller, said)
 }
 
 /// Only a list is to be had there.
-pub(super) async fn at_the_root(Holder(caller): Holder) -> Answer {
+pub(super) async fn at_the_root(call: Call) -> Answer {
     let said = "Non-listing operations on the root of a K/V v2 mount are not supported.";
-    envelope::nothing_but(&caller, said.to_owned())
+    envelope::nothing_but(&call.caller, said.to_owned())
 }
 
-pub(super) async fn written(holder: Holder, address: Address) -> Result<Answer, Refusal> {
-    if address.rest().ends_with('/') {
+pub(super) async fn written(call: Call) -> Result<Answer, Refusal> {
+    if call.address.rest().ends_with('/') {
         return Err(Refusal::WriteToFolder);
     }
-    Ok(elsewhere(holder, address).await)
+    Ok(elsewhere(call).await)
 }

@@ -1,6 +1,5 @@
 //! A cubbyhole: objects at names, which only the holder of one token reads, and which go with it.
 
-use axum::extract::{RawQuery, State};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::{Action, LeaseId, LeaseRecord};
 use conclave_service::{
@@ -13,17 +12,18 @@ use conclave_vault::{
     address::Address,
     backend::Backend,
     body::Body,
+    call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::SNAPSHOT_FIELDS,
-    holder::{self, Holder},
+    holder,
     judge::Bearer,
     query,
     routes::At,
 };
 use hyper::HeaderMap;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 /// The cubbyhole engine.
 pub static BACKEND: Backend = Backend {
@@ -71,93 +71,71 @@ impl Kept for Entry {
     const KIND: &'static str = "cubbyhole entry";
 }
 
-async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    headers: HeaderMap,
-) -> Result<Answer, Refusal> {
-    let (within, name) = (within(&edge, &bearer, &headers)?, name(&address)?);
-    let found = edge
+async fn read(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
+    let (within, name) = (within(&call.edge, &call.bearer, &headers)?, name(&call.address)?);
+    let found = call
+        .edge
         .leases
-        .get_within::<Entry>(&caller, within, name, edge.deadline());
+        .get_within::<Entry>(&call.caller, within, name, call.deadline());
     let entry = found.await?.ok_or(Refusal::Nothing)?;
-    Ok(envelope::answer(&caller, &envelope::AsItIs::new(&entry.object)))
+    Ok(envelope::answer(
+        &call.caller,
+        &envelope::AsItIs::new(&entry.object),
+    ))
 }
 
-async fn write(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Answer, Refusal> {
-    let (within, name) = (within(&edge, &bearer, &headers)?, name(&address)?);
+async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
+    let (within, name) = (within(&call.edge, &call.bearer, &headers)?, name(&call.address)?);
     if name.ends_with('/') {
         return Err(Refusal::WriteToFolder);
     }
     let is_deepest = |depth| depth >= LeaseRecord::DEPTH_MAX;
-    if bearer.token.as_ref().is_some_and(|token| is_deepest(token.depth)) {
+    if call
+        .bearer
+        .token
+        .as_ref()
+        .is_some_and(|token| is_deepest(token.depth))
+    {
         return Err(invalid("this token hangs on too many others to have a cubbyhole"));
     }
     let entry = Entry {
         object: written(&body)?,
     };
-    edge.leases
-        .put_within(&caller, within, name, entry, edge.deadline())
+    call.edge
+        .leases
+        .put_within(&call.caller, within, name, entry, call.deadline())
         .await?;
-    Ok(envelope::done(&caller, &[]))
+    Ok(envelope::done(&call.caller, &[]))
 }
 
-async fn delete(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    headers: HeaderMap,
-) -> Result<Answer, Refusal> {
-    let (within, name) = (within(&edge, &bearer, &headers)?, name(&address)?);
-    edge.leases
-        .delete_within::<Entry>(&caller, within, name, edge.deadline())
+async fn delete(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
+    let (within, name) = (within(&call.edge, &call.bearer, &headers)?, name(&call.address)?);
+    call.edge
+        .leases
+        .delete_within::<Entry>(&call.caller, within, name, call.deadline())
         .await?;
-    Ok(envelope::done(&caller, &[]))
+    Ok(envelope::done(&call.caller, &[]))
 }
 
 /// What lies directly in a folder.
-async fn list(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    headers: HeaderMap,
-    RawQuery(query): RawQuery,
-) -> Result<Answer, Refusal> {
-    let within = within(&edge, &bearer, &headers)?;
-    let names = names(&edge, &caller, within).await?;
-    let keys = in_folder(&names, address.rest(), true);
-    let keys = shown(keys, &bearer, query.as_deref())?;
+async fn list(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
+    let within = within(&call.edge, &call.bearer, &headers)?;
+    let names = names(&call.edge, &call.caller, within).await?;
+    let keys = in_folder(&names, call.address.rest(), true);
+    let keys = shown(keys, &call.bearer, call.query())?;
     if keys.is_empty() {
         return Err(Refusal::Nothing);
     }
-    Ok(envelope::answer(&caller, &Keys { keys }))
+    Ok(envelope::answer(&call.caller, &Keys { keys }))
 }
 
 /// All that lies below a folder.
-async fn scan(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    headers: HeaderMap,
-    RawQuery(query): RawQuery,
-) -> Result<Answer, Refusal> {
-    let within = within(&edge, &bearer, &headers)?;
-    let names = names(&edge, &caller, within).await?;
-    let keys = in_folder(&names, address.rest(), false);
-    let keys = shown(keys, &bearer, query.as_deref())?;
-    Ok(envelope::answer(&caller, &Keys { keys }))
+async fn scan(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
+    let within = within(&call.edge, &call.bearer, &headers)?;
+    let names = names(&call.edge, &call.caller, within).await?;
+    let keys = in_folder(&names, call.address.rest(), false);
+    let keys = shown(keys, &call.bearer, call.query())?;
+    Ok(envelope::answer(&call.caller, &Keys { keys }))
 }
 
 #[derive(Serialize)]

@@ -1,7 +1,6 @@
 //! `data/`: secrets' values, as objects.
 
 use super::{DATA, named::Named};
-use axum::extract::{RawQuery, State};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::{command::Which, model::Version};
 use conclave_service::operations::{
@@ -10,14 +9,13 @@ use conclave_service::operations::{
 use conclave_types::{name::FullName, object::Object, plaintext::Plaintext};
 use conclave_vault::{
     body::Body,
+    call::Call,
     envelope::{self, AsItIs, VersionMetadata},
     errors::Refusal,
     fields::{FieldSource, Fields},
-    holder::Holder,
     query::{self, Numbered},
 };
 use serde::Serialize;
-use std::sync::Arc;
 
 /// What a read answers.
 #[derive(Serialize)]
@@ -26,21 +24,16 @@ struct Data<'a> {
     metadata: VersionMetadata,
 }
 
-pub(super) async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    RawQuery(query): RawQuery,
-) -> Result<Answer, Refusal> {
-    let found = fetch(&edge, &caller, &named.secret()?, query.as_deref()).await?;
+pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
+    let found = fetch(&call.edge, &call.caller, &named.secret()?, call.query()).await?;
     let metadata = VersionMetadata::new(&found.secret, &found.version);
     Ok(match &found.value {
         Some(value) => {
             let object = Object::of_value(value);
             let data = Some(AsItIs::new(&object));
-            envelope::answer(&caller, &Data { data, metadata })
+            envelope::answer(&call.caller, &Data { data, metadata })
         }
-        None => envelope::gone(&caller, &Data { data: None, metadata }),
+        None => envelope::gone(&call.caller, &Data { data: None, metadata }),
     })
 }
 
@@ -62,62 +55,58 @@ pub(super) async fn fetch(
         .await?)
 }
 
-pub(super) async fn write(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
     let name = named.secret_to_write()?;
     let request = Request::read(&body)?;
     let value = New::Value(request.data.into_value());
-    let written = edge
+    let written = call
+        .edge
         .operations
-        .write(&caller, &name, value, &request.rules, edge.deadline())
+        .write(&call.caller, &name, value, &request.rules, call.deadline())
         .await?;
-    Ok(written_answer(&caller, &written, &request.warnings))
+    Ok(written_answer(&call.caller, &written, &request.warnings))
 }
 
-pub(super) async fn patch(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn patch(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
     let name = named.secret_to_write()?;
     let request = Request::read(&body)?;
     let patched = |present: Plaintext| Ok(Object::of_value(&present).patched(&request.data).into_value());
-    let written = edge
+    let written = call
+        .edge
         .operations
-        .write(&caller, &name, New::Of(&patched), &request.rules, edge.deadline())
+        .write(
+            &call.caller,
+            &name,
+            New::Of(&patched),
+            &request.rules,
+            call.deadline(),
+        )
         .await;
     match written {
-        Ok(written) => Ok(written_answer(&caller, &written, &request.warnings)),
+        Ok(written) => Ok(written_answer(&call.caller, &written, &request.warnings)),
         // Whoever patches what is deleted is told since when it is.
         Err(OperationError::NotAvailable) => {
-            let found = edge
+            let found = call
+                .edge
                 .operations
-                .fetch(&caller, &name, Which::Active, edge.deadline())
+                .fetch(&call.caller, &name, Which::Active, call.deadline())
                 .await?;
             let metadata = VersionMetadata::new(&found.secret, &found.version);
-            Ok(envelope::gone(&caller, &metadata))
+            Ok(envelope::gone(&call.caller, &metadata))
         }
         Err(error) => Err(error.into()),
     }
 }
 
-pub(super) async fn delete(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-) -> Result<Answer, Refusal> {
+pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> {
     let (name, change) = (named.secret()?, Change::Delete(Versions::Active));
-    let deleted = edge
+    let deleted = call
+        .edge
         .operations
-        .change(&caller, &name, change, edge.deadline())
+        .change(&call.caller, &name, change, call.deadline())
         .await;
     unless_nothing(deleted)?;
-    Ok(envelope::done(&caller, &[]))
+    Ok(envelope::done(&call.caller, &[]))
 }
 
 /// What is not there needs no change.

@@ -6,7 +6,6 @@ use super::{
     named::Named,
     rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, WantedRules},
 };
-use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::{EndAction, Version};
 use conclave_service::operations::{
@@ -14,14 +13,14 @@ use conclave_service::operations::{
 };
 use conclave_vault::{
     body::Body,
+    call::Call,
     envelope::{self, custom_metadata, deletion_time, is_destroyed},
     errors::Refusal,
     fields::{Field, Fields, Kind, Pairs, field},
-    holder::Holder,
     times,
 };
 use serde::Serialize;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 /// What is said of a secret.
 #[derive(Serialize)]
@@ -46,50 +45,34 @@ struct OneVersion {
     destroyed: bool,
 }
 
-pub(super) async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-) -> Result<Answer, Refusal> {
-    let seen = edge
+pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
+    let seen = call
+        .edge
         .operations
-        .look(&caller, &named.secret()?, edge.deadline())
+        .look(&call.caller, &named.secret()?, call.deadline())
         .await?;
-    Ok(envelope::answer(&caller, &Metadata::from(&seen)))
+    Ok(envelope::answer(&call.caller, &Metadata::from(&seen)))
 }
 
 /// Replaces what is given, and makes the secret where there is none.
-pub(super) async fn write(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    configure(&edge, &caller, &named, &fields, Custom::Replaced).await
+    configure(&call.edge, &call.caller, &named, &fields, Custom::Replaced).await
 }
 
 /// Replaces what is given, and of the custom pairs only those that are.
-pub(super) async fn patch(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn patch(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    configure(&edge, &caller, &named, &fields, Custom::Merged).await
+    configure(&call.edge, &call.caller, &named, &fields, Custom::Merged).await
 }
 
 /// Destroys the secret with all its versions.
-pub(super) async fn delete(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-) -> Result<Answer, Refusal> {
-    edge.operations
-        .delete(&caller, &named.secret()?, edge.deadline())
+pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> {
+    call.edge
+        .operations
+        .delete(&call.caller, &named.secret()?, call.deadline())
         .await?;
-    Ok(envelope::done(&caller, &[]))
+    Ok(envelope::done(&call.caller, &[]))
 }
 
 async fn configure(

@@ -2,7 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use conclave_types::name::{FullName, SecretName, StorePath};
-use conclave_vault::{address::Address, errors::Refusal};
+use conclave_vault::{address::Way, errors::Refusal};
 use hyper::http::request::Parts;
 
 /// What a request's path names.
@@ -40,14 +40,17 @@ impl Named {
 impl<S: Send + Sync> FromRequestParts<S> for Named {
     type Rejection = Refusal;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
-        let Ok(address) = Address::from_request_parts(parts, state).await;
-        let name = (address.backend.secret_name)(address.rest()).unwrap_or_default();
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
+        let way = Way::of(&parts.extensions);
+        let (Some(mounted), Some(rest)) = (&way.mounted, way.rest()) else {
+            return Err(Refusal::UnsupportedPath);
+        };
+        let name = (way.backend.secret_name)(rest).unwrap_or_default();
         if name.contains(char::is_control) {
             return Err(Refusal::field("path", "it contains a control character"));
         }
         Ok(Self {
-            store: address.store(),
+            store: mounted.store(),
             name: name.to_owned(),
         })
     }

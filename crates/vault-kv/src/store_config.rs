@@ -1,23 +1,18 @@
 //! `config`: the rules for all secrets of a mount.
 
 use super::rules::{FIELDS as RULES, Lifetime, METADATA_CAS_REQUIRED, VersionLimit};
-use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use conclave_api::Answer;
 use conclave_service::operations::{OperationError, StoreSettings};
 use conclave_types::name::StorePath;
 use conclave_vault::{
-    address::Address,
     body::Body,
+    call::Call,
     envelope,
     errors::Refusal,
     fields::{Fields, Kind, Setting, Table, codec::Flag, field, setting},
-    holder::Holder,
 };
 use serde_json::Value;
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) const SETTINGS: Table<StoreSettings> = Table::new(&[
     setting!(
@@ -55,34 +50,26 @@ const APPLY_TO_SETEC: &str = "apply_to_setec";
 const SETEC_IS_EXEMPT: &str = "Writes through setec's API and the conclave command are exempt from this mount's rules. \
                                Set apply_to_setec=true in this configuration to enforce the rules for them too.";
 
-pub(super) async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-) -> Result<Answer, Refusal> {
-    let settings = edge
+pub(super) async fn read(call: Call) -> Result<Answer, Refusal> {
+    let settings = call
+        .edge
         .operations
-        .store_settings(&caller, &address.store(), edge.deadline())
+        .store_settings(&call.caller, &call.address.store(), call.deadline())
         .await?;
     let mut config = SETTINGS.render(&settings);
     if !settings.applies_to_setec {
         // By default, clients see only the fields that they know.
         config.remove(APPLY_TO_SETEC);
     }
-    Ok(envelope::answer(&caller, &config))
+    Ok(envelope::answer(&call.caller, &config))
 }
 
 /// Replaces the settings that the request names.
-pub(super) async fn write(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let mut requested = StoreSettings::default();
     SETTINGS.update(&mut requested, &fields)?;
-    let is_served_by_setec = address.store() == StorePath::setec();
+    let is_served_by_setec = call.address.store() == StorePath::setec();
     if requested.applies_to_setec && !is_served_by_setec {
         return Err(Refusal::field(
             APPLY_TO_SETEC,
@@ -96,12 +83,13 @@ pub(super) async fn write(
         exempts_setec.store(settings.exempts_setec(), Ordering::Relaxed);
         Ok(settings)
     };
-    edge.operations
-        .configure_store(&caller, &address.store(), &change, edge.deadline())
+    call.edge
+        .operations
+        .configure_store(&call.caller, &call.address.store(), &change, call.deadline())
         .await?;
     let mut warnings = fields.warnings(&SETTINGS.fields());
     if is_served_by_setec && exempts_setec.load(Ordering::Relaxed) {
         warnings.push(SETEC_IS_EXEMPT.to_owned());
     }
-    Ok(envelope::done(&caller, &warnings))
+    Ok(envelope::done(&call.caller, &warnings))
 }

@@ -1,17 +1,15 @@
 //! `subkeys/`: which fields a value has, without what is in them.
 
 use super::{data, named::Named};
-use axum::extract::{RawQuery, State};
-use conclave_api::{Answer, Edge};
+use conclave_api::Answer;
 use conclave_types::object::Object;
 use conclave_vault::{
+    call::Call,
     envelope::{self, AsItIs, VersionMetadata},
     errors::Refusal,
-    holder::Holder,
     query,
 };
 use serde::Serialize;
-use std::sync::Arc;
 
 #[derive(Serialize)]
 struct Subkeys<'a> {
@@ -19,17 +17,12 @@ struct Subkeys<'a> {
     subkeys: Option<AsItIs<'a>>,
 }
 
-pub(super) async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    RawQuery(query): RawQuery,
-) -> Result<Answer, Refusal> {
-    let query = query.as_deref();
+pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
+    let query = call.query();
     // 0 and less stand for all of them.
     let depth = query::number_in(query, "depth")?.unwrap_or(0);
     let levels = usize::try_from(depth).ok().filter(|&levels| levels > 0);
-    let found = data::fetch(&edge, &caller, &named.secret()?, query).await?;
+    let found = data::fetch(&call.edge, &call.caller, &named.secret()?, query).await?;
     let metadata = VersionMetadata::new(&found.secret, &found.version);
     let keys = found
         .value
@@ -38,8 +31,8 @@ pub(super) async fn read(
     let is_gone = subkeys.is_none();
     let answer = Subkeys { metadata, subkeys };
     Ok(if is_gone {
-        envelope::gone(&caller, &answer)
+        envelope::gone(&call.caller, &answer)
     } else {
-        envelope::answer(&caller, &answer)
+        envelope::answer(&call.caller, &answer)
     })
 }

@@ -1,8 +1,7 @@
 //! Version 1: one object at each name. Who writes another destroys it.
 
 use super::named::Named;
-use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use conclave_api::Answer;
 use conclave_cluster::command::Which;
 use conclave_service::{
     mounts::Config,
@@ -10,33 +9,28 @@ use conclave_service::{
 };
 use conclave_types::object::{self, Object, ObjectError};
 use conclave_vault::{
-    address::Address,
     body::Body,
+    call::Call,
     envelope,
     errors::{Refusal, invalid},
-    holder::Holder,
     times,
 };
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 /// How a value is written.
 const RULES: Rules = Rules::activating(Some(1));
 
-pub(super) async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    named: Named,
-) -> Result<Answer, Refusal> {
+pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
     let name = named.secret()?;
-    let found = edge
+    let found = call
+        .edge
         .operations
-        .get(&caller, &name, Which::Active, edge.deadline())
+        .get(&call.caller, &name, Which::Active, call.deadline())
         .await?;
     let object = Object::of_value(&found.value);
-    let lease = lease(&object, &address.mounted.mount.config);
+    let lease = lease(&object, &call.address.mounted.mount.config);
     Ok(envelope::answer_for(
-        &caller,
+        &call.caller,
         &envelope::AsItIs::new(&object),
         lease,
     ))
@@ -47,30 +41,23 @@ pub(super) async fn nothing() -> Refusal {
     Refusal::Nothing
 }
 
-pub(super) async fn write(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
     let name = named.secret_to_write()?;
     let object = written(&body)?;
     let value = New::Value(object.into_value());
-    edge.operations
-        .write(&caller, &name, value, &RULES, edge.deadline())
+    call.edge
+        .operations
+        .write(&call.caller, &name, value, &RULES, call.deadline())
         .await?;
-    Ok(envelope::done(&caller, &[]))
+    Ok(envelope::done(&call.caller, &[]))
 }
 
-pub(super) async fn delete(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-) -> Result<Answer, Refusal> {
-    edge.operations
-        .delete(&caller, &named.secret()?, edge.deadline())
+pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> {
+    call.edge
+        .operations
+        .delete(&call.caller, &named.secret()?, call.deadline())
         .await?;
-    Ok(envelope::done(&caller, &[]))
+    Ok(envelope::done(&call.caller, &[]))
 }
 
 fn written(body: &[u8]) -> Result<Object, Refusal> {

@@ -1,44 +1,26 @@
 //! `delete/`, `undelete/` and `destroy/`: what becomes of versions that a request names.
 
 use super::{VERSIONS, data, named::Named};
-use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use conclave_api::Answer;
 use conclave_cluster::model::Version;
-use conclave_service::operations::{Caller, Change, Versions};
-use conclave_vault::{body::Body, envelope, errors::Refusal, fields::Fields, holder::Holder};
-use std::sync::Arc;
+use conclave_service::operations::{Change, Versions};
+use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::Fields};
 
-pub(super) async fn delete(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn delete(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
     let to_deleted = |versions| Change::Delete(Versions::Numbered(versions));
-    change(&edge, &caller, &named, &body, to_deleted).await
+    change(&call, &named, &body, to_deleted).await
 }
 
-pub(super) async fn undelete(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    body: Body,
-) -> Result<Answer, Refusal> {
-    change(&edge, &caller, &named, &body, Change::Undelete).await
+pub(super) async fn undelete(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+    change(&call, &named, &body, Change::Undelete).await
 }
 
-pub(super) async fn destroy(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    named: Named,
-    body: Body,
-) -> Result<Answer, Refusal> {
-    change(&edge, &caller, &named, &body, Change::Destroy).await
+pub(super) async fn destroy(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+    change(&call, &named, &body, Change::Destroy).await
 }
 
 async fn change(
-    edge: &Edge,
-    caller: &Caller,
+    call: &Call,
     named: &Named,
     body: &Body,
     to: impl FnOnce(Vec<Version>) -> Change<'static>,
@@ -47,11 +29,12 @@ async fn change(
     let fields = Fields::read(body)?;
     let versions = fields.versions()?;
     if !versions.is_empty() {
-        let changed = edge
+        let changed = call
+            .edge
             .operations
-            .change(caller, &name, to(versions), edge.deadline())
+            .change(&call.caller, &name, to(versions), call.deadline())
             .await;
         data::unless_nothing(changed)?;
     }
-    Ok(envelope::done(caller, &fields.warnings(&VERSIONS)))
+    Ok(envelope::done(&call.caller, &fields.warnings(&VERSIONS)))
 }

@@ -1,27 +1,22 @@
 //! What a token's holder may do on some paths: his own, or another's whom he knows.
 
-use axum::{Extension, extract::State};
-use conclave_api::{Answer, Edge};
+use conclave_api::Answer;
 use conclave_cluster::model::Action;
 use conclave_identity as identity;
-use conclave_server::Arrival;
 use conclave_service::{
     leases::{By, Token},
     mounts::Namespace,
-    operations::Caller,
 };
 use conclave_vault::{
-    address::Address,
     body::Body,
+    call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::{self, Holder},
-    judge::Bearer,
-    policies,
+    holder, policies,
     routes::{At, Field, Kind, Terms, field},
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
@@ -67,86 +62,48 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 /// The most paths that are asked about at once.
 const PATHS_MAX: usize = 4_096;
 
-pub(super) async fn of_self(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
-    let own = bearer.token.as_ref().map(|token| &*token.content);
-    answer(
-        &edge,
-        &caller,
-        &address,
-        &Fields::read(&body)?,
-        (&bearer.namespace, own),
-    )
-    .await
+pub(super) async fn of_self(call: Call, body: Body) -> Result<Answer, Refusal> {
+    let own = call.bearer.token.as_ref().map(|token| &*token.content);
+    answer(&call, &Fields::read(&body)?, (&call.bearer.namespace, own)).await
 }
 
-pub(super) async fn of_token(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    Extension(arrival): Extension<Arc<Arrival>>,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn of_token(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let token = fields.string("token")?.filter(|token| !token.is_empty());
     let token = token.ok_or_else(|| invalid("no token found"))?;
-    let namespace = &address.namespace;
-    if holder::is_of_development(&edge, &arrival, &token) {
-        return answer(&edge, &caller, &address, &fields, (namespace, None)).await;
+    let namespace = &call.address.namespace;
+    if holder::is_of_development(&call.edge, &call.arrival, &token) {
+        return answer(&call, &fields, (namespace, None)).await;
     }
     let by = By::Bearer(token.as_bytes());
-    let found = edge
+    let found = call
+        .edge
         .leases
-        .find_now::<Token>(&namespace.home, by, edge.deadline())
+        .find_now::<Token>(&namespace.home, by, call.deadline())
         .await?;
     let found = found.ok_or_else(|| invalid("invalid token"))?;
-    answer(
-        &edge,
-        &caller,
-        &address,
-        &fields,
-        (namespace, Some(&found.content)),
-    )
-    .await
+    answer(&call, &fields, (namespace, Some(&found.content))).await
 }
 
-pub(super) async fn of_accessor(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn of_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let accessor = fields.string("accessor")?.filter(|accessor| !accessor.is_empty());
     let accessor = accessor.ok_or_else(|| invalid("missing accessor"))?;
-    let namespace = &address.namespace;
+    let namespace = &call.address.namespace;
     let by = By::Handle(&accessor);
-    let found = edge
+    let found = call
+        .edge
         .leases
-        .find_now::<Token>(&namespace.home, by, edge.deadline())
+        .find_now::<Token>(&namespace.home, by, call.deadline())
         .await?;
     let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    answer(
-        &edge,
-        &caller,
-        &address,
-        &fields,
-        (namespace, Some(&found.content)),
-    )
-    .await
+    answer(&call, &fields, (namespace, Some(&found.content))).await
 }
 
 /// What a token of this namespace may do on the paths that the request names. `None`: the root token of a development
 /// cluster.
 async fn answer(
-    edge: &Edge,
-    caller: &Caller,
-    address: &Address,
+    call: &Call,
     fields: &Fields,
     (namespace, token): (&Namespace, Option<&Token>),
 ) -> Result<Answer, Refusal> {
@@ -168,14 +125,14 @@ async fn answer(
         Some(token) => {
             let by = identity::By::Namespaces;
             Some(
-                policies::rights(edge, namespace, token, by, edge.deadline())
+                policies::rights(&call.edge, namespace, token, by, call.deadline())
                     .await?
                     .0,
             )
         }
     };
     let of_path = |path: &String| match &acl {
-        Some(acl) => acl.capabilities(&address.namespace.path, path),
+        Some(acl) => acl.capabilities(&call.address.namespace.path, path),
         None => vec![policies::ROOT],
     };
     let mut capabilities: BTreeMap<&str, Vec<&str>> =
@@ -183,5 +140,5 @@ async fn answer(
     if let [path] = paths.as_slice() {
         capabilities.insert("capabilities", of_path(path));
     }
-    Ok(envelope::answer_on_top(caller, &capabilities))
+    Ok(envelope::answer_on_top(&call.caller, &capabilities))
 }

@@ -13,7 +13,6 @@ use conclave_vault::{
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::Holder,
     lease_id::{ID, asked, parsed},
     listing::{self, LISTED_MAX},
     query,
@@ -245,9 +244,9 @@ async fn irrevocable(call: Call) -> Result<Answer, Refusal> {
     Ok(envelope::answer(&call.caller, &none))
 }
 
-async fn tidy(Holder(caller): Holder) -> Answer {
+async fn tidy(call: Call) -> Answer {
     envelope::accepted(
-        &caller,
+        &call.caller,
         "There is nothing to tidy: leases that ended go by themselves.",
     )
 }

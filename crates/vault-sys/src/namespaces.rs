@@ -1,25 +1,23 @@
 //! The namespaces that lie in one: made, changed, shown and deleted.
 
-use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use conclave_api::Answer;
 use conclave_cluster::model::Action;
 use conclave_service::{
     mounts::{Metadata, Namespace},
-    operations::{Caller, OperationError},
+    operations::OperationError,
 };
 use conclave_vault::{
     address::Address,
     body::Body,
+    call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::{Fields, Pairs},
-    holder::Holder,
-    judge::Bearer,
     paths::Rest,
     routes::{At, Kind, field},
 };
 use serde_json::{Map, Value, json};
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 /// What is said of a namespace.
 const METADATA: &str = "custom_metadata";
@@ -51,86 +49,61 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-async fn list(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-) -> Result<Answer, Refusal> {
-    show_all(&edge, &caller, &bearer, &address, false).await
+async fn list(call: Call) -> Result<Answer, Refusal> {
+    show_all(&call, false).await
 }
 
-async fn scan(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-) -> Result<Answer, Refusal> {
-    show_all(&edge, &caller, &bearer, &address, true).await
+async fn scan(call: Call) -> Result<Answer, Refusal> {
+    show_all(&call, true).await
 }
 
-async fn show_all(
-    edge: &Edge,
-    caller: &Caller,
-    bearer: &Bearer,
-    address: &Address,
-    at_any_depth: bool,
-) -> Result<Answer, Refusal> {
-    let below = look(edge, caller, address, "the namespaces", at_any_depth).await?;
-    let mut keys: Vec<String> = below.iter().map(|namespace| from(address, namespace)).collect();
-    bearer.retain_shown(&mut keys);
+async fn show_all(call: &Call, at_any_depth: bool) -> Result<Answer, Refusal> {
+    let below = look(call, "the namespaces", at_any_depth).await?;
+    let mut keys: Vec<String> = below
+        .iter()
+        .map(|namespace| from(&call.address, namespace))
+        .collect();
+    call.bearer.retain_shown(&mut keys);
     if keys.is_empty() {
         return Err(Refusal::Nothing);
     }
     let info = below
         .iter()
-        .map(|namespace| (from(address, namespace), shown(namespace)));
+        .map(|namespace| (from(&call.address, namespace), shown(namespace)));
     let may_be_shown: BTreeSet<&str> = keys.iter().map(String::as_str).collect();
     let info: Map<String, Value> = info
         .filter(|(key, _)| may_be_shown.contains(key.as_str()))
         .collect();
     Ok(envelope::answer(
-        caller,
+        &call.caller,
         &json!({ "keys": keys, "key_info": info }),
     ))
 }
 
-async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-) -> Result<Answer, Refusal> {
+async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let name = path.as_str().trim_matches('/');
-    let below = look(&edge, &caller, &address, &format!("namespace {name}"), false).await?;
+    let below = look(&call, &format!("namespace {name}"), false).await?;
     let key = format!("{name}/");
-    let found = below.iter().find(|namespace| from(&address, namespace) == key);
-    Ok(envelope::answer(&caller, &shown(found.ok_or(Refusal::Nothing)?)))
+    let found = below
+        .iter()
+        .find(|namespace| from(&call.address, namespace) == key);
+    Ok(envelope::answer(
+        &call.caller,
+        &shown(found.ok_or(Refusal::Nothing)?),
+    ))
 }
 
-async fn write(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-    body: Body,
-) -> Result<Answer, Refusal> {
+async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     let said = said(&body)?.flatten().unwrap_or_default();
     let said: Metadata = said
         .into_iter()
         .filter_map(|(key, value)| Some((key, value?)))
         .collect();
-    set(&edge, &caller, &address, &path, |_| Ok(said.clone())).await
+    set(&call, &path, |_| Ok(said.clone())).await
 }
 
 /// Changes only what is said.
-async fn patch(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-    body: Body,
-) -> Result<Answer, Refusal> {
+async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     let said = said(&body)?;
     let change = |present: Option<&Metadata>| {
         let missing = || OperationError::Invalid("namespace not found".to_owned());
@@ -149,7 +122,7 @@ async fn patch(
         }
         Ok(metadata)
     };
-    set(&edge, &caller, &address, &path, change).await
+    set(&call, &path, change).await
 }
 
 /// What a body says of a namespace.
@@ -162,51 +135,46 @@ fn said(body: &Body) -> Result<Option<Pairs>, Refusal> {
 }
 
 async fn set(
-    edge: &Edge,
-    caller: &Caller,
-    address: &Address,
+    call: &Call,
     path: &Rest,
     change: impl Fn(Option<&Metadata>) -> Result<Metadata, OperationError> + Send + Sync,
 ) -> Result<Answer, Refusal> {
-    let (name, deadline) = (path.as_str().trim_matches('/'), edge.deadline());
-    let set = edge
+    let (name, deadline) = (path.as_str().trim_matches('/'), call.deadline());
+    let set = call
+        .edge
         .mounts
-        .set_namespace(caller, &address.namespace, name, change, deadline);
-    Ok(envelope::answer(caller, &shown(&set.await?)))
+        .set_namespace(&call.caller, &call.address.namespace, name, change, deadline);
+    Ok(envelope::answer(&call.caller, &shown(&set.await?)))
 }
 
-async fn delete(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-) -> Result<Answer, Refusal> {
-    let (name, deadline) = (path.as_str().trim_matches('/'), edge.deadline());
+async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    let (name, deadline) = (path.as_str().trim_matches('/'), call.deadline());
     if name.contains('/') {
         return Err(invalid("namespace name cannot contain /"));
     }
-    let deleting = edge
+    let deleting = call
+        .edge
         .mounts
-        .delete_namespace(&caller, &address.namespace, name, deadline);
+        .delete_namespace(&call.caller, &call.address.namespace, name, deadline);
     if !deleting.await? {
         let said = "requested namespace does not exist".to_owned();
-        return Ok(envelope::done(&caller, &[said]));
+        return Ok(envelope::done(&call.caller, &[said]));
     }
     // What it stored is destroyed later.
-    Ok(envelope::answer(&caller, &json!({ "status": "in-progress" })))
+    Ok(envelope::answer(
+        &call.caller,
+        &json!({ "status": "in-progress" }),
+    ))
 }
 
 /// The namespaces in this one, or all below it, once it is recorded that somebody looks.
-async fn look(
-    edge: &Edge,
-    caller: &Caller,
-    address: &Address,
-    what: &str,
-    at_any_depth: bool,
-) -> Result<Vec<Namespace>, OperationError> {
-    let deadline = edge.deadline();
-    edge.operations.look_at_records(caller, what, deadline).await?;
-    let (mounts, here) = (&edge.mounts, &address.namespace);
+async fn look(call: &Call, what: &str, at_any_depth: bool) -> Result<Vec<Namespace>, OperationError> {
+    let deadline = call.deadline();
+    call.edge
+        .operations
+        .look_at_records(&call.caller, what, deadline)
+        .await?;
+    let (mounts, here) = (&call.edge.mounts, &call.address.namespace);
     if at_any_depth {
         mounts.namespaces(here, deadline).await
     } else {

@@ -1,12 +1,14 @@
 //! What clients ask before they begin: what is mounted where, and in which version of its API.
 
 use super::mounts::shown;
-use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use conclave_api::Answer;
 use conclave_identity::By;
 use conclave_service::mounts::Mounted;
 use conclave_vault::{
-    address::Address, envelope, errors::Refusal, holder::Holder, judge::Bearer, paths::Rest,
+    call::{Call, PublicCall},
+    envelope,
+    errors::Refusal,
+    paths::Rest,
 };
 use conclave_vault_policy::Acl;
 use serde_json::{Map, Value, json};
@@ -14,12 +16,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// The mounts in which the holder may do anything. Some clients ask before they have a token: they are shown what is to be
 /// shown to everybody.
-pub(super) async fn mounts(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Option<Bearer>,
-    address: Address,
-) -> Result<Answer, Refusal> {
+pub(super) async fn mounts(call: PublicCall) -> Result<Answer, Refusal> {
+    let Call {
+        edge,
+        caller,
+        address,
+        bearer,
+        ..
+    } = call;
     let mut of_stores = Map::new();
     let mut of_logins = Map::new();
     for mounted in edge.mounts.all(&address.namespace, edge.deadline()).await? {
@@ -39,41 +43,31 @@ pub(super) async fn mounts(
 }
 
 /// The mount at a path, or at what lies above it.
-pub(super) async fn mount_of_path(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    path: Rest,
-) -> Result<Answer, Refusal> {
+pub(super) async fn mount_of_path(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let path = path.as_str().trim_matches('/');
-    let within = address.namespace.path.as_str();
-    let found = edge
+    let within = call.address.namespace.path.as_str();
+    let found = call
+        .edge
         .mounts
-        .look(within, path, By::Namespaces, edge.deadline())
+        .look(within, path, By::Namespaces, call.deadline())
         .await?;
     let mounted = found.and_then(|found| found.mounted);
     // It is not told whether there is one that the token may not use.
     let is_reached = |mounted: &Arc<Mounted>| {
-        bearer.reaches_in(&mounted.namespace.path, &mounted.path)
-            && caller.grants.reach_into(&mounted.store())
+        call.bearer.reaches_in(&mounted.namespace.path, &mounted.path)
+            && call.caller.grants.reach_into(&mounted.store())
     };
     let mounted = mounted.filter(is_reached);
     let mounted = mounted.ok_or_else(|| Refusal::NoMount(path.to_owned()))?;
     let mut shown = shown(&mounted);
     shown["path"] = mounted.path.as_str().into();
-    Ok(envelope::answer(&caller, &shown))
+    Ok(envelope::answer(&call.caller, &shown))
 }
 
 /// The namespaces in which the holder may do anything, by their paths from this one.
-pub(super) async fn namespaces(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-) -> Result<Answer, Refusal> {
-    let here = &address.namespace;
-    let below = edge.mounts.namespaces(here, edge.deadline()).await?;
+pub(super) async fn namespaces(call: Call) -> Result<Answer, Refusal> {
+    let here = &call.address.namespace;
+    let below = call.edge.mounts.namespaces(here, call.deadline()).await?;
     let from_here = |path: &str| {
         path[here.path.as_str().len()..]
             .trim_start_matches('/')
@@ -82,18 +76,19 @@ pub(super) async fn namespaces(
     };
     let reached = below
         .iter()
-        .filter(|namespace| bearer.reaches_in(&namespace.path, ""));
+        .filter(|namespace| call.bearer.reaches_in(&namespace.path, ""));
     let keys: Vec<String> = reached
         .map(|namespace| from_here(namespace.path.as_str()))
         .collect();
     if keys.is_empty() {
         return Err(Refusal::Nothing);
     }
-    Ok(envelope::answer(&caller, &json!({ "keys": keys })))
+    Ok(envelope::answer(&call.caller, &json!({ "keys": keys })))
 }
 
 /// What the token's policies come to.
-pub(super) async fn resultant_acl(Holder(caller): Holder, bearer: Option<Bearer>) -> Answer {
+pub(super) async fn resultant_acl(call: PublicCall) -> Answer {
+    let Call { caller, bearer, .. } = call;
     let Some(bearer) = bearer else {
         return envelope::done(&caller, &[]);
     };

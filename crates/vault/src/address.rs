@@ -10,7 +10,7 @@ use super::{
 use axum::{
     Extension, Router,
     body::Body,
-    extract::{FromRequestParts, Request},
+    extract::Request,
     response::{IntoResponse, Response},
 };
 use conclave_api::Edge;
@@ -26,14 +26,11 @@ use conclave_vault_policy::Operation;
 use futures::future::BoxFuture;
 use hyper::{
     HeaderMap, Method, StatusCode, Uri,
-    http::{Extensions, request::Parts, uri::PathAndQuery},
+    http::{Extensions, uri::PathAndQuery},
 };
-use std::{
-    convert::Infallible,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 use tokio::time::Instant;
 use tower::Service;
@@ -83,15 +80,6 @@ impl Address {
     /// The path within the mount: `data/a`.
     pub fn rest(&self) -> &str {
         self.path.get(self.mounted.path.len()..).unwrap_or_default()
-    }
-}
-
-impl<S: Sync> FromRequestParts<S> for Address {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let address = Self::of(Way::of(&parts.extensions));
-        Ok(address.expect("where nothing is mounted no route is found"))
     }
 }
 

@@ -1,66 +1,107 @@
-//! What most handlers begin with: a request that may be answered.
+//! The first argument of a handler: an authorized request.
 
-use super::{address::Address, errors::Refusal, holder::Holder, judge::Bearer};
+use super::{
+    address::{Address, Way},
+    holder::Holder,
+    judge::Bearer,
+};
 use axum::extract::FromRequestParts;
 use conclave_api::Edge;
 use conclave_catalog::registry::Draft;
 use conclave_server::Arrival;
 use conclave_service::operations::{Caller, OperationError};
 use conclave_types::name::NamespacePath;
-use hyper::http::request::Parts;
-use std::sync::Arc;
+use futures::future::BoxFuture;
+use hyper::{Uri, http::request::Parts};
+use std::{convert::Infallible, sync::Arc};
 use tokio::time::Instant;
 
-/// Who asks, where, and with what.
-pub struct Call {
+/// An authorized request. A handler can extract it only once.
+pub struct Call<B = Bearer> {
     pub edge: Arc<Edge>,
     pub caller: Caller,
+    /// The namespace, mount and path.
     pub address: Address,
-    pub bearer: Bearer,
+    /// The token that was presented, and what it may do.
+    pub bearer: B,
     /// The connection, and when the request arrived.
-    pub(crate) arrival: Arc<Arrival>,
-    query: Option<String>,
+    pub arrival: Arc<Arrival>,
+    uri: Uri,
 }
 
-impl FromRequestParts<Arc<Edge>> for Call {
-    type Rejection = Refusal;
+/// The call at a route that admits callers without a token, such as a login. A plain [`Call`] cannot be extracted there.
+pub type PublicCall = Call<Option<Bearer>>;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
-        let Ok(Holder(caller)) = Holder::from_request_parts(parts, edge).await;
-        let Ok(address) = Address::from_request_parts(parts, edge).await;
-        let Ok(bearer) = <Bearer as FromRequestParts<_>>::from_request_parts(parts, edge).await;
-        Ok(Self {
-            caller,
-            address,
-            bearer,
-            arrival: Arrival::of(&parts.extensions).clone(),
-            query: parts.uri.query().map(str::to_owned),
-            edge: edge.clone(),
-        })
+impl FromRequestParts<Arc<Edge>> for Call {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Infallible> {
+        Ok(Self::with_token(parts, edge))
     }
 }
 
-impl Call {
+impl FromRequestParts<Arc<Edge>> for PublicCall {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Infallible> {
+        Ok(Self::with_optional_token(parts, edge))
+    }
+}
+
+impl PublicCall {
+    fn with_optional_token(parts: &mut Parts, edge: &Arc<Edge>) -> Self {
+        let bearer = parts.extensions.remove();
+        Self::new(parts, edge, bearer)
+    }
+}
+
+impl<B> Call<B> {
+    fn new(parts: &mut Parts, edge: &Arc<Edge>, bearer: B) -> Self {
+        let Holder(caller) = parts
+            .extensions
+            .remove()
+            .expect("the router has admitted the caller");
+        Self {
+            edge: edge.clone(),
+            caller,
+            address: Address::of(Way::of(&parts.extensions))
+                .expect("where nothing is mounted no route is found"),
+            bearer,
+            arrival: Arrival::of(&parts.extensions).clone(),
+            uri: parts.uri.clone(),
+        }
+    }
+
     /// Where all of the namespace is stored.
     pub fn home(&self) -> &NamespacePath {
         self.address.home()
     }
 
+    /// The query string, still percent-encoded.
     pub fn query(&self) -> Option<&str> {
-        self.query.as_deref()
+        self.uri.query()
     }
 
     /// Until when what is begun now has to be done.
     pub fn deadline(&self) -> Instant {
         self.edge.deadline()
     }
+}
+
+impl Call {
+    fn with_token(parts: &mut Parts, edge: &Arc<Edge>) -> Self {
+        let bearer = parts.extensions.remove().expect("the route requires a token");
+        Self::new(parts, edge, bearer)
+    }
 
     /// Records that somebody looks at something, and brings this node up to date.
-    pub async fn look(&self, what: &str) -> Result<(), OperationError> {
+    pub fn look<'a>(&'a self, what: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         let operations = &self.edge.operations;
-        operations
-            .look_at_records(&self.caller, what, self.deadline())
-            .await
+        Box::pin(async move {
+            operations
+                .look_at_records(&self.caller, what, self.deadline())
+                .await
+        })
     }
 
     /// Changes what is kept, all of it or nothing.

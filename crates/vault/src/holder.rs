@@ -8,7 +8,6 @@ use super::{
     judge::{self, Asked, Held},
     keyed,
 };
-use axum::extract::FromRequestParts;
 use conclave_api::{self as api, Edge, admission, guesses};
 use conclave_identity::{Identity, Unidentified};
 use conclave_proto::audit_entry::AskedPath;
@@ -24,27 +23,17 @@ use conclave_types::{
 };
 use conclave_vault_policy::Operation;
 use hyper::{HeaderMap, http::request::Parts};
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 /// Who may do what was asked: the holder of a known token, or where nobody needs one, whoever calls from an address.
 #[derive(Clone)]
-pub struct Holder(pub Caller);
+pub(crate) struct Holder(pub(crate) Caller);
 
 const TOKEN: &str = "x-vault-token";
 
-impl<S: Sync> FromRequestParts<S> for Holder {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let holder = parts.extensions.remove();
-        Ok(holder.expect("the table of routes lets nobody else in"))
-    }
-}
-
-/// Lets a request in whose token may do what it asks for: its handler finds its [`Holder`] and its
-/// [`Bearer`](judge::Bearer) then.
+/// Lets a request in whose token may do what it asks for: its handler gets a [`Call`](crate::call::Call).
 pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) -> Result<(), Refusal> {
     if let Some(key) = token(&parts.headers).filter(|token| api::keyed::is_one(token)) {
         let key = Zeroizing::new(key.to_vec());
@@ -71,7 +60,7 @@ pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) ->
     Ok(())
 }
 
-/// Lets a request in for which nobody needs a token: its handler finds its [`Holder`].
+/// Lets a request in for which nobody needs a token: its handler gets a [`PublicCall`](crate::call::PublicCall).
 pub(super) async fn let_anybody_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) -> Result<(), Refusal> {
     let way = Way::of(&parts.extensions).clone();
     let mut caller = admission::admit_anybody(edge, parts, Dialect::Vault, asked.action)?;

@@ -13,7 +13,6 @@ use super::{
     routes::Terms,
     wrapping,
 };
-use axum::extract::{FromRequestParts, OptionalFromRequestParts};
 use conclave_api::Edge;
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -34,7 +33,6 @@ use conclave_vault_policy::{Acl, Operation, Parameters, Request, TypedBody};
 use futures::future::BoxFuture;
 use hyper::http::request::Parts;
 use std::{
-    convert::Infallible,
     io,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
@@ -71,24 +69,6 @@ pub struct Bearer {
     /// `None`: everything.
     acl: Option<Arc<Acl>>,
     asked: Option<Arc<Question>>,
-}
-
-impl<S: Sync> FromRequestParts<S> for Bearer {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let bearer = parts.extensions.remove();
-        Ok(bearer.expect("the table of routes lets nobody else in"))
-    }
-}
-
-/// `None`: whoever asks presented no token, where nobody needs one.
-impl<S: Sync> OptionalFromRequestParts<S> for Bearer {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Option<Self>, Infallible> {
-        Ok(parts.extensions.remove())
-    }
 }
 
 impl Bearer {

@@ -1,20 +1,16 @@
 //! `sys/internal/specs/openapi`: what can be done at each mount that the caller reaches, for programs.
 
-use super::{
-    address::Address,
+use crate::{
+    call::Call,
     errors::Refusal,
     fields::{Field, Kind, Location, field},
     help::{Described, Help},
-    judge::Bearer,
     query,
     routes::{At, Terms},
     version::VERSION,
 };
-use axum::{
-    Extension,
-    extract::{RawQuery, State},
-};
-use conclave_api::{Answer, Edge};
+use axum::Extension;
+use conclave_api::Answer;
 use conclave_cluster::model::Action;
 use conclave_vault_policy::Operation;
 use hyper::StatusCode;
@@ -50,18 +46,16 @@ pub fn route() -> (&'static str, At) {
     )
 }
 
-async fn read(
-    State(edge): State<Arc<Edge>>,
-    bearer: Bearer,
-    address: Address,
-    Extension(help): Extension<Arc<Help>>,
-    RawQuery(query): RawQuery,
-) -> Result<Answer, Refusal> {
-    let is_generic = query::flag_in(query.as_deref(), "generic_mount_paths")?;
-    let mounts = edge.mounts.all(&address.namespace, edge.deadline()).await?;
+async fn read(call: Call, Extension(help): Extension<Arc<Help>>) -> Result<Answer, Refusal> {
+    let is_generic = query::flag_in(call.query(), "generic_mount_paths")?;
+    let mounts = call
+        .edge
+        .mounts
+        .all(&call.address.namespace, call.deadline())
+        .await?;
     let mut paths = Map::new();
-    for mounted in mounts.iter().filter(|mounted| bearer.reaches(&mounted.path)) {
-        let described = help.of_engine(address.backends.of(mounted.mount.engine).route_prefix);
+    for mounted in mounts.iter().filter(|mounted| call.bearer.reaches(&mounted.path)) {
+        let described = help.of_engine(call.address.backends.of(mounted.mount.engine).route_prefix);
         let parameter = parameter(&mounted.path).filter(|_| is_generic && !mounted.is_from_the_start());
         paths.extend(self::paths(&described, &mounted.path, parameter.as_deref()));
     }

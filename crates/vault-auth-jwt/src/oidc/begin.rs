@@ -5,25 +5,23 @@ use super::{
         login::{configured, role_name, unanswered},
         role::{Callback, Role},
     },
-    Begun, NAMESPACE, Way,
+    Begun, Way,
     pending::NewLogin,
 };
-use axum::extract::State;
 use conclave_api::{Answer, Edge};
 use conclave_identity::jwt::{Attempt, Client, FlowError};
 use conclave_service::operations::Caller;
 use conclave_vault::{
     address::Address,
     body::Body,
+    call::{Call, PublicCall},
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::Holder,
     logins::{names, standing},
 };
 use reqwest::Url;
 use serde::Serialize;
-use std::sync::Arc;
 use tokio::time::Instant;
 
 #[derive(Serialize, Default)]
@@ -37,12 +35,13 @@ struct Told {
     poll_interval: Option<String>,
 }
 
-pub(super) async fn auth_url(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+    let Call {
+        edge,
+        caller,
+        address,
+        ..
+    } = call;
     let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
     let (role, redirect_uri) = (text(&fields, "role")?, text(&fields, "redirect_uri")?);
     let client_nonce = text(&fields, "client_nonce")?;

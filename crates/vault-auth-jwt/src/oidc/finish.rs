@@ -10,16 +10,15 @@ use super::{
     NAMESPACE, Way,
     pending::PendingLogin,
 };
-use axum::extract::{RawQuery, State};
 use conclave_api::{Answer, Edge};
 use conclave_identity::jwt::{Attempt, Client, FlowError, Tokens};
 use conclave_service::operations::{Caller, OperationError};
 use conclave_vault::{
     address::Address,
     body::Body,
+    call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::Holder,
     logins::{LoggedIn, issue, names, networks, refused, standing},
     query,
 };
@@ -29,14 +28,10 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::vault::logins::jwt::oidc::finish";
 
-pub(super) async fn callback(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    RawQuery(query): RawQuery,
-) -> Result<Answer, Refusal> {
+pub(super) async fn callback(call: PublicCall) -> Result<Answer, Refusal> {
+    let query = call.query().map(str::to_owned);
     let said = |name| query::parameter(query.as_deref(), name).unwrap_or_default();
-    let login = Login::find(edge, caller, address, &said("state")).await?;
+    let login = Login::find(call.edge, call.caller, call.address, &said("state")).await?;
     let Way::Browser(attempt) = &login.begun.content.way else {
         return Err(expired());
     };
@@ -57,12 +52,13 @@ pub(super) async fn callback(
     login.finish(Some((attempt, &code)), None).await
 }
 
-pub(super) async fn poll(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn poll(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+    let Call {
+        edge,
+        caller,
+        address,
+        ..
+    } = call;
     let fields = Fields::read(&body)?;
     let text = |name| {
         Ok::<_, Refusal>(

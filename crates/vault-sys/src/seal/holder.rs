@@ -6,8 +6,8 @@ use axum::extract::FromRequestParts;
 use conclave_api::Edge;
 use conclave_service::operations::Caller;
 use conclave_vault::{
+    call::PublicCall,
     errors::Refusal,
-    holder::Holder,
     routes::{Callers, Terms},
 };
 use conclave_vault_policy::Operation;
@@ -38,10 +38,10 @@ impl FromRequestParts<Arc<Edge>> for ShareHolder {
     type Rejection = Refusal;
 
     async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
-        let Ok(Holder(caller)) = Holder::from_request_parts(parts, edge).await;
+        let Ok(call) = PublicCall::from_request_parts(parts, edge).await;
         Ok(Self {
-            edge: edge.clone(),
-            caller,
+            edge: call.edge,
+            caller: call.caller,
         })
     }
 }

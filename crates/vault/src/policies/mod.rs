@@ -9,20 +9,17 @@ pub use rights::rights;
 pub use stored::{ROOT, missing, present_ms};
 pub use wanted::plain;
 
-use super::{
-    address::Address,
+use crate::{
+    body::Body,
+    call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    holder::Holder,
-    judge::Bearer,
     paths::Rest,
     routes::At,
     times,
 };
-use crate::body::Body;
-use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use conclave_api::Answer;
 use conclave_catalog::registry::{DamagedRecord, Record};
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use conclave_service::operations::{Caller, OperationError};
@@ -78,139 +75,69 @@ enum Route {
     Former,
 }
 
-pub(super) async fn list(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    bearer: Bearer,
-) -> Result<Answer, Refusal> {
-    Route::Present.list(&edge, &caller, &address, &bearer, "").await
+pub(super) async fn list(call: Call) -> Result<Answer, Refusal> {
+    Route::Present.list(&call, "").await
 }
 
-pub(super) async fn list_as_before(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    bearer: Bearer,
-) -> Result<Answer, Refusal> {
-    Route::Former.list(&edge, &caller, &address, &bearer, "").await
+pub(super) async fn list_as_before(call: Call) -> Result<Answer, Refusal> {
+    Route::Former.list(&call, "").await
 }
 
 /// Those whose names begin with a folder's.
-pub(super) async fn list_from(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    bearer: Bearer,
-    path: Rest,
-) -> Result<Answer, Refusal> {
+pub(super) async fn list_from(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let folder = format!("{}/", path.as_str().trim_end_matches('/'));
-    Route::Present
-        .list(&edge, &caller, &address, &bearer, &folder)
-        .await
+    Route::Present.list(&call, &folder).await
 }
 
-pub(super) async fn list_from_as_before(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    bearer: Bearer,
-    path: Rest,
-) -> Result<Answer, Refusal> {
+pub(super) async fn list_from_as_before(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let folder = format!("{}/", path.as_str().trim_end_matches('/'));
-    Route::Former
-        .list(&edge, &caller, &address, &bearer, &folder)
-        .await
+    Route::Former.list(&call, &folder).await
 }
 
-pub(super) async fn read(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-) -> Result<Answer, Refusal> {
-    Route::Present.read(&edge, &caller, &address, path.as_str()).await
+pub(super) async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    Route::Present.read(&call, path.as_str()).await
 }
 
-pub(super) async fn read_as_before(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-) -> Result<Answer, Refusal> {
-    Route::Former.read(&edge, &caller, &address, path.as_str()).await
+pub(super) async fn read_as_before(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    Route::Former.read(&call, path.as_str()).await
 }
 
-pub(super) async fn write(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-    body: Body,
-) -> Result<Answer, Refusal> {
-    Route::Present
-        .write(&edge, &caller, &address, path.as_str(), &body)
-        .await
+pub(super) async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+    Route::Present.write(&call, path.as_str(), &body).await
 }
 
-pub(super) async fn write_as_before(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-    body: Body,
-) -> Result<Answer, Refusal> {
-    Route::Former
-        .write(&edge, &caller, &address, path.as_str(), &body)
-        .await
+pub(super) async fn write_as_before(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+    Route::Former.write(&call, path.as_str(), &body).await
 }
 
 /// Replaces only what is given.
-pub(super) async fn patch(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(super) async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     let mut warnings = Vec::new();
     let name = name_to_write(path.as_str(), &mut warnings)?;
     let fields = Fields::read(&body)?;
     let wanted = Wanted::read(&fields, fields.string("policy")?)?;
     let make = |present: Option<&Kept>| wanted.patched(present.ok_or(OperationError::NotFound)?);
-    store(&edge, &caller, &address, &name, &make).await?;
+    store(&call, &name, &make).await?;
     warnings.extend(fields.unknown(&wanted::KNOWN));
-    Ok(envelope::done(&caller, &warnings))
+    Ok(envelope::done(&call.caller, &warnings))
 }
 
-pub(super) async fn delete(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    path: Rest,
-) -> Result<Answer, Refusal> {
+pub(super) async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let name = cleaned(path.as_str());
     match name.as_str() {
         ROOT | RESPONSE_WRAPPING => return Err(invalid(format!("cannot delete {name:?} policy"))),
         DEFAULT => return Err(invalid("cannot delete default policy")),
         _ => {}
     }
-    let (operations, home) = (&edge.operations, address.home());
+    let (operations, home) = (&call.edge.operations, call.home());
     operations
-        .change_record::<Stored>(&caller, home, &name, &|_| Ok(None), edge.deadline())
+        .change_record::<Stored>(&call.caller, home, &name, &|_| Ok(None), call.deadline())
         .await?;
-    Ok(envelope::done(&caller, &[]))
+    Ok(envelope::done(&call.caller, &[]))
 }
 
 impl Route {
-    async fn list(
-        self,
-        edge: &Edge,
-        caller: &Caller,
-        address: &Address,
-        bearer: &Bearer,
-        folder: &str,
-    ) -> Result<Answer, Refusal> {
+    async fn list(self, call: &Call, folder: &str) -> Result<Answer, Refusal> {
         #[derive(Serialize)]
         struct Names<'a> {
             keys: &'a [String],
@@ -218,16 +145,16 @@ impl Route {
             policies: Option<&'a [String]>,
         }
         let what = "the names of vault policies";
-        let (operations, home) = (&edge.operations, address.home());
+        let (operations, home) = (&call.edge.operations, call.home());
         let records = operations
-            .see_records(caller, home, what, edge.deadline())
+            .see_records(&call.caller, home, what, call.deadline())
             .await?;
-        let mut names = stored::names(&records, stored::present_ms(edge));
+        let mut names = stored::names(&records, stored::present_ms(&call.edge));
         names.retain(|name| name.starts_with(folder));
-        if folder.is_empty() && address.namespace.is_root() {
+        if folder.is_empty() && call.address.namespace.is_root() {
             names.push(ROOT.to_owned());
         }
-        bearer.retain_shown(&mut names);
+        call.bearer.retain_shown(&mut names);
         if names.is_empty() {
             return Err(Refusal::Nothing);
         }
@@ -235,37 +162,24 @@ impl Route {
             keys: &names,
             policies: (self == Self::Former).then_some(&names),
         };
-        Ok(self.answer(caller, &names))
+        Ok(self.answer(&call.caller, &names))
     }
 
-    async fn read(
-        self,
-        edge: &Edge,
-        caller: &Caller,
-        address: &Address,
-        name: &str,
-    ) -> Result<Answer, Refusal> {
+    async fn read(self, call: &Call, name: &str) -> Result<Answer, Refusal> {
         let name = cleaned(name);
         let what = format!("{} {name}", Stored::KIND);
-        let (operations, home) = (&edge.operations, address.home());
+        let (operations, home) = (&call.edge.operations, call.home());
         let records = operations
-            .see_records(caller, home, &what, edge.deadline())
+            .see_records(&call.caller, home, &what, call.deadline())
             .await?;
         if name == ROOT {
-            return Ok(self.answer(caller, &Shown::new(&name, &Kept::default(), self)));
+            return Ok(self.answer(&call.caller, &Shown::new(&name, &Kept::default(), self)));
         }
-        let found = stored::find(&records, &name, stored::present_ms(edge))?.ok_or(Refusal::Nothing)?;
-        Ok(self.answer(caller, &Shown::new(&name, found.kept(), self)))
+        let found = stored::find(&records, &name, stored::present_ms(&call.edge))?.ok_or(Refusal::Nothing)?;
+        Ok(self.answer(&call.caller, &Shown::new(&name, found.kept(), self)))
     }
 
-    async fn write(
-        self,
-        edge: &Edge,
-        caller: &Caller,
-        address: &Address,
-        name: &str,
-        body: &Body,
-    ) -> Result<Answer, Refusal> {
+    async fn write(self, call: &Call, name: &str, body: &Body) -> Result<Answer, Refusal> {
         let mut warnings = Vec::new();
         let name = name_to_write(name, &mut warnings)?;
         let fields = Fields::read(body)?;
@@ -278,12 +192,12 @@ impl Route {
             return Err(invalid("'policy' parameter not supplied or empty"));
         }
         let wanted = Wanted::read(&fields, text)?;
-        store(edge, caller, address, &name, &|present| wanted.made(present)).await?;
+        store(call, &name, &|present| wanted.made(present)).await?;
         // Where nothing else is to be said, clients expect no body.
         if !warnings.is_empty() {
             warnings.extend(fields.unknown(&wanted::KNOWN));
         }
-        Ok(envelope::done(caller, &warnings))
+        Ok(envelope::done(&call.caller, &warnings))
     }
 
     fn answer(self, caller: &Caller, data: &impl Serialize) -> Answer {
@@ -295,15 +209,13 @@ impl Route {
 }
 
 async fn store(
-    edge: &Edge,
-    caller: &Caller,
-    address: &Address,
+    call: &Call,
     name: &str,
     make: &(dyn Fn(Option<&Kept>) -> Result<Kept, OperationError> + Send + Sync),
 ) -> Result<(), OperationError> {
     let built_in = stored::built_in(name);
-    let (operations, home) = (&edge.operations, address.home());
-    let is_upgrading = edge.cluster.view().meta().rules_version < CHECKED_RETENTION;
+    let (operations, home) = (&call.edge.operations, call.home());
+    let is_upgrading = call.edge.cluster.view().meta().rules_version < CHECKED_RETENTION;
     let change = |present: Result<Option<Arc<Stored>>, DamagedRecord>| {
         // What does not open any more can be written anew.
         let present = present.ok().flatten();
@@ -316,7 +228,7 @@ async fn store(
         Ok(Some(Stored::from(kept)))
     };
     operations
-        .change_record::<Stored>(caller, home, name, &change, edge.deadline())
+        .change_record::<Stored>(&call.caller, home, name, &change, call.deadline())
         .await
 }
 

@@ -2,95 +2,64 @@
 //! says it.
 
 use super::{
-    super::{
-        address::Address,
-        belonging::token_names,
-        body::Body,
-        envelope,
-        errors::{Refusal, invalid},
-        fields::Fields,
-        holder::Holder,
-        identity::{self, Met},
-        judge::Bearer,
-        logins::standing,
-        paths::Rest,
-        policies as registered,
-    },
     MountTtls,
     new_token::{self, FIELDS, Way, new_token},
     role::TokenRole,
     roles,
     token::{Auth, identity_policies},
 };
-use axum::extract::State;
-use conclave_api::{Answer, Edge};
-use conclave_cluster::model::Action;
-use conclave_service::{
-    leases::{Role, Subgroup},
-    operations::Caller,
+use crate::{
+    belonging::token_names,
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    identity::{self, Met},
+    logins::standing,
+    paths::Rest,
+    policies as registered,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use conclave_api::Answer;
+use conclave_cluster::model::Action;
+use conclave_service::leases::{Role, Subgroup};
+use std::collections::BTreeMap;
 
-pub(crate) async fn child(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
-    create(&edge, &caller, &bearer, &address, &body, Way::of(&address)).await
+pub(crate) async fn child(call: Call, body: Body) -> Result<Answer, Refusal> {
+    create(&call, &body, Way::of(&call.address)).await
 }
 
-pub(crate) async fn orphan(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn orphan(call: Call, body: Body) -> Result<Answer, Refusal> {
     let way = Way {
         is_orphan: true,
-        ..Way::of(&address)
+        ..Way::of(&call.address)
     };
-    create(&edge, &caller, &bearer, &address, &body, way).await
+    create(&call, &body, way).await
 }
 
-pub(crate) async fn by_role(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    address: Address,
-    name: Rest,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn by_role(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     new_token::check(&Fields::read(&body)?)?;
-    let record = roles::record(&address, &name)?;
-    let role = standing::find_now::<TokenRole>(&edge, address.home(), record, edge.deadline()).await?;
+    let record = roles::record(&call.address, &name)?;
+    let role = standing::find_now::<TokenRole>(&call.edge, call.home(), record, call.deadline()).await?;
     let role = role
         .ok_or_else(|| invalid(format!("unknown role {}", name.as_str())))?
         .record;
-    let mut way = Way::of(&address);
+    let mut way = Way::of(&call.address);
     way.is_orphan = role.are_orphans;
     if !role.path_suffix.is_empty() {
         way.path = format!("{}/{}", way.path, role.path_suffix);
     }
     let kept = Role {
-        method: address.mounted.mount.engine.name().to_owned(),
-        accessor: address.mounted.mount.accessor.clone(),
+        method: call.address.mounted.mount.engine.name().to_owned(),
+        accessor: call.address.mounted.mount.accessor.clone(),
         name: name.as_str().to_owned(),
     };
     way.role = Some((kept, role));
-    create(&edge, &caller, &bearer, &address, &body, way).await
+    create(&call, &body, way).await
 }
 
-async fn create(
-    edge: &Edge,
-    caller: &Caller,
-    bearer: &Bearer,
-    address: &Address,
-    body: &Body,
-    way: Way,
-) -> Result<Answer, Refusal> {
+async fn create(call: &Call, body: &Body, way: Way) -> Result<Answer, Refusal> {
+    let (edge, caller, address, bearer) = (&*call.edge, &call.caller, &call.address, &call.bearer);
     let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, None).await?;
     let way = Way {
         mount_ttls,

@@ -2,14 +2,12 @@
 
 use super::{
     super::{
-        address::Address,
         body::Body,
         call::Call,
         envelope,
         errors::{Refusal, invalid},
         fields::Fields,
-        holder::{self, Holder},
-        judge::Bearer,
+        holder,
         listing::{self, LISTED_MAX},
         query, wrapping,
     },
@@ -17,96 +15,64 @@ use super::{
     named::{named, required},
     token::{Shown, identity_policies},
 };
-use axum::{Extension, extract::State};
-use conclave_api::{Answer, Edge};
-use conclave_server::Arrival;
+use conclave_api::Answer;
 use conclave_service::{
     leases::{By, Lease, Page, Token},
     mounts::Namespace,
-    operations::Caller,
 };
 use hyper::HeaderMap;
-use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// What is said of the token that is presented.
-pub(crate) async fn own(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-    headers: HeaderMap,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn own(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
     let presented = holder::token(&headers).unwrap_or_default();
     let presented = str::from_utf8(presented).unwrap_or_default();
     show(
-        &edge,
-        &caller,
-        bearer.token.as_ref(),
-        &bearer.namespace,
+        &call,
+        call.bearer.token.as_ref(),
+        &call.bearer.namespace,
         presented,
     )
     .await
 }
 
 /// What is said of a token that the body names; of the own one where it names none.
-pub(crate) async fn by_token(
-    call: Call,
-    headers: HeaderMap,
-    Extension(arrival): Extension<Arc<Arrival>>,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn by_token(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
     let token = named(&Fields::read(&body)?, "token")?;
-    look_up(call, headers, &arrival, token).await
+    look_up(call, headers, token).await
 }
 
 /// Like [`by_token`], for a `GET`, which names the token in its query.
-pub(crate) async fn by_query(
-    call: Call,
-    headers: HeaderMap,
-    Extension(arrival): Extension<Arc<Arrival>>,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn by_query(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
     let token = query::parameter(call.query(), "token").filter(|token| !token.is_empty());
-    look_up(call, headers, &arrival, token.map(Zeroizing::new)).await
+    look_up(call, headers, token.map(Zeroizing::new)).await
 }
 
 async fn look_up(
     call: Call,
     headers: HeaderMap,
-    arrival: &Arrival,
     token: Option<Zeroizing<String>>,
 ) -> Result<Answer, Refusal> {
     let Some(token) = token else {
-        return own(State(call.edge), Holder(call.caller), call.bearer, headers).await;
+        return own(call, headers).await;
     };
     let (edge, caller, address) = (&call.edge, &call.caller, &call.address);
-    if holder::is_of_development(edge, arrival, &token) {
-        return show(edge, caller, None, &Namespace::root(), &token).await;
+    if holder::is_of_development(edge, &call.arrival, &token) {
+        return show(&call, None, &Namespace::root(), &token).await;
     }
     let found = AnyToken::find(edge, address, By::Bearer(token.as_bytes())).await?;
     let found = found.ok_or(Refusal::BadToken)?;
     found.record_lookup(edge, caller).await?;
-    show(
-        edge,
-        caller,
-        Some(&found.description()),
-        &address.namespace,
-        &token,
-    )
-    .await
+    show(&call, Some(&found.description()), &address.namespace, &token).await
 }
 
 /// The same by an accessor, which does not tell what its holder presents.
-pub(crate) async fn by_accessor(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
     let accessor = required(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let found = AnyToken::find(&edge, &address, By::Handle(&accessor)).await?;
+    let found = AnyToken::find(&call.edge, &call.address, By::Handle(&accessor)).await?;
     let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    found.record_lookup(&edge, &caller).await?;
-    show(&edge, &caller, Some(&found.description()), &address.namespace, "").await
+    found.record_lookup(&call.edge, &call.caller).await?;
+    show(&call, Some(&found.description()), &call.address.namespace, "").await
 }
 
 /// Lists the accessors of service tokens, then those of wrapping tokens.
@@ -153,24 +119,23 @@ pub(crate) async fn accessors(call: Call) -> Result<Answer, Refusal> {
 }
 
 /// There is nothing to tidy.
-pub(super) async fn tidy(Holder(caller): Holder) -> Answer {
+pub(super) async fn tidy(call: Call) -> Answer {
     envelope::accepted(
-        &caller,
+        &call.caller,
         "There is nothing to tidy: tokens that ended go by themselves.",
     )
 }
 
 async fn show(
-    edge: &Edge,
-    caller: &Caller,
+    call: &Call,
     token: Option<&Lease<Token>>,
     namespace: &Namespace,
     id: &str,
 ) -> Result<Answer, Refusal> {
     let Some(token) = token else {
-        return Ok(envelope::answer(caller, &Shown::of_development(id)));
+        return Ok(envelope::answer(&call.caller, &Shown::of_development(id)));
     };
-    let of_identity = identity_policies(edge, &namespace.home, &token.content).await?;
+    let of_identity = identity_policies(&call.edge, &namespace.home, &token.content).await?;
     let shown = Shown::new(token, namespace, id, &of_identity);
-    Ok(envelope::answer(caller, &shown))
+    Ok(envelope::answer(&call.caller, &shown))
 }

@@ -1,91 +1,65 @@
 //! Revoking tokens: from the answer on no node lets them do anything, nor what was made with them.
 
 use super::{
-    super::{
-        address::Address,
-        body::Body,
-        envelope,
-        errors::{Refusal, invalid},
-        fields::Fields,
-        holder::{self, Holder},
-        judge::Bearer,
-    },
     AnyToken,
     named::{find, required},
     revoke_lease,
 };
-use axum::{Extension, extract::State};
+use crate::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder,
+};
 use conclave_api::{Answer, Edge};
-use conclave_server::Arrival;
 use conclave_service::{
     leases::{By, Lease, Token},
     operations::Caller,
 };
-use std::sync::Arc;
 
-pub(crate) async fn own(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    bearer: Bearer,
-) -> Result<Answer, Refusal> {
-    let token = bearer.token.ok_or_else(of_development)?;
-    revoke(&edge, &caller, &token, false).await
+pub(crate) async fn own(call: Call) -> Result<Answer, Refusal> {
+    let token = call.bearer.token.ok_or_else(of_development)?;
+    revoke(&call.edge, &call.caller, &token, false).await
 }
 
-pub(crate) async fn by_token(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    Extension(arrival): Extension<Arc<Arrival>>,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn by_token(call: Call, body: Body) -> Result<Answer, Refusal> {
     let token = required(&Fields::read(&body)?, "token", "missing token ID")?;
-    if holder::is_of_development(&edge, &arrival, &token) {
+    if holder::is_of_development(&call.edge, &call.arrival, &token) {
         return Err(of_development());
     }
     // Revoking an unknown token succeeds: it is not valid either way.
-    if let Some(found) = AnyToken::find(&edge, &address, By::Bearer(token.as_bytes())).await? {
-        found.revoke(&edge, &caller).await?;
+    if let Some(found) = AnyToken::find(&call.edge, &call.address, By::Bearer(token.as_bytes())).await? {
+        found.revoke(&call.edge, &call.caller).await?;
     }
-    Ok(envelope::done(&caller, &[]))
+    Ok(envelope::done(&call.caller, &[]))
 }
 
-pub(crate) async fn by_accessor(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
     let accessor = required(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let Some(found) = AnyToken::find(&edge, &address, By::Handle(&accessor)).await? else {
+    let Some(found) = AnyToken::find(&call.edge, &call.address, By::Handle(&accessor)).await? else {
         return Ok(envelope::done(
-            &caller,
+            &call.caller,
             &["No token found with this accessor".to_owned()],
         ));
     };
-    found.revoke(&edge, &caller).await?;
-    Ok(envelope::done(&caller, &[]))
+    found.revoke(&call.edge, &call.caller).await?;
+    Ok(envelope::done(&call.caller, &[]))
 }
 
 /// Revokes a token alone: what was made with it lives on.
-pub(crate) async fn alone(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    bearer: Bearer,
-    Extension(arrival): Extension<Arc<Arrival>>,
-    body: Body,
-) -> Result<Answer, Refusal> {
+pub(crate) async fn alone(call: Call, body: Body) -> Result<Answer, Refusal> {
     let token = required(&Fields::read(&body)?, "token", "missing token ID")?;
-    if !bearer.has_sudo {
+    if !call.bearer.has_sudo {
         return Err(invalid("root or sudo privileges required to revoke and orphan"));
     }
-    if holder::is_of_development(&edge, &arrival, &token) {
+    if holder::is_of_development(&call.edge, &call.arrival, &token) {
         return Err(of_development());
     }
-    let found = find(&edge, &address, By::Bearer(token.as_bytes())).await?;
+    let found = find(&call.edge, &call.address, By::Bearer(token.as_bytes())).await?;
     let found = found.ok_or_else(|| invalid("token to revoke not found"))?;
-    revoke(&edge, &caller, &found, true).await
+    revoke(&call.edge, &call.caller, &found, true).await
 }
 
 async fn revoke(

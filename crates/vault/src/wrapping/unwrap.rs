@@ -1,22 +1,19 @@
 //! What a wrapping token stands for: told, taken out, and wrapped again.
 
 use super::{
-    super::{
-        body::Body,
-        envelope,
-        errors::{Refusal, invalid},
-        fields::Fields,
-        holder::{self, Holder},
-        query, times,
-    },
     PREFIX,
     kept::Wrapped,
     wrap::{self, IsWrapped},
 };
-use axum::{
-    extract::State,
-    response::{IntoResponse, Response},
+use crate::{
+    body::Body,
+    call::{Call, PublicCall},
+    envelope,
+    errors::{Refusal, invalid},
+    fields::Fields,
+    holder, query, times,
 };
+use axum::response::{IntoResponse, Response};
 use conclave_api::{Answer, Edge};
 use conclave_audit::Subject;
 use conclave_cluster::{apply::FETCH, model::Action};
@@ -25,7 +22,7 @@ use conclave_service::{
     operations::{Caller, OperationError},
 };
 use conclave_types::name::NamespacePath;
-use hyper::{HeaderMap, StatusCode, Uri};
+use hyper::{HeaderMap, StatusCode};
 use serde::Serialize;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -39,28 +36,21 @@ struct Told<'a> {
 }
 
 /// Tells whoever was given a token whether somebody else used it, and whether it stands for what it should.
-pub(super) async fn lookup(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Answer, Refusal> {
-    describe(&edge, &caller, &presented(&headers, &body)?).await
+pub(super) async fn lookup(call: PublicCall, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
+    describe(&call.edge, &call.caller, &presented(&headers, &body)?).await
 }
 
 /// Like [`lookup`], for a `GET`, which can name the token in its query.
 pub(super) async fn lookup_by_query(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    uri: Uri,
+    call: PublicCall,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Answer, Refusal> {
-    let token = match query::parameter(uri.query(), "token") {
+    let token = match query::parameter(call.query(), "token") {
         Some(token) => Zeroizing::new(token.into_bytes()),
         None => presented(&headers, &body)?,
     };
-    describe(&edge, &caller, &token).await
+    describe(&call.edge, &call.caller, &token).await
 }
 
 async fn describe(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Answer, Refusal> {
@@ -74,20 +64,16 @@ async fn describe(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Answer, 
 }
 
 /// The answer as it was.
-pub(super) async fn unwrap(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Answer, Refusal> {
-    let found = find(&edge, &caller, &presented(&headers, &body)?).await?;
+pub(super) async fn unwrap(call: PublicCall, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
+    let found = find(&call.edge, &call.caller, &presented(&headers, &body)?).await?;
     let secret = found.content.secret();
-    let taken = edge
+    let taken = call
+        .edge
         .leases
-        .redeem(&caller, &found, secret.as_ref(), edge.deadline())
+        .redeem(&call.caller, &found, secret.as_ref(), call.deadline())
         .await?;
     let Some(taken) = taken else {
-        return Err(refused(&edge, &caller).await);
+        return Err(refused(&call.edge, &call.caller).await);
     };
     let answer = taken.content.answer.as_str().as_bytes();
     Ok(Answer::json_bytes(
@@ -97,13 +83,8 @@ pub(super) async fn unwrap(
 }
 
 /// Another token for the same answer, which lives as long as the first did at the beginning.
-pub(super) async fn rewrap(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, Refusal> {
-    let found = find(&edge, &caller, &presented(&headers, &body)?).await?;
+pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {
+    let found = find(&call.edge, &call.caller, &presented(&headers, &body)?).await?;
     // The shorter of the two, where another time is asked for.
     let mut ttl_ms = found.content.ttl_ms;
     if let Some(wanted) = wrap::wanted(&headers)? {
@@ -113,15 +94,16 @@ pub(super) async fn rewrap(
     let mut wrapped = Arc::into_inner(found.content).expect("nobody else has what was just opened");
     wrapped.ttl_ms = ttl_ms;
     let new = wrap::new(parent, ttl_ms, wrapped);
-    let (namespace, deadline) = (NamespacePath::root(), edge.deadline());
-    let granted = edge
+    let (namespace, deadline) = (NamespacePath::root(), call.deadline());
+    let granted = call
+        .edge
         .leases
-        .exchange(&caller, (former, &handle), &namespace, PREFIX, new, deadline)
+        .exchange(&call.caller, (former, &handle), &namespace, PREFIX, new, deadline)
         .await?;
     let Some(granted) = granted else {
-        return Err(refused(&edge, &caller).await);
+        return Err(refused(&call.edge, &call.caller).await);
     };
-    let mut response = wrap::told(&caller, &granted).into_response();
+    let mut response = wrap::told(&call.caller, &granted).into_response();
     response.extensions_mut().insert(IsWrapped);
     Ok(response)
 }

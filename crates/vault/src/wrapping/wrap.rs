@@ -1,18 +1,16 @@
 //! A token in the place of an answer.
 
-use super::{
-    super::{
-        address::{Address, Way},
-        body::Body,
-        envelope,
-        errors::{Refusal, invalid},
-        fields,
-        holder::Holder,
-        times,
-        tokens::MAX_TTL,
-    },
-    PREFIX,
-    kept::Wrapped,
+use super::{PREFIX, kept::Wrapped};
+use crate::{
+    address::{Address, Way},
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    fields,
+    holder::Holder,
+    times,
+    tokens::MAX_TTL,
 };
 use axum::{
     body::Body as Sent,
@@ -197,13 +195,13 @@ pub(super) fn told(caller: &Caller, granted: &Granted<Wrapped>) -> Answer {
 }
 
 /// Answers with what the body says: only to be wrapped.
-pub(super) async fn given(Holder(caller): Holder, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn given(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
     if wanted(&headers)?.is_none() {
         return Err(invalid("endpoint requires response wrapping to be used"));
     }
     let nothing = || Object::parse(b"{}").expect("it is an object");
     let object = fields::parsed(&body)?.unwrap_or_else(nothing);
-    Ok(envelope::answer(&caller, &envelope::AsItIs::new(&object)))
+    Ok(envelope::answer(&call.caller, &envelope::AsItIs::new(&object)))
 }
 
 fn damaged(what: &str) -> Refusal {

@@ -1,18 +1,15 @@
 //! Who is locked out, and letting them in again: `sys/locked-users`.
 
-use super::{
-    super::super::{
-        address::Address,
-        envelope,
-        errors::{Refusal, invalid},
-        holder::Holder,
-        query,
-        routes::{At, Kind, field},
-    },
-    Failures, handle,
+use super::{Failures, handle};
+use crate::{
+    call::Call,
+    envelope,
+    errors::{Refusal, invalid},
+    query,
+    routes::{At, Kind, field},
 };
-use axum::extract::{Path, RawQuery, State};
-use conclave_api::{Answer, Edge};
+use axum::extract::Path;
+use conclave_api::Answer;
 use conclave_cluster::model::Action;
 use conclave_service::{
     leases::{By, Lease},
@@ -40,12 +37,7 @@ pub fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-async fn show(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    RawQuery(query): RawQuery,
-) -> Result<Answer, Refusal> {
+async fn show(call: Call) -> Result<Answer, Refusal> {
     #[derive(Serialize)]
     struct Mount<'a> {
         mount_accessor: &'a str,
@@ -64,9 +56,12 @@ async fn show(
         by_namespace: [Namespace<'a>; 1],
         total: usize,
     }
-    let deadline = edge.deadline();
-    let only = query::parameter(query.as_deref(), "mount_accessor").filter(|only| !only.is_empty());
-    edge.leases.record_listing::<Failures>(&caller, deadline).await?;
+    let deadline = call.deadline();
+    let only = query::parameter(call.query(), "mount_accessor").filter(|only| !only.is_empty());
+    call.edge
+        .leases
+        .record_listing::<Failures>(&call.caller, deadline)
+        .await?;
     let mut locked_out: Vec<Arc<str>> = Vec::new();
     let take = |failures: Lease<Failures>| {
         if failures.content.lock_out() {
@@ -77,7 +72,7 @@ async fn show(
             false => ControlFlow::Break(()),
         }
     };
-    edge.leases.each(address.home(), None, take, deadline).await?;
+    call.edge.leases.each(call.home(), None, take, deadline).await?;
     let mut by_mount: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (accessor, alias) in locked_out.iter().filter_map(|handle| handle.split_once('/')) {
         if only.as_ref().is_none_or(|only| only == accessor) {
@@ -97,7 +92,7 @@ async fn show(
         .collect();
     mounts.sort_by_key(|mount| std::cmp::Reverse(mount.counts));
     let total = mounts.iter().map(|mount| mount.counts).sum();
-    let namespace = &address.namespace;
+    let namespace = &call.address.namespace;
     let by_namespace = [Namespace {
         namespace_id: namespace.id(),
         namespace_path: match namespace.path.as_str() {
@@ -107,28 +102,29 @@ async fn show(
         counts: total,
         mount_accessors: mounts,
     }];
-    Ok(envelope::answer(&caller, &Shown { by_namespace, total }))
+    Ok(envelope::answer(&call.caller, &Shown { by_namespace, total }))
 }
 
-async fn unlock(
-    State(edge): State<Arc<Edge>>,
-    Holder(caller): Holder,
-    address: Address,
-    Path((accessor, alias)): Path<(String, String)>,
-) -> Result<Answer, Refusal> {
+async fn unlock(call: Call, Path((accessor, alias)): Path<(String, String)>) -> Result<Answer, Refusal> {
     if alias.contains(char::is_control) {
         return Err(invalid("an alias has no control characters"));
     }
-    let (handle, deadline) = (handle(&accessor, &alias), edge.deadline());
-    let failures = edge
+    let (handle, deadline) = (handle(&accessor, &alias), call.deadline());
+    let failures = call
+        .edge
         .leases
-        .find_now::<Failures>(address.home(), By::Handle(&handle), deadline);
+        .find_now::<Failures>(call.home(), By::Handle(&handle), deadline);
     if let Some(failures) = failures.await? {
-        match edge.leases.revoke(&caller, &failures, false, deadline).await {
+        match call
+            .edge
+            .leases
+            .revoke(&call.caller, &failures, false, deadline)
+            .await
+        {
             // Its time was over.
             Ok(()) | Err(OperationError::NotFound) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(envelope::done(&caller, &[]))
+    Ok(envelope::done(&call.caller, &[]))
 }
