@@ -18,7 +18,7 @@ use conclave_vault::{
     call::Call,
     envelope,
     errors::{Refusal, invalid},
-    fields::{self, Fields},
+    fields::Fields,
     logins::{
         TokenParameters,
         names::{self, named},
@@ -221,16 +221,8 @@ fn anchor(edge: &Edge, address: &Address) -> Result<(LeaseId, Operation), Operat
         .granting(&keyring, address.home(), &Names::random(""), &new))
 }
 
-/// What a body says of these fields. It has to say something of one.
-fn only(body: &[u8], names: &[&str]) -> Result<Fields, Refusal> {
-    let said = fields::parsed(body)?;
-    let said = said.iter().flat_map(|object| object.fields());
-    let said = said.filter(|(name, _)| names.contains(&name.as_str()));
-    let said: Vec<String> = said
-        .map(|(name, text)| format!("{:?}:{text}", name.as_str()))
-        .collect();
-    if said.is_empty() {
-        return Err(invalid(format!("missing {}", names[0])));
-    }
-    Fields::read(format!("{{{}}}", said.join(",")).as_bytes())
+/// These fields of a body, which must have at least one of them.
+fn only(body: &Body, names: &[&str]) -> Result<Fields, Refusal> {
+    let selected = Fields::read(body)?.only(names);
+    selected.ok_or_else(|| invalid(format!("missing {}", names[0])))
 }

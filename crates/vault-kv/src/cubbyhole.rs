@@ -7,7 +7,7 @@ use conclave_service::{
     mounts::Engine,
     operations::{Caller, OperationError},
 };
-use conclave_types::object::{Object, ObjectError};
+use conclave_types::object::Object;
 use conclave_vault::{
     address::Address,
     backend::Backend,
@@ -15,7 +15,7 @@ use conclave_vault::{
     call::Call,
     envelope,
     errors::{Refusal, invalid},
-    fields::SNAPSHOT_FIELDS,
+    fields::{FieldSource, SNAPSHOT_FIELDS},
     holder,
     judge::Bearer,
     query,
@@ -205,13 +205,8 @@ fn name(address: &Address) -> Result<&str, Refusal> {
     Ok(name)
 }
 
-fn written(body: &[u8]) -> Result<Object, Refusal> {
-    let object = match Object::parse(body) {
-        Ok(object) => Some(object).filter(|object| object.fields().next().is_some()),
-        Err(ObjectError::Empty) => None,
-        Err(error) => return Err(Refusal::Json(error)),
-    };
-    let object = object.ok_or_else(|| invalid("missing data fields"))?;
+fn written(body: &(impl FieldSource + ?Sized)) -> Result<Object, Refusal> {
+    let object = body.to_data()?;
     let size_bytes = object.as_str().len();
     if size_bytes > OBJECT_BYTES_MAX {
         let too_large = OperationError::TooLarge {

@@ -7,14 +7,8 @@ use conclave_service::{
     mounts::Config,
     operations::{New, Rules},
 };
-use conclave_types::object::{self, Object, ObjectError};
-use conclave_vault::{
-    body::Body,
-    call::Call,
-    envelope,
-    errors::{Refusal, invalid},
-    times,
-};
+use conclave_types::object::{self, Object};
+use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::FieldSource, times};
 use std::time::Duration;
 
 /// How a value is written.
@@ -43,7 +37,7 @@ pub(super) async fn nothing() -> Refusal {
 
 pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
     let name = named.secret_to_write()?;
-    let object = written(&body)?;
+    let object = body.to_data()?;
     let value = New::Value(object.into_value());
     call.edge
         .operations
@@ -58,17 +52,6 @@ pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> 
         .delete(&call.caller, &named.secret()?, call.deadline())
         .await?;
     Ok(envelope::done(&call.caller, &[]))
-}
-
-fn written(body: &[u8]) -> Result<Object, Refusal> {
-    let object = match Object::parse(body) {
-        Ok(object) => Some(object).filter(|object| object.fields().next().is_some()),
-        Err(ObjectError::Empty) => None,
-        // Go's clients write so what has no fields.
-        Err(ObjectError::NotAnObject) if body.trim_ascii() == b"null" => None,
-        Err(error) => return Err(Refusal::Json(error)),
-    };
-    object.ok_or_else(|| invalid("missing data fields"))
 }
 
 /// After how many seconds a reader should look again: as the object says, or else what holds for its mount.
@@ -117,21 +100,5 @@ mod tests {
             assert_eq!(lease(object, 7), seconds, "{object}");
         }
         assert_eq!(lease("{}", 0), 2_764_800);
-    }
-
-    #[test]
-    fn any_object_with_a_field_is_written() {
-        assert_eq!(
-            written(br#"{"data": {"a": 1}}"#).unwrap().as_str(),
-            r#"{"data":{"a":1}}"#
-        );
-        for nothing in ["", " ", "{}", "null"] {
-            let refused = written(nothing.as_bytes());
-            assert!(matches!(refused, Err(Refusal::Operation(_))), "{nothing:?}");
-        }
-        for malformed in ["[]", "\"a\"", "{", r#"{"a":1,"a":2}"#] {
-            let refused = written(malformed.as_bytes());
-            assert!(matches!(refused, Err(Refusal::Json(_))), "{malformed}");
-        }
     }
 }

@@ -15,9 +15,9 @@ use hyper::{
     header::CONTENT_TYPE,
     http::{Extensions, request::Parts},
 };
-use std::{ops::Deref, sync::Arc};
+use std::sync::Arc;
 
-/// A request's parameters, in memory that is wiped. It is a handler's last argument, and dereferences to their JSON text.
+/// A request's parameters, in memory that is wiped. It is a handler's last argument.
 #[derive(Clone)]
 pub struct Body {
     /// `None`: the request has no parameters. An error is kept so that a malformed login still counts against its quota.
@@ -149,17 +149,6 @@ impl FromRequest<Arc<Edge>> for Body {
         let body = Self::read_early(edge, &mut parts.extensions).await?;
         body.to_object()?;
         Ok(body)
-    }
-}
-
-impl Deref for Body {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        match &self.parsed {
-            Ok(Some(object)) => object.as_str().as_bytes(),
-            Ok(None) | Err(_) => &[],
-        }
     }
 }
 

@@ -133,6 +133,17 @@ impl Object {
         }
     }
 
+    /// A copy that may be stored as a value. An object from [`Self::parse_around`] can be nested too deeply for that.
+    pub fn copy_as_value(&self) -> Result<Self, ObjectError> {
+        // The number of opening brackets bounds the depth, so nearly all objects need no second scan.
+        let brackets = self.0.iter().filter(|byte| matches!(byte, b'{' | b'[')).count();
+        if brackets <= DEPTH_MAX {
+            Ok(Self(self.0.clone()))
+        } else {
+            Self::parse(&self.0)
+        }
+    }
+
     /// The value that [`Self::of_value`] shows as this object.
     pub fn into_value(self) -> Plaintext {
         match self.stands_for() {

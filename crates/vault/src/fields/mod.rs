@@ -22,7 +22,7 @@ pub use field::{Class, Field, Location, SNAPSHOT_FIELDS, field};
 pub use several::Pairs;
 pub use table::{Setting, Table, setting};
 
-use super::errors::Refusal;
+use super::errors::{Refusal, invalid};
 use conclave_cluster::model::Version;
 use conclave_types::object::{Object, ObjectError};
 use std::sync::Arc;
@@ -44,11 +44,21 @@ impl From<Object> for Fields {
 pub trait FieldSource {
     /// `None`: there are no fields.
     fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal>;
+
+    /// The whole object as a value to store. It must have a field.
+    fn to_data(&self) -> Result<Object, Refusal> {
+        let object = self
+            .to_object()?
+            .filter(|object| object.fields().next().is_some());
+        let object = object.ok_or_else(|| invalid("missing data fields"))?;
+        object.copy_as_value().map_err(Refusal::Json)
+    }
 }
 
 impl FieldSource for [u8] {
     fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal> {
-        Ok(parsed(self)?.map(Arc::new))
+        let object = parse_json(self, usize::MAX).map_err(Refusal::Json)?;
+        Ok(object.map(Arc::new))
     }
 }
 
@@ -58,9 +68,9 @@ impl<const LENGTH: usize> FieldSource for [u8; LENGTH] {
     }
 }
 
-/// Parses JSON text whose size is already limited.
-pub fn parsed(body: &[u8]) -> Result<Option<Object>, Refusal> {
-    parse_json(body, usize::MAX).map_err(Refusal::Json)
+/// `{}`.
+pub(crate) fn empty_object() -> Object {
+    Object::parse(b"{}").expect("it is an object")
 }
 
 /// Parses a JSON body with at most `values_max` values. `None`: it is empty.
@@ -76,6 +86,17 @@ impl Fields {
     /// Reads a body; an empty one has none.
     pub fn read(body: &(impl FieldSource + ?Sized)) -> Result<Self, Refusal> {
         body.to_object().map(Self)
+    }
+
+    /// Only these fields. `None`: it has none of them.
+    pub fn only(&self, names: &[&str]) -> Option<Self> {
+        let mut selected: Option<Object> = None;
+        for name in names {
+            if let Some(value) = self.text(name) {
+                selected = Some(selected.unwrap_or_else(empty_object).with(name, value));
+            }
+        }
+        selected.map(Self::from)
     }
 
     /// The text of a field that is there.
@@ -187,6 +208,44 @@ pub(super) mod tests {
             Refusal::Field { name, .. } => name,
             other => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn data_is_any_object_with_a_field() {
+        let data = |body: &str| body.as_bytes().to_data();
+        assert_eq!(
+            data(r#"{"data": {"a": 1.50}}"#).unwrap().as_str(),
+            r#"{"data":{"a":1.50}}"#
+        );
+        for nothing in ["", " ", "{}", "null"] {
+            assert!(matches!(data(nothing), Err(Refusal::Operation(_))), "{nothing:?}");
+        }
+        for malformed in ["[]", "\"a\"", "{", r#"{"a":1,"a":2}"#] {
+            assert!(matches!(data(malformed), Err(Refusal::Json(_))), "{malformed}");
+        }
+    }
+
+    #[test]
+    fn data_is_nested_no_deeper_than_a_stored_value() {
+        for depth in 126..=130 {
+            let body = format!("{}1{}", r#"{"a":"#.repeat(depth), "}".repeat(depth));
+            assert_eq!(
+                body.as_bytes().to_data().is_ok(),
+                Object::parse(body.as_bytes()).is_ok(),
+                "{depth}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_the_named_fields_are_selected() {
+        let all = fields(r#"{"a":"x","b":[1, 2],"c":null}"#);
+        let selected = all.only(&["b", "c", "d"]).unwrap();
+        assert_eq!(
+            ["a", "b", "c", "d"].map(|name| selected.text(name)),
+            [None, Some("[1,2]"), Some("null"), None]
+        );
+        assert!(all.only(&["d"]).is_none());
     }
 
     #[test]

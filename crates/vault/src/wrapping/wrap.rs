@@ -7,7 +7,7 @@ use crate::{
     call::Call,
     envelope,
     errors::{Refusal, invalid},
-    fields,
+    fields::{self, FieldSource},
     holder::Holder,
     times,
     tokens::MAX_TTL,
@@ -199,8 +199,7 @@ pub(super) async fn given(call: Call, headers: HeaderMap, body: Body) -> Result<
     if wanted(&headers)?.is_none() {
         return Err(invalid("endpoint requires response wrapping to be used"));
     }
-    let nothing = || Object::parse(b"{}").expect("it is an object");
-    let object = fields::parsed(&body)?.unwrap_or_else(nothing);
+    let object = body.to_object()?.unwrap_or_else(|| fields::empty_object().into());
     Ok(envelope::answer(&call.caller, &envelope::AsItIs::new(&object)))
 }
 
