@@ -107,14 +107,14 @@ const SETTINGS: Table<Role> = Table::new(&[
     ),
     setting!(
         BOUND_CIDR_LIST,
-        Networks,
+        CidrList,
         Role.bound_to,
         "Deprecated name of `secret_id_bound_cidrs`."
     )
     .write_only(),
     setting!(
         BOUND_CIDRS,
-        Networks,
+        CidrList,
         Role.bound_to,
         "The networks from which logins are allowed."
     ),
@@ -243,9 +243,9 @@ impl Codec for RoleId {
 }
 
 /// A list of networks as AppRole renders it: always with prefix lengths, and `null` if it is empty.
-struct Networks;
+struct CidrList;
 
-impl Codec for Networks {
+impl Codec for CidrList {
     type Stored = Vec<IpNet>;
 
     const KIND: Kind = Kind::Texts;
@@ -367,7 +367,7 @@ impl Part {
     /// What a role says of it.
     pub(super) fn shown(&self, role: &Role) -> BTreeMap<&'static str, Value> {
         let mut shown = role.shown();
-        shown.insert(BOUND_CIDR_LIST, Networks::render(&role.bound_to));
+        shown.insert(BOUND_CIDR_LIST, CidrList::render(&role.bound_to));
         shown.retain(|name, _| self.names.contains(name));
         shown
     }

@@ -13,7 +13,7 @@ use conclave_vault::{
     tokens::{MAX_TTL, MountTtls},
 };
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::{marker::PhantomData, time::Duration};
 
 pub(super) const DEFAULT_LEASE_TTL: &str = "default_lease_ttl";
 pub(super) const MAX_LEASE_TTL: &str = "max_lease_ttl";
@@ -53,7 +53,7 @@ pub(super) const SETTINGS: Table<Config> = Table::new(&[
     ),
     setting!(
         VISIBILITY,
-        Visibility,
+        OneOf<Visibility>,
         Config.listing_visibility,
         "`unauth` lists the mount for callers without a token."
     )
@@ -66,7 +66,7 @@ pub(super) const SETTINGS: Table<Config> = Table::new(&[
     ),
     setting!(
         TOKEN_TYPE,
-        TokenType,
+        OneOf<TokenType>,
         Config.token_type,
         "An auth mount's token type. `batch` and `default-batch` give service tokens and a warning."
     )
@@ -242,19 +242,25 @@ impl Codec for LeaseTtl {
     }
 }
 
-struct Visibility;
+/// A string that must be one of [`Self::VALUES`].
+trait Choice {
+    const VALUES: &'static [&'static str];
 
-impl Codec for Visibility {
+    /// The error for any other value.
+    fn error(value: &str) -> String;
+}
+
+struct OneOf<C>(PhantomData<C>);
+
+impl<C: Choice> Codec for OneOf<C> {
     type Stored = String;
 
     const KIND: Kind = Kind::Text;
 
     fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
         match fields.string(name)?.map(|text| text.to_string()) {
-            Some(other) if !matches!(other.as_str(), "" | "hidden" | "unauth") => {
-                Err(invalid(format!("invalid listing_visibility {other}")))
-            }
-            visibility => Ok(visibility),
+            Some(other) if !C::VALUES.contains(&other.as_str()) => Err(invalid(C::error(&other))),
+            value => Ok(value),
         }
     }
 
@@ -263,22 +269,22 @@ impl Codec for Visibility {
     }
 }
 
+struct Visibility;
+
+impl Choice for Visibility {
+    const VALUES: &'static [&'static str] = &["", "hidden", "unauth"];
+
+    fn error(value: &str) -> String {
+        format!("invalid listing_visibility {value}")
+    }
+}
+
 struct TokenType;
 
-impl Codec for TokenType {
-    type Stored = String;
+impl Choice for TokenType {
+    const VALUES: &'static [&'static str] = &["", "default-service", "service", "default-batch", "batch"];
 
-    const KIND: Kind = Kind::Text;
-
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
-        const TYPES: [&str; 5] = ["", "default-service", "service", "default-batch", "batch"];
-        match fields.string(name)?.map(|text| text.to_string()) {
-            Some(other) if !TYPES.contains(&other.as_str()) => Err(invalid("invalid value for 'token_type'")),
-            token_type => Ok(token_type),
-        }
-    }
-
-    fn render(stored: &String) -> Value {
-        json!(stored)
+    fn error(_: &str) -> String {
+        "invalid value for 'token_type'".to_owned()
     }
 }

@@ -110,7 +110,7 @@ const SETTINGS: Table<TokenParameters> = Table::new(&[
     ),
     setting!(
         BOUND_CIDRS,
-        Networks,
+        AddressesOrCidrs,
         TokenParameters.bound_cidrs,
         "The networks from which a token can be used."
     ),
@@ -311,9 +311,9 @@ impl Codec for PolicyNames {
 }
 
 /// A list of networks. A single address is rendered without a prefix length.
-struct Networks;
+struct AddressesOrCidrs;
 
-impl Codec for Networks {
+impl Codec for AddressesOrCidrs {
     type Stored = Vec<IpNet>;
 
     const KIND: Kind = Kind::Texts;

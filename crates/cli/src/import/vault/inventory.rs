@@ -1,6 +1,9 @@
 //! Names everything at the source that the import does not copy.
 
-use super::{super::report::Report, server::Server};
+use super::{
+    super::report::Report,
+    server::{Mounts, Server},
+};
 use conclave_client::ClientError;
 use serde_json::{Map, Value};
 
@@ -29,13 +32,18 @@ const LISTS: [(&str, &str); 13] = [
 /// Mount types that every server or namespace has.
 const BUILT_IN_TYPES: [&str; 5] = ["agent_registry", "cubbyhole", "identity", "system", "token"];
 
+/// `mount_tables` is the result of [`Server::all_mounts`], if this run has it already.
 pub(super) async fn report_not_copied(
     source: &Server,
+    mount_tables: Option<(Mounts, bool)>,
     scope: &ImportScope<'_>,
     report: &mut Report,
 ) -> Result<(), ClientError> {
     let mut unlisted = Vec::new();
-    let (mounts, is_complete) = source.all_mounts().await?;
+    let (mounts, is_complete) = match mount_tables {
+        Some(tables) => tables,
+        None => source.all_mounts().await?,
+    };
     if !is_complete {
         unlisted.push("mounts that the token has no access to");
     }

@@ -141,9 +141,18 @@ impl Vault {
             )),
             Some(_) => {}
         }
+        let mut scope = ImportScope {
+            mount,
+            has_policies_and_roles: false,
+        };
+        let mut mount_tables = None;
         if !self.only_secrets {
             match &here {
-                Some(here) if to == mount => rights::copy(&server, here, self.dry_run, &mut report).await?,
+                Some(here) if to == mount => {
+                    let (mounts, _) = mount_tables.insert(server.all_mounts().await?);
+                    rights::copy(&server, mounts, here, self.dry_run, &mut report).await?;
+                    scope.has_policies_and_roles = true;
+                }
                 Some(_) => report.note(format!(
                     "Policies and roles were left out: they name {mount}/, which is another store here."
                 )),
@@ -152,10 +161,6 @@ impl Vault {
                 ),
             }
         }
-        let scope = ImportScope {
-            mount,
-            has_policies_and_roles: !self.only_secrets && here.is_some() && to == mount,
-        };
         if let Some(here) = here {
             here.close().await;
         }
@@ -173,7 +178,7 @@ impl Vault {
         if destination.is_stopped.into_inner() {
             report.break_off(0);
         } else if ended.is_ok() {
-            ended = inventory::report_not_copied(&server, &scope, &mut report)
+            ended = inventory::report_not_copied(&server, mount_tables, &scope, &mut report)
                 .await
                 .map_err(Failure::from);
         }

@@ -12,7 +12,7 @@ use super::{
     here::Here,
     identity::{EntityLookup, depends_on_entity, loss_may_grant_more},
     policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier},
-    server::{Server, path_of, warnings_of},
+    server::{Mounts, Server, path_of, warnings_of},
 };
 use crate::Failure;
 use conclave_client::ClientError;
@@ -25,6 +25,7 @@ const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities:
 
 pub(super) async fn copy(
     there: &Server,
+    mounts_there: &Mounts,
     here: &Here,
     is_dry_run: bool,
     report: &mut Report,
@@ -34,7 +35,7 @@ pub(super) async fn copy(
         here: &here.server,
         is_dry_run,
     };
-    let (mounts, accessors) = servers.prepare_mounts(report).await?;
+    let (mounts, accessors) = servers.prepare_mounts(mounts_there, report).await?;
     let mut policies = PolicyCopier::new(servers, accessors);
     policies.copy_all(report).await?;
     let mut roles = RoleCopier {
@@ -90,8 +91,11 @@ struct Lifetimes {
 
 impl Servers<'_> {
     /// Creates the AppRole mounts that have roles, and pairs the auth mounts that have the same path and type on both servers.
-    async fn prepare_mounts(&self, report: &mut Report) -> Result<(Vec<AppRoleMount>, AccessorMap), Failure> {
-        let (mounts_there, _) = self.there.all_mounts().await?;
+    async fn prepare_mounts(
+        &self,
+        mounts_there: &Mounts,
+        report: &mut Report,
+    ) -> Result<(Vec<AppRoleMount>, AccessorMap), Failure> {
         let accessor = |mounted: &Value| mounted["accessor"].as_str().unwrap_or_default().to_owned();
         let mut approle_mounts = Vec::new();
         for (mount, there) in mounts_there
