@@ -17,6 +17,7 @@ use conclave_service::{
     operations::{Basis, Caller, OperationError},
 };
 use conclave_types::grants::{Principal, PrincipalKind};
+use futures::future::BoxFuture;
 use ipnet::IpNet;
 use std::time::Duration;
 
@@ -26,118 +27,122 @@ const SAID_BYTES_MAX: usize = 16 * 1024;
 const NAME_BYTES_MAX: usize = 512;
 
 /// Gives whoever logged in a token. It hangs on the mount: disabling that ends it.
-pub async fn issue(
-    edge: &Edge,
-    caller: &Caller,
-    address: &Address,
+pub fn issue<'a>(
+    edge: &'a Edge,
+    caller: &'a Caller,
+    address: &'a Address,
     who: LoggedIn,
-) -> Result<Answer, Refusal> {
-    let mount = &address.mounted.mount;
-    let policies = policies(&who.parameters)?;
-    let said = who.metadata.iter().chain(&who.alias_metadata);
-    if said.map(|(key, value)| key.len() + value.len()).sum::<usize>() > SAID_BYTES_MAX {
-        let reason = format!("what is said of the login has more than {SAID_BYTES_MAX} bytes");
-        return Err(invalid(reason));
-    }
-    let deadline = edge.deadline();
-    let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, Some(&mount.accessor)).await?;
-    let allowed = terms(&who.parameters, mount_ttls);
-    let mut lifetime = allowed.of_new(false);
-    if who.parameters.wants_batch || mount.config.wants_batch_tokens() {
-        lifetime.warnings.push(TokenParameters::BATCH_WARNING.to_owned());
-    }
-    let ttl_ms = ms(lifetime.ttl.unwrap_or_default());
-    let display_name = display_name(address.mount_path(), &who.display_name);
-    let account = format!("{}/{}", mount.accessor, plain(&who.alias));
-    let named = |name: &str| {
-        let principal = Principal::new(PrincipalKind::Token, name);
-        principal.expect("names are made short and plain")
-    };
-    let caller = Caller {
-        principal: named(&display_name),
-        account: Some(named(&account)),
-        ..caller.clone()
-    };
-    let met = Met {
-        mount_accessor: &mount.accessor,
-        name: &who.alias,
-        metadata: &who.alias_metadata,
-        role_metadata: &who.parameters.alias_metadata,
-        groups: &who.groups,
-    };
-    // Whoever comes for the first time is made known, whatever becomes of the login.
-    let newcomer = without_basis(&caller);
-    let entity = match identity::entity(edge, &newcomer, address.home(), met, deadline).await {
-        Err(OperationError::Denied) => {
-            let denied = OperationError::Denied.into();
-            let alias = identity::audit_alias(&mount.accessor, &who.alias);
-            return Err(refused(edge, &caller, address, alias, denied).await);
+) -> BoxFuture<'a, Result<Answer, Refusal>> {
+    Box::pin(async move {
+        let mount = &address.mounted.mount;
+        let policies = policies(&who.parameters)?;
+        let said = who.metadata.iter().chain(&who.alias_metadata);
+        if said.map(|(key, value)| key.len() + value.len()).sum::<usize>() > SAID_BYTES_MAX {
+            let reason = format!("what is said of the login has more than {SAID_BYTES_MAX} bytes");
+            return Err(invalid(reason));
         }
-        entity => entity?,
-    };
-    let new = NewLease {
-        parent: mount.logins,
-        lifetime_ms: Some(ttl_ms),
-        last_ms: lifetime.last.map(ms),
-        uses: Some(who.parameters.num_uses).filter(|uses| *uses > 0),
-        content: Token {
-            policies,
-            display_name,
-            path: address.path.to_string(),
-            meta: Some(who.metadata),
-            is_orphan: true,
-            is_renewable: true,
-            ttl_ms,
-            period_ms: who.parameters.period_ms,
-            explicit_max_ms: who.parameters.explicit_max_ttl_ms,
-            max_ms: ms(allowed.max()),
-            renewal_ttl_ms: None,
-            bound_to: bound_to(&who.parameters, &caller),
-            role: Some(Role {
-                method: mount.engine.name().to_owned(),
-                accessor: mount.accessor.clone(),
-                name: who.role,
-            }),
-            entity: Some(entity),
-            account: Some(account),
-        },
-    };
-    let (names, home) = (token_names(&address.namespace), address.home());
-    let subgroup = Subgroup::by_segment(&new.content);
-    let granting = edge
-        .leases
-        .grant_indexed(&caller, Action::Login, (home, &subgroup), names, new, deadline);
-    let granted = match granting.await {
-        // All who logged in there were just logged out: whoever asks again comes after that.
-        Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
-        granted => granted?,
-    };
-    let of_identity = identity_policies(edge, home, &granted.lease.content).await;
-    let of_identity = of_identity.unwrap_or_default();
-    let auth = Auth::new(&granted.lease, &granted.bearer, &of_identity);
-    Ok(envelope::of_token(&caller, &auth, &lifetime.warnings))
+        let deadline = edge.deadline();
+        let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, Some(&mount.accessor)).await?;
+        let allowed = terms(&who.parameters, mount_ttls);
+        let mut lifetime = allowed.of_new(false);
+        if who.parameters.wants_batch || mount.config.wants_batch_tokens() {
+            lifetime.warnings.push(TokenParameters::BATCH_WARNING.to_owned());
+        }
+        let ttl_ms = ms(lifetime.ttl.unwrap_or_default());
+        let display_name = display_name(address.mount_path(), &who.display_name);
+        let account = format!("{}/{}", mount.accessor, plain(&who.alias));
+        let named = |name: &str| {
+            let principal = Principal::new(PrincipalKind::Token, name);
+            principal.expect("names are made short and plain")
+        };
+        let caller = Caller {
+            principal: named(&display_name),
+            account: Some(named(&account)),
+            ..caller.clone()
+        };
+        let met = Met {
+            mount_accessor: &mount.accessor,
+            name: &who.alias,
+            metadata: &who.alias_metadata,
+            role_metadata: &who.parameters.alias_metadata,
+            groups: &who.groups,
+        };
+        // Whoever comes for the first time is made known, whatever becomes of the login.
+        let newcomer = without_basis(&caller);
+        let entity = match identity::entity(edge, &newcomer, address.home(), met, deadline).await {
+            Err(OperationError::Denied) => {
+                let denied = OperationError::Denied.into();
+                let alias = identity::audit_alias(&mount.accessor, &who.alias);
+                return Err(refused(edge, &caller, address, alias, denied).await);
+            }
+            entity => entity?,
+        };
+        let new = NewLease {
+            parent: mount.logins,
+            lifetime_ms: Some(ttl_ms),
+            last_ms: lifetime.last.map(ms),
+            uses: Some(who.parameters.num_uses).filter(|uses| *uses > 0),
+            content: Token {
+                policies,
+                display_name,
+                path: address.path.to_string(),
+                meta: Some(who.metadata),
+                is_orphan: true,
+                is_renewable: true,
+                ttl_ms,
+                period_ms: who.parameters.period_ms,
+                explicit_max_ms: who.parameters.explicit_max_ttl_ms,
+                max_ms: ms(allowed.max()),
+                renewal_ttl_ms: None,
+                bound_to: bound_to(&who.parameters, &caller),
+                role: Some(Role {
+                    method: mount.engine.name().to_owned(),
+                    accessor: mount.accessor.clone(),
+                    name: who.role,
+                }),
+                entity: Some(entity),
+                account: Some(account),
+            },
+        };
+        let (names, home) = (token_names(&address.namespace), address.home());
+        let subgroup = Subgroup::by_segment(&new.content);
+        let granting =
+            edge.leases
+                .grant_indexed(&caller, Action::Login, (home, &subgroup), names, new, deadline);
+        let granted = match granting.await {
+            // All who logged in there were just logged out: whoever asks again comes after that.
+            Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
+            granted => granted?,
+        };
+        let of_identity = identity_policies(edge, home, &granted.lease.content).await;
+        let of_identity = of_identity.unwrap_or_default();
+        let auth = Auth::new(&granted.lease, &granted.bearer, &of_identity);
+        Ok(envelope::of_token(&caller, &auth, &lifetime.warnings))
+    })
 }
 
 /// Records that somebody failed to log in, alone or with others from the same address. `who`: as whom, in the caller's own
 /// words. Answers `refusal`, or why it could not be recorded.
-pub async fn refused(
-    edge: &Edge,
-    caller: &Caller,
-    address: &Address,
-    who: &str,
+pub fn refused<'a>(
+    edge: &'a Edge,
+    caller: &'a Caller,
+    address: &'a Address,
+    who: &'a str,
     refusal: Refusal,
-) -> Refusal {
-    let what = format!("{}login as {}", address.mount_path(), plain(who));
-    let caller = without_basis(caller);
-    let (subject, deadline) = (Subject::Other(&what), edge.deadline());
-    match edge
-        .operations
-        .deny(&caller, Action::Login, subject, deadline)
-        .await
-    {
-        OperationError::Denied => refusal,
-        error => error.into(),
-    }
+) -> BoxFuture<'a, Refusal> {
+    Box::pin(async move {
+        let what = format!("{}login as {}", address.mount_path(), plain(who));
+        let caller = without_basis(caller);
+        let (subject, deadline) = (Subject::Other(&what), edge.deadline());
+        match edge
+            .operations
+            .deny(&caller, Action::Login, subject, deadline)
+            .await
+        {
+            OperationError::Denied => refusal,
+            error => error.into(),
+        }
+    })
 }
 
 /// The same caller, for what is done whatever became of what the login was judged by.

@@ -13,6 +13,7 @@ use super::{
     networks,
 };
 use conclave_cluster::apply::CHECKED_RETENTION;
+use futures::future::BoxFuture;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -189,17 +190,22 @@ impl TokenParameters {
 
     /// Fails a write that sets `alias_metadata` while nodes of an older release are running. They would log in
     /// without the metadata, which a deny rule may depend on.
-    pub async fn require_upgraded_nodes(call: &Call, fields: &Fields) -> Result<(), Refusal> {
-        if fields
-            .key_values(ALIAS_METADATA)?
-            .is_some_and(|pairs| !pairs.is_empty())
-        {
-            let operations = &call.edge.operations;
-            operations
-                .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
-                .await?;
-        }
-        Ok(())
+    pub fn require_upgraded_nodes<'a>(
+        call: &'a Call,
+        fields: &'a Fields,
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
+            if fields
+                .key_values(ALIAS_METADATA)?
+                .is_some_and(|pairs| !pairs.is_empty())
+            {
+                let operations = &call.edge.operations;
+                operations
+                    .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
+                    .await?;
+            }
+            Ok(())
+        })
     }
 
     /// Stores what the request sets and leaves the rest unchanged.
