@@ -10,6 +10,8 @@
 //! | `runtime_file`     | tells which addresses and process a running node has               |
 //! | `metrics_listener` | Prometheus, in plain HTTP                                          |
 
+#[cfg(test)]
+mod backend_tests;
 mod metrics_listener;
 mod open_files;
 mod own_records;

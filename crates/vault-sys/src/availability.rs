@@ -1,6 +1,5 @@
 //! Which nodes there are, who leads, and handing the lead over.
 
-use super::standing;
 use conclave_api::Answer;
 use conclave_cluster::model::Action::Operate;
 use conclave_raft::{identity::RaftId, node::Member};

@@ -1,6 +1,6 @@
 //! How the members stand. The leader knows it, and every node asks the leader.
 
-use super::{super::standing, members::name};
+use super::members::name;
 use conclave_api::Answer;
 use conclave_cluster::node::MemberStanding;
 use conclave_raft::{identity::RaftId, node::Member};

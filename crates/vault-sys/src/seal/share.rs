@@ -141,7 +141,14 @@ pub(super) fn refused(edge: &Edge, caller: &Caller, error: SharesError) -> Refus
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_vault::fields::tests::said as named;
+
+    /// The field that an error is about.
+    fn named(refusal: Refusal) -> &'static str {
+        match refusal {
+            Refusal::Field { name, .. } => name,
+            other => panic!("{other:?}"),
+        }
+    }
 
     fn fields(body: &str) -> Fields {
         Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))

@@ -1,0 +1,237 @@
+//! A node serves a secrets engine that only this file defines.
+
+use super::{ConfigSource, Node};
+use conclave_api::Answer;
+use conclave_catalog::registry::Record;
+use conclave_client::KeyedClient;
+use conclave_cluster::{apply::NEWEST_RULES, model::Action};
+use conclave_dev::{Folder, Layout, LayoutOptions, PortChoice, Ports, Seal, wait_until_serving};
+use conclave_service::{
+    mounts::{Engine, EngineType, Mount, Namespace},
+    operations::{Caller, OperationError, Operations},
+};
+use conclave_types::{grants::Grants, name::NamespacePath};
+use conclave_vault::{
+    backend::{Backend, Backends},
+    body::Body,
+    call::Call,
+    envelope,
+    errors::Refusal,
+    fields::{Fields, Kind, field},
+    logins::records,
+    paths::Rest,
+    routes::At,
+};
+use futures::future::BoxFuture;
+use serde_json::{Value, json};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tempfile::TempDir;
+use tokio::runtime::Handle;
+use zeroize::Zeroizing;
+
+/// Long enough that only a hang reaches it.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+static NOTES_TYPE: EngineType = EngineType {
+    name: "notes",
+    is_login: false,
+    min_rules_version: NEWEST_RULES,
+    clean_up: Some(clean_up),
+};
+static NOTES: Backend = Backend::new(Engine::Registered(&NOTES_TYPE), "notes", routes);
+
+/// A type that needs a state machine version which is never in effect.
+static PREMATURE_TYPE: EngineType = EngineType {
+    name: "premature",
+    is_login: false,
+    min_rules_version: NEWEST_RULES + 1,
+    clean_up: None,
+};
+static PREMATURE: Backend = Backend::new(Engine::Registered(&PREMATURE_TYPE), "premature", Vec::new);
+
+/// Never registered: it stands for a type that only a later release has.
+static UNKNOWN_TYPE: EngineType = EngineType {
+    name: "unknown",
+    is_login: false,
+    min_rules_version: 0,
+    clean_up: None,
+};
+
+static BACKENDS: Backends = Backends(&[&conclave_vault_sys::BACKEND, &NOTES, &PREMATURE]);
+
+/// The accessors that [`clean_up`] was called with.
+static CLEANED_UP: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+struct Note(String);
+
+impl Record for Note {
+    const KIND: &'static str = "test note";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        Zeroizing::new(self.0.as_bytes().to_vec())
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        String::from_utf8(bytes.to_vec()).ok().map(Self)
+    }
+}
+
+fn routes() -> Vec<(&'static str, At)> {
+    let note = At::new("A note.")
+        .read(Action::Info, read)
+        .write(Action::Put, write)
+        .fields(&[field("text", Kind::Text, "The text of the note.")]);
+    vec![("/notes/note/{name}", note)]
+}
+
+async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
+    let note = records::look::<Note>(&call, name.as_str()).await?;
+    Ok(envelope::answer(&call.caller, &json!({ "text": note.0 })))
+}
+
+async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+    let text = Fields::read(&body)?.string("text")?.unwrap_or_default();
+    records::change::<Note>(&call, name.as_str(), |_| Ok(Note(text.to_string()))).await?;
+    Ok(envelope::done(&call.caller, &[]))
+}
+
+fn clean_up<'a>(
+    _: &'a Operations,
+    _: &'a Caller,
+    _: &'a NamespacePath,
+    mount: &'a Mount,
+) -> BoxFuture<'a, Result<(), OperationError>> {
+    Box::pin(async move {
+        CLEANED_UP.lock().unwrap().push(mount.accessor.clone());
+        Ok(())
+    })
+}
+
+/// A node in this process.
+struct TestNode {
+    node: Node,
+    layout: Layout,
+    _ports: Ports,
+    _directory: TempDir,
+}
+
+impl TestNode {
+    async fn start() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let folder = Folder::open(directory.path()).unwrap();
+        let ports = Ports::choose(PortChoice::Free, 1).unwrap();
+        let options = LayoutOptions {
+            nodes: 1,
+            settings: Vec::new(),
+            dev: true,
+            seal: Seal::Keyfile,
+        };
+        let layout = Layout::make(&folder, &ports, &options).unwrap();
+        let source = ConfigSource {
+            path: layout.nodes()[0].config.clone(),
+            overrides: Vec::new(),
+        };
+        let (config, _) = conclave_config_check::check(&source.path, &source.overrides);
+        let runtime = Handle::current();
+        let node = Box::pin(Node::start(&runtime, source, config.unwrap(), BACKENDS))
+            .await
+            .unwrap();
+        wait_until_serving(&layout, TIMEOUT).await.unwrap();
+        Self {
+            node,
+            layout,
+            _ports: ports,
+            _directory: directory,
+        }
+    }
+
+    /// A client with the root token. It retries a 503 until `timeout` has passed.
+    fn client(&self, timeout: Duration) -> KeyedClient {
+        let (address, authority) = (self.layout.nodes()[0].api(), self.layout.authority());
+        let client = KeyedClient::of_server(&address, Some(authority.as_path()), false, timeout).unwrap();
+        client
+            .presenting("x-vault-token", &self.layout.root_token().unwrap())
+            .unwrap()
+    }
+
+    /// The response's status and body.
+    async fn get(&self, path: &str) -> (u16, Value) {
+        let response = self.client(TIMEOUT).get(&format!("/v1/{path}")).await.unwrap();
+        (response.status.as_u16(), response.read().unwrap())
+    }
+
+    async fn post(&self, path: &str, body: Value) -> bool {
+        let response = self.client(TIMEOUT).post(&format!("/v1/{path}"), &body).await;
+        response.is_ok_and(|response| response.status.is_success())
+    }
+}
+
+/// One test, because a process can start only one node: the metrics recorder is global.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_registered_engine_is_mounted_routed_tuned_and_cleaned_up() {
+    let test = TestNode::start().await;
+    let edge = test.node.edge.clone();
+    let (root, mounts) = (Namespace::root(), &edge.mounts);
+    let operator = Caller {
+        grants: Arc::new(Grants::all()),
+        ..Caller::node_itself(&edge.cluster_name, &edge.node_name)
+    };
+
+    assert!(
+        test.post("sys/mounts/team/notes", json!({ "type": "notes" }))
+            .await
+    );
+    assert!(test.post("team/notes/note/a", json!({ "text": "hello" })).await);
+    assert!(
+        test.post("sys/mounts/team/notes/tune", json!({ "description": "tuned" }))
+            .await
+    );
+    assert!(!test.post("sys/auth/notes", json!({ "type": "notes" })).await);
+    let (_, openapi) = test.get("sys/internal/specs/openapi").await;
+    assert!(openapi["paths"]["/team/notes/note/{name}"].is_object());
+
+    let (impatient, premature) = (
+        test.client(Duration::from_secs(1)),
+        json!({ "type": "premature" }),
+    );
+    let response = impatient.post("/v1/sys/mounts/premature", &premature).await;
+    assert!(!response.is_ok_and(|response| response.status.is_success()));
+
+    // A type that this node does not have fails its own mount only.
+    let unknown = Mount::new(Engine::Registered(&UNKNOWN_TYPE));
+    mounts
+        .enable(&operator, &root, "unknown/", &unknown, edge.deadline())
+        .await
+        .unwrap();
+    let (status, error) = test.get("unknown/note/a").await;
+    assert_eq!(status, 400);
+    assert!(error.to_string().contains("upgrade the node"), "{error}");
+    assert_eq!(test.get("team/notes/note/a").await.1["data"]["text"], "hello");
+
+    let (_, listed) = test.get("sys/mounts").await;
+    assert_eq!(listed["data"]["unknown/"]["type"], "unknown");
+    assert!(listed["data"]["premature/"].is_null());
+    let notes = &listed["data"]["team/notes/"];
+    assert_eq!(notes["type"], "notes");
+    assert_eq!(notes["description"], "tuned");
+
+    let accessor = notes["accessor"].as_str().unwrap();
+    let (registry, record) = (edge.operations.registry(), format!("{accessor}/a"));
+    mounts
+        .disable(&operator, &root, "team/notes/", edge.deadline())
+        .await
+        .unwrap();
+    assert_eq!(test.get("team/notes/note/a").await.0, 404);
+    let before = registry.look::<Note>(&root.home, &record, edge.deadline()).await;
+    assert!(before.unwrap().record.is_some());
+    mounts.destroy_due(&operator, Duration::ZERO).await.unwrap();
+    assert_eq!(*CLEANED_UP.lock().unwrap(), [accessor]);
+    let after = registry.look::<Note>(&root.home, &record, edge.deadline()).await;
+    assert!(after.unwrap().record.is_none());
+
+    test.node.stop().await;
+}
