@@ -3,6 +3,7 @@
 //!
 //! | file               | idea                                                              |
 //! |--------------------|-------------------------------------------------------------------|
+//! | `config_source`    | the configuration file and its overrides                           |
 //! | `signals`          | SIGHUP reloads, SIGTERM and SIGINT stop                            |
 //! | `reload`           | reads certificates, grants and the seal key's place again          |
 //! | `open_files`       | raises the limit of open files, for anybody can open connections   |
@@ -12,6 +13,7 @@
 
 #[cfg(test)]
 mod backend_tests;
+mod config_source;
 mod metrics_listener;
 mod open_files;
 mod own_records;
@@ -19,6 +21,7 @@ mod reload;
 mod runtime_file;
 mod signals;
 
+pub use config_source::ConfigSource;
 pub use runtime_file::RuntimeFile;
 
 use crate::{backends::BACKENDS, router::router_with};
@@ -27,7 +30,7 @@ use conclave_cluster::{
     command::AuditRetention,
     node::{Cluster, ClusterOptions, Rejoin, StartError},
 };
-use conclave_config::{self as config, Config, Override, make_data_dir};
+use conclave_config::{self as config, Config, make_data_dir};
 use conclave_config_check::{self as config_check, Finding, Severity};
 use conclave_identity::{CrudSettings, Development, Identifier, Revocations, Tailscale};
 use conclave_process::{hardening, telemetry};
@@ -50,7 +53,6 @@ use reload::Reloader;
 use signals::{Signals, Wanted};
 use std::{
     io,
-    path::PathBuf,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -70,15 +72,6 @@ const LAST_TRY: Duration = Duration::from_secs(1);
 
 /// Filters of the log know these lines by this name.
 const LOG_TARGET: &str = "conclave::server::node";
-
-/// Where a node's configuration comes from. Read again on SIGHUP.
-#[derive(Clone, Debug)]
-pub struct ConfigSource {
-    /// The file.
-    pub path: PathBuf,
-    /// What environment and flags lay over it.
-    pub overrides: Vec<Override>,
-}
 
 /// Why a node did not start, or ended by itself.
 #[derive(Debug, thiserror::Error)]

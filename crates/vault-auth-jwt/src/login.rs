@@ -1,10 +1,6 @@
 //! Logins with a JWT that somebody has already.
 
-use super::{
-    config::Config,
-    role::{LoginKind, Role},
-    who::who,
-};
+use super::{config::Config, role::Role, role_codecs::LoginKind, who::who};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_identity::jwt::{Claims, Expected, Jwt, VerifyError};

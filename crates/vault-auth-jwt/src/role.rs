@@ -1,7 +1,7 @@
 //! A role: what a JWT has to say to count for it, what is made of that, and which tokens its holders get.
 
 use super::{
-    role_codecs::{BoundClaims, ClaimMappings, ClaimsType, Leeway, Seconds},
+    role_codecs::{BoundClaims, Callback, ClaimMappings, ClaimsType, Leeway, LoginKind, Seconds},
     template::Template,
 };
 use conclave_catalog::registry::Record;
@@ -48,28 +48,6 @@ pub(super) struct Role {
     /// Without effect, and shown as they were said.
     verbose_oidc_logging: bool,
     oidc_disable_confirmation: bool,
-}
-
-/// How somebody logs in.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum LoginKind {
-    /// With a JWT.
-    Jwt,
-    /// At its issuer.
-    #[default]
-    Oidc,
-}
-
-/// How it is heard that somebody logged in at the issuer.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Callback {
-    /// The browser comes back to the program that sent it there.
-    #[default]
-    Client,
-    /// The program asks again and again, and the browser may be elsewhere.
-    Device,
 }
 
 const FORMER: [Former; 6] = [

@@ -1,10 +1,10 @@
 //! Parsers and renderers for the fields of a JWT role that have a type of their own.
 
-use super::role::{Callback, LoginKind};
 use conclave_vault::{
     errors::{Refusal, invalid},
     fields::{Fields, Kind, codec::Codec},
 };
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -168,4 +168,26 @@ impl Codec for Seconds {
     fn render(stored: &Self::Stored) -> Value {
         json!(stored)
     }
+}
+
+/// How somebody logs in.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum LoginKind {
+    /// With a JWT.
+    Jwt,
+    /// At its issuer.
+    #[default]
+    Oidc,
+}
+
+/// How it is heard that somebody logged in at the issuer.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Callback {
+    /// The browser comes back to the program that sent it there.
+    #[default]
+    Client,
+    /// The program asks again and again, and the browser may be elsewhere.
+    Device,
 }

@@ -1,6 +1,6 @@
 //! `data/`: secrets' values, as objects.
 
-use super::{DATA, named::Named};
+use super::{named::Named, request_fields::DATA};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::{command::Which, model::Version};
 use conclave_service::operations::{

@@ -5,6 +5,7 @@
 //! | file          | idea                                                                     |
 //! |---------------|--------------------------------------------------------------------------|
 //! | `named`       | which secret or folder a path names                                      |
+//! | `request_fields` | the fields of version 2's requests                                    |
 //! | `listing`     | which secrets there are                                                  |
 //! | `v1`          | objects without versions                                                 |
 //! | `data`        | values                                                                   |
@@ -24,6 +25,7 @@ mod data;
 mod listing;
 mod metadata;
 mod named;
+mod request_fields;
 mod rules;
 mod store_config;
 mod subkeys;
@@ -34,9 +36,10 @@ use conclave_cluster::model::Action;
 use conclave_service::mounts::Engine;
 use conclave_vault::{
     backend::Backend,
-    fields::{Field, Kind, SNAPSHOT_FIELDS, field},
+    fields::SNAPSHOT_FIELDS,
     routes::{At, Terms},
 };
+use request_fields::{DATA, EXCLUDE_DELETED, SUBKEYS, VERSIONS};
 
 /// Version 1 of the KV engine.
 pub static V1: Backend = Backend {
@@ -78,42 +81,6 @@ const SECRETS: [&str; 7] = [
     "destroy",
 ];
 
-/// Some clients repeat the secret's name in the body.
-const PATH: Field = field("path", Kind::Any, "Ignored: the URL names the secret.").informational();
-const VERSION: Field = field(
-    "version",
-    Kind::Integer,
-    "The version that a read returns; 0 for the current one.",
-)
-.in_query();
-const SUBKEYS: [Field; 2] = [
-    VERSION,
-    field(
-        "depth",
-        Kind::Integer,
-        "How many levels of fields are returned; 0 for all.",
-    )
-    .in_query(),
-];
-const DATA: [Field; 4] = [
-    PATH,
-    VERSION,
-    field(
-        "data",
-        Kind::Object,
-        "The object that is written, or the patch to the current one.",
-    ),
-    field(
-        "options",
-        Kind::Object,
-        "Perhaps `cas`: the version that has to be current, or 0 for none.",
-    ),
-];
-const VERSIONS: [Field; 2] = [
-    PATH,
-    field("versions", Kind::Versions, "The numbers of the versions."),
-];
-
 fn first_version() -> Vec<(&'static str, At)> {
     use Action::{Delete, Get, List, Put};
     let all = || {
@@ -145,14 +112,14 @@ fn second_version() -> Vec<(&'static str, At)> {
     let all = |at: At| {
         at.list(List, listing::folder)
             .scan(List, listing::all)
-            .fields(&[listing::EXCLUDE_DELETED])
+            .fields(&[EXCLUDE_DELETED])
     };
     let which = "Which secrets there are.";
     let all_in_detail = || {
         At::new("Which secrets there are, and what is said of each.")
             .list(Info, listing::folder_in_detail)
             .scan(Info, listing::all_in_detail)
-            .fields(&[listing::EXCLUDE_DELETED])
+            .fields(&[EXCLUDE_DELETED])
     };
     vec![
         (

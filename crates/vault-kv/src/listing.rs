@@ -1,6 +1,6 @@
 //! Which secrets there are: directly in a folder, or all below it; perhaps with what is said of each.
 
-use super::{metadata::Metadata, named::Named};
+use super::{metadata::Metadata, named::Named, request_fields::EXCLUDE_DELETED};
 use conclave_api::{Answer, Edge};
 use conclave_service::operations::{Caller, Depth, OperationError, Section};
 use conclave_types::name::SecretName;
@@ -8,19 +8,11 @@ use conclave_vault::{
     call::Call,
     envelope,
     errors::{Refusal, invalid},
-    fields::{Field, Kind, field},
     listing, paths, query,
 };
 use futures::future::try_join_all;
 use serde::Serialize;
 use std::collections::BTreeMap;
-
-pub(super) const EXCLUDE_DELETED: Field = field(
-    "exclude_deleted",
-    Kind::Flag,
-    "Whether a list leaves out secrets whose current version is deleted.",
-)
-.in_query();
 
 #[derive(Serialize)]
 struct Keys<'a> {

@@ -1,9 +1,8 @@
 //! `metadata/`: what is said of a secret and its versions, and the rules for them.
 
 use super::{
-    PATH,
-    listing::EXCLUDE_DELETED,
     named::Named,
+    request_fields::{EXCLUDE_DELETED, PATH},
     rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, WantedRules},
 };
 use conclave_api::{Answer, Edge};

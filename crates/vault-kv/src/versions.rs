@@ -1,6 +1,6 @@
 //! `delete/`, `undelete/` and `destroy/`: what becomes of versions that a request names.
 
-use super::{VERSIONS, data, named::Named};
+use super::{data, named::Named, request_fields::VERSIONS};
 use conclave_api::Answer;
 use conclave_cluster::model::Version;
 use conclave_service::operations::{Change, Versions};

@@ -2,6 +2,7 @@
 //!
 //! | file          | idea                                                                     |
 //! |---------------|--------------------------------------------------------------------------|
+//! | `error`       | what is wrong with a text, and where                                     |
 //! | `lexer`       | the text as tokens: HCL in its first version, or JSON                    |
 //! | `parser`      | the tokens as a tree, the same one for both                              |
 //! | `rules`       | the tree as rules for paths, each key read as what it must be            |
@@ -24,6 +25,7 @@
 
 mod acl;
 mod built_in;
+mod error;
 pub mod field_types;
 #[cfg(test)]
 mod fuzz;
@@ -42,6 +44,7 @@ mod values;
 
 pub use acl::{Acl, Granted};
 pub use built_in::{DEFAULT, RESPONSE_WRAPPING};
+pub use error::{Fault, PolicyError};
 pub use identity::{Alias, Entity, Filling, Group, Identity};
 pub use keys_filter::KeysFilter;
 pub use outline::RuleOutline;
@@ -59,27 +62,6 @@ use std::borrow::Cow;
 /// A policy's text, read.
 pub struct Policy {
     rules: Vec<PathRule>,
-}
-
-/// Why a text is no policy. No message repeats anything of it.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum PolicyError {
-    /// It was not looked at.
-    #[error("the policy is longer than {} KiB", .limit_bytes / 1024)]
-    TooLong { limit_bytes: usize },
-    /// What is wrong, and where. Both are counted from 1, the column in characters.
-    #[error("line {line}, column {column}: {reason}")]
-    At {
-        line: usize,
-        column: usize,
-        reason: Cow<'static, str>,
-    },
-}
-
-/// What is wrong at which byte of the text.
-pub struct Fault {
-    at: usize,
-    reason: Cow<'static, str>,
 }
 
 /// The longest text.
@@ -126,36 +108,6 @@ fn plain(text: &str) -> Cow<'_, str> {
     } else {
         text.into()
     }
-}
-
-impl Fault {
-    pub fn at(at: usize, reason: impl Into<Cow<'static, str>>) -> Self {
-        let reason = reason.into();
-        Self { at, reason }
-    }
-
-    fn shown_in(self, text: &str) -> PolicyError {
-        let before = &text[..self.at];
-        let line_at = before.rfind('\n').map_or(0, |end| end + 1);
-        let line = text[line_at..].lines().next().unwrap_or_default();
-        let reason = if line.contains(is_typographic_quote) {
-            let hint =
-                "this line has typographic quotation marks, but text stands between straight ones (\")";
-            format!("{}; {hint}", self.reason).into()
-        } else {
-            self.reason
-        };
-        PolicyError::At {
-            line: before.matches('\n').count() + 1,
-            column: text[line_at..self.at].chars().count() + 1,
-            reason,
-        }
-    }
-}
-
-/// What word processors and chats make of quotation marks.
-fn is_typographic_quote(character: char) -> bool {
-    matches!(character, '\u{2018}'..='\u{201f}' | '«' | '»')
 }
 
 #[cfg(test)]

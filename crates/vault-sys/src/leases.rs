@@ -1,10 +1,13 @@
 //! `sys/leases/`: what was lent, found by an id that says by which path it was asked for. Only service tokens and wrapping tokens have
 //! leases. Tokens are renewed at `auth/token/`.
 
-use super::revoke_prefix::revoke_prefix;
+use super::{
+    lease_lookup::{done, find, folder},
+    revoke_prefix::revoke_prefix,
+};
 use conclave_api::Answer;
 use conclave_cluster::model::{Action, LeaseId};
-use conclave_service::leases::{By, Indexed, PathScan, Token};
+use conclave_service::leases::{Indexed, PathScan, Token};
 use conclave_vault::{
     address::Address,
     belonging,
@@ -13,15 +16,12 @@ use conclave_vault::{
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    lease_id::{ID, asked, parsed},
+    lease_id::{ID, asked},
     listing::{self, LISTED_MAX},
     query,
     routes::{At, Field, Kind, Terms, field},
-    times,
-    tokens::AnyToken,
-    wrapping,
+    times, wrapping,
 };
-use hyper::StatusCode;
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -108,15 +108,6 @@ fn name(lease: LeaseId, address: &Address) -> String {
     format!("h{lease}{}", belonging::ending(&address.namespace))
 }
 
-/// The lease of the request's namespace that has this id, as it is now.
-pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, Refusal> {
-    let Some((path, lease)) = parsed(id) else {
-        return Ok(None);
-    };
-    let found = AnyToken::find(&call.edge, &call.address, By::Id(lease)).await?;
-    Ok(found.filter(|found| found.description().content.path == path))
-}
-
 /// The lease ID in the body or in the path.
 fn named(fields: &Fields, address: &Address) -> Result<String, Refusal> {
     let in_body = fields.string(ID)?.filter(|id| !id.is_empty());
@@ -192,14 +183,6 @@ async fn add_keys<T: Indexed>(
     Ok(())
 }
 
-/// A prefix as a folder: nothing, or with one slash at its end.
-pub(super) fn folder(prefix: Option<&str>) -> String {
-    match prefix.unwrap_or_default().trim_end_matches('/') {
-        "" => String::new(),
-        prefix => format!("{prefix}/"),
-    }
-}
-
 /// The folders between this one and what was lent by a path: `login/` or nothing. `None`: it does not lie there.
 fn below(path: &str, folder: &str) -> Option<String> {
     format!("{path}/").strip_prefix(folder).map(str::to_owned)
@@ -224,14 +207,6 @@ async fn revoke(call: Call, body: Body) -> Result<Answer, Refusal> {
         found.revoke(&call.edge, &call.caller).await?;
     }
     Ok(done(sync))
-}
-
-/// It is done in any case. Whoever did not want to wait is told that it was begun, as they expect.
-pub(super) fn done(sync: Option<bool>) -> Answer {
-    Answer::empty(match sync {
-        Some(false) => StatusCode::ACCEPTED,
-        _ => StatusCode::NO_CONTENT,
-    })
 }
 
 /// Other leases are neither listed nor counted so.

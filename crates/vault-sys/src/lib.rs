@@ -4,6 +4,8 @@
 //! | file       | idea                                                       |
 //! |------------|------------------------------------------------------------|
 //! | `standing` | how a node stands, for whoever asks                         |
+//! | `node_state` | what the status and unseal endpoints share                |
+//! | `lease_lookup` | what the lease endpoints share                          |
 //! | `ui`       | what clients ask before they begin                          |
 //! | `mounts`   | stores and ways to log in: which there are, and changing them |
 //! | `wanted`   | what a request wants of one                                 |
@@ -29,10 +31,12 @@ mod availability;
 mod browsers;
 mod capabilities;
 mod host;
+mod lease_lookup;
 mod leases;
 mod mount_config;
 mod mounts;
 mod namespaces;
+mod node_state;
 mod password_policies;
 mod quotas;
 mod raft;

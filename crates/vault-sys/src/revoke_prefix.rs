@@ -1,7 +1,7 @@
 //! Revokes all leases below a path prefix. All logins at a mount are revoked through one parent lease. Other leases are
 //! found through the path index and revoked individually, each batch with its own deadline.
 
-use super::leases::{done, find, folder};
+use super::lease_lookup::{done, find, folder};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::LeaseId;
 use conclave_service::{

@@ -1,12 +1,13 @@
 //! Where somebody goes to log in.
 
 use super::{
-    super::{
-        login::{configured, role_name, unanswered},
-        role::{Callback, Role},
-    },
-    Begun, Way,
     pending::NewLogin,
+    state::{Begun, Way},
+};
+use crate::{
+    login::{configured, role_name, unanswered},
+    role::Role,
+    role_codecs::Callback,
 };
 use conclave_api::{Answer, Edge};
 use conclave_identity::jwt::{Attempt, Client, FlowError};

@@ -7,8 +7,8 @@ use super::{
         role::Role,
         who::who,
     },
-    NAMESPACE, Way,
     pending::PendingLogin,
+    state::{NAMESPACE, Way},
 };
 use conclave_api::{Answer, Edge};
 use conclave_identity::jwt::{Attempt, Client, FlowError, Tokens};

@@ -7,12 +7,10 @@
 mod begin;
 mod finish;
 mod pending;
+mod state;
 
 use conclave_cluster::model::Action;
-use conclave_identity::jwt::Attempt;
-use conclave_service::leases::Kept;
 use conclave_vault::routes::{At, Kind, Terms, field};
-use serde::{Deserialize, Serialize};
 
 /// Its paths.
 pub(super) fn routes() -> [(&'static str, At); 3] {
@@ -71,34 +69,3 @@ pub(super) fn routes() -> [(&'static str, At); 3] {
         ("/jwt/oidc/poll", poll),
     ]
 }
-
-/// A login that was begun, and not finished yet.
-#[derive(Serialize, Deserialize)]
-struct Begun {
-    /// The accessor of its mount.
-    mount: String,
-    role: String,
-    /// What has to be said again; perhaps nothing.
-    client_nonce: String,
-    way: Way,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Way {
-    Browser(Attempt),
-    /// By which the issuer knows the device.
-    Device(String),
-}
-
-impl Kept for Begun {
-    const KIND: &'static str = "oidc login";
-}
-
-/// How long somebody has for it, in milliseconds.
-const TIME_MS: u64 = 10 * 60 * 1000;
-
-/// What a state begins with.
-const PREFIX: &str = "st_";
-/// What may follow it, for programs that have to know the namespace again.
-const NAMESPACE: &str = ",ns=";

@@ -4,7 +4,7 @@
 //! while the budget for unauthenticated callers lasts. Otherwise it is encrypted into the `state` parameter, and
 //! nothing is stored until the provider has identified the user.
 
-use super::{Begun, PREFIX, TIME_MS};
+use super::state::{Begun, PREFIX, TIME_MS};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_api::Edge;
 use conclave_cluster::{
@@ -237,7 +237,7 @@ async fn grant<T: Kept>(
 
 #[cfg(test)]
 mod tests {
-    use super::{super::Way, *};
+    use super::{super::state::Way, *};
 
     const CLUSTER: Option<ClusterId> = Some(ClusterId([1; 16]));
 

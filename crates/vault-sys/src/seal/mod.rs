@@ -22,10 +22,7 @@ mod share;
 
 pub(super) use opening::{INIT_FIELDS, UNSEAL_FIELDS, init_status, initialise, status, unseal};
 
-use conclave_vault::{
-    errors::{Refusal, invalid},
-    routes::At,
-};
+use conclave_vault::routes::At;
 
 /// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
@@ -34,9 +31,4 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     paths.extend(root_token::routes());
     paths.extend(data_keys::routes());
     paths
-}
-
-/// Recovery keys belong to seals that open by themselves and need people for the rest. There are none here.
-async fn no_recovery_keys() -> Refusal {
-    invalid("recovery keys are not supported: shares open this cluster, or a key file")
 }

@@ -1,7 +1,7 @@
 //! A cluster's first keys, and opening and closing a node.
 
 use super::{
-    super::standing::{self, Standing, Stranger},
+    super::node_state::{Standing, Stranger, name_cluster},
     pgp::{self, PGP_KEYS},
     share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD, Shown},
 };
@@ -205,7 +205,7 @@ fn told(edge: &Edge) -> Answer {
         "recovery_seal": shared.is_none(),
         "storage_type": "raft",
     });
-    standing::name_cluster(&mut body, edge, &standing);
+    name_cluster(&mut body, edge, &standing);
     Answer::json(StatusCode::OK, &body)
 }
 

@@ -3,7 +3,6 @@
 
 use super::{
     holder::{BEGUN, ShareHolder, TAKES_SHARES},
-    no_recovery_keys,
     pgp::{self, PGP_KEYS},
     share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD},
 };
@@ -263,4 +262,9 @@ async fn delete_backup() -> Answer {
 
 fn not_shared() -> Refusal {
     invalid("a key file opens this cluster, not shares: `conclave seal rekey` replaces its key")
+}
+
+/// Recovery keys belong to seals that open by themselves and need people for the rest. There are none here.
+async fn no_recovery_keys() -> Refusal {
+    invalid("recovery keys are not supported: shares open this cluster, or a key file")
 }

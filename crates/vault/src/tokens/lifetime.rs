@@ -3,9 +3,6 @@
 use super::{super::times, MountTtls};
 use std::time::Duration;
 
-/// The system's default and maximum TTL. They apply to a mount that sets none.
-pub const MAX: Duration = Duration::from_secs(32 * 24 * 3_600);
-
 /// What was said of a token's lifetime. Zero is nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Terms {

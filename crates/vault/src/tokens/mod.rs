@@ -31,8 +31,8 @@ mod roles;
 mod token;
 
 pub use any_token::{AnyToken, revoke_lease};
-pub use lifetime::{MAX as MAX_TTL, Terms};
-pub use mount_ttls::MountTtls;
+pub use lifetime::Terms;
+pub use mount_ttls::{MAX as MAX_TTL, MountTtls};
 pub(super) use policies::cleaned as cleaned_policies;
 pub(super) use token::{Auth, identity_policies};
 

@@ -1,6 +1,5 @@
 //! The TTL limits that an auth mount sets for its tokens.
 
-use super::lifetime::MAX;
 use conclave_api::Edge;
 use conclave_service::{
     mounts::{Config, Engine, Mount, Namespace},
@@ -65,6 +64,9 @@ impl MountTtls {
         Ok((Self::of(&mounted.mount.config), now_ms))
     }
 }
+
+/// The system's default and maximum TTL. They apply to a mount that sets none.
+pub const MAX: Duration = Duration::from_secs(32 * 24 * 3_600);
 
 #[cfg(test)]
 mod tests {

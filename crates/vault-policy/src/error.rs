@@ -1,0 +1,54 @@
+//! Errors in the text of a policy, and their positions.
+
+use std::borrow::Cow;
+
+/// Why a text is no policy. No message repeats anything of it.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum PolicyError {
+    /// It was not looked at.
+    #[error("the policy is longer than {} KiB", .limit_bytes / 1024)]
+    TooLong { limit_bytes: usize },
+    /// What is wrong, and where. Both are counted from 1, the column in characters.
+    #[error("line {line}, column {column}: {reason}")]
+    At {
+        line: usize,
+        column: usize,
+        reason: Cow<'static, str>,
+    },
+}
+
+/// What is wrong at which byte of the text.
+pub struct Fault {
+    pub(super) at: usize,
+    pub(super) reason: Cow<'static, str>,
+}
+
+impl Fault {
+    pub fn at(at: usize, reason: impl Into<Cow<'static, str>>) -> Self {
+        let reason = reason.into();
+        Self { at, reason }
+    }
+
+    pub(super) fn shown_in(self, text: &str) -> PolicyError {
+        let before = &text[..self.at];
+        let line_at = before.rfind('\n').map_or(0, |end| end + 1);
+        let line = text[line_at..].lines().next().unwrap_or_default();
+        let reason = if line.contains(is_typographic_quote) {
+            let hint =
+                "this line has typographic quotation marks, but text stands between straight ones (\")";
+            format!("{}; {hint}", self.reason).into()
+        } else {
+            self.reason
+        };
+        PolicyError::At {
+            line: before.matches('\n').count() + 1,
+            column: text[line_at..self.at].chars().count() + 1,
+            reason,
+        }
+    }
+}
+
+/// What word processors and chats make of quotation marks.
+fn is_typographic_quote(character: char) -> bool {
+    matches!(character, '\u{2018}'..='\u{201f}' | '«' | '»')
+}

@@ -1,0 +1,102 @@
+//! The state of a node as the status and unseal endpoints see it, and their callers.
+
+use axum::extract::FromRequestParts;
+use conclave_api::{Edge, admission};
+use conclave_cluster::model::Action;
+use conclave_proto::audit_entry::AskedPath;
+use conclave_seal::SharedSeal;
+use conclave_service::operations::{Caller, Dialect};
+use conclave_vault::{
+    body::{BodyFormat, BodyLimit},
+    errors::Refusal,
+};
+use conclave_vault_policy::Operation;
+use hyper::http::request::Parts;
+use serde_json::Value;
+use std::sync::Arc;
+
+pub(super) const INIT: &str = "/sys/init";
+
+/// Whoever asks, of whom nothing is known but the address: a sealed node recognises no token.
+pub(super) struct Stranger(pub(super) Caller);
+
+impl FromRequestParts<Arc<Edge>> for Stranger {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+        let mut caller = admission::admit_anybody(edge, parts, Dialect::Vault, Action::Operate)?;
+        caller.asked = Some(Arc::new(AskedPath {
+            namespace: None,
+            operation: Operation::Update.as_str().to_owned(),
+            path: parts.uri.path().trim_start_matches('/').to_owned(),
+            policies: Vec::new(),
+            token: None,
+        }));
+        let is_initializing = parts.uri.path() == INIT && !Standing::of(edge).is_initialised;
+        let limit = if is_initializing {
+            BodyLimit::Initialization
+        } else {
+            BodyLimit::Unauthenticated
+        };
+        let mut format = BodyFormat::new(parts, limit);
+        format.ignores_case = true;
+        parts.extensions.insert(format);
+        Ok(Self(caller))
+    }
+}
+
+/// What is told of a node.
+pub(super) struct Standing {
+    /// Its cluster has keys.
+    pub(super) is_initialised: bool,
+    /// It has no keys.
+    pub(super) is_sealed: bool,
+    /// It is no member any more.
+    pub(super) is_removed: bool,
+    /// A majority answers it, so that it serves.
+    pub(super) serves: bool,
+    /// How people open it, if they do.
+    pub(super) shared: Option<SharedSeal>,
+    cluster_id: Option<String>,
+}
+
+impl Standing {
+    pub(super) fn of(edge: &Edge) -> Self {
+        let status = edge.cluster.status().borrow().clone();
+        let raft = status.raft;
+        let without_keys = edge.sealer.keyring().err();
+        let has_majority =
+            raft.leader.is_some() && !status.quorum_lost && raft.halted.is_none() && !status.removed;
+        let is_formed = raft.cluster_id.is_some();
+        let shared = edge.operator.shared_seal();
+        let (is_initialised, is_sealed) = match &shared {
+            // One that only waits for its keys has lost nothing.
+            None => (
+                is_formed,
+                without_keys.as_ref().is_some_and(|reason| !reason.is_awaited()),
+            ),
+            Some(SharedSeal::NotInitialised) => (false, true),
+            // Whatever it waits for, people have to open it then.
+            Some(SharedSeal::Unknown) => (edge.sealer.data_key_made_ms().is_some(), true),
+            Some(SharedSeal::Sealed(_)) => (true, true),
+            Some(SharedSeal::Open(_)) => (true, false),
+        };
+        Self {
+            is_initialised,
+            is_sealed,
+            is_removed: status.removed,
+            serves: has_majority && without_keys.is_none(),
+            shared,
+            cluster_id: raft.cluster_id.map(|id| id.to_string()),
+        }
+    }
+}
+
+/// A sealed node does not say to which one it belongs, and only development clusters tell it to anybody.
+pub(super) fn name_cluster(body: &mut Value, edge: &Edge, standing: &Standing) {
+    let is_told = edge.cluster.status().borrow().dev && !standing.is_sealed;
+    if let Some(id) = standing.cluster_id.as_ref().filter(|_| is_told) {
+        body["cluster_id"] = id.as_str().into();
+        body["cluster_name"] = edge.cluster_name.as_str().into();
+    }
+}
