@@ -50,7 +50,6 @@ mod wanted;
 
 pub use standing::asks_for_health;
 
-use crate::capabilities;
 use axum::{Router, extract::Request, middleware::from_fn};
 use conclave_api::Edge;
 use conclave_cluster::model::Action;
