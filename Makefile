@@ -5,11 +5,11 @@
 .DEFAULT_GOAL := help
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
-.PHONY: help dev test clients references openbao lint bench bench-hour jepsen soak planted simulate fuzz properties helm-rollout distribution package install needs
+.PHONY: help dev test test-all clients references openbao lint bench bench-hour jepsen soak planted simulate fuzz properties helm-rollout distribution package install needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
-# Arguments for `cargo test`, as in: make test TEST="--test product first_path::"
+# Arguments for `cargo nextest run`, as in: make test TEST="--test product first_path::" or TEST="-p conclave-cluster --lib"
 TEST ?=
 # Options for `conclave-jepsen run` and `soak`, as in: make jepsen JEPSEN="--seed 7 --nodes 5 --mixed"
 JEPSEN ?=
@@ -34,7 +34,8 @@ DESTDIR ?=
 
 help:
 	@echo 'make dev     install what is missing, build, and run three nodes on this machine'
-	@echo 'make test    the same build, and every test'
+	@echo 'make test    unit, API and CLI tests; some of them: TEST="--test product streams::"'
+	@echo 'make test-all  also fault and stress tests, long simulations, and clients in other languages'
 	@echo 'make clients  Terraform, External Secrets and Cerbos, built and tried, and a server of Vault (Go, Python)'
 	@echo 'make references  compare with a real Vault 2.0, its Agent, and a Kubernetes API server'
 	@echo 'make openbao OPENBAO=PATH  an import from OpenBao, whose program bao lies there'
@@ -45,7 +46,7 @@ help:
 	@echo 'make bench-hour MINUTES=60  mixed load for an hour: memory, files, latency over time'
 	@echo 'make simulate  many seeds of the simulated cluster: SEEDS=1000, or one: SEED=7'
 	@echo 'make fuzz SECONDS=60  any bytes where peers, disks, clients and people give us some'
-	@echo 'make properties  all tests, with a random seed for the property tests; SEED=7 replays one'
+	@echo 'make properties  make test with a random seed for the property tests; SEED=7 replays one'
 	@echo 'make helm-rollout  rolling updates of the Helm chart against a real Kubernetes API server'
 	@echo 'make lint    rustfmt and clippy, warnings denied'
 	@echo 'make distribution  the program as it is given to others, its manual, completions and licences'
@@ -63,22 +64,24 @@ dev: needs
 # Tests that need what this machine lacks are skipped, and listed at the end; with
 # CONCLAVE_NO_SKIPS=1 they fail instead.
 test: needs
-	cargo build --release --workspace
-	@scripts/with-many-files scripts/test $(TEST)
+	@scripts/test $(TEST)
+
+test-all: needs
+	@scripts/test --all-tiers $(TEST)
 
 # Larger programs that use the APIs, or that these ask. They are built from their registries, which takes minutes.
 clients: needs
-	@scripts/with-many-files cargo test --release --workspace --test product -- --ignored vault::clients:: scaleway::clients:: crud::decision_point:: import_vault::
+	@scripts/test --test product -- --ignored vault::clients:: scaleway::clients:: crud::decision_point:: import_vault::
 
 # Compared with a real Vault 2.0, Vault Agent and kube-apiserver, from conda-forge.
 references: needs
-	@scripts/with-many-files cargo test --release --workspace --test product -- --ignored vault_reference:: authorization::agent:: providers::kube_apiserver::
+	@scripts/test --test product -- --ignored vault_reference:: authorization::agent:: providers::kube_apiserver::
 
 # The same import as from the server above.
 openbao: needs
 	@test -x "$(OPENBAO)" || { echo 'name the program bao: make openbao OPENBAO=PATH' >&2; exit 2; }
 	@CONCLAVE_VAULT_SERVER="$(OPENBAO)" \
-	  scripts/with-many-files cargo test --release --workspace --test product -- --ignored import_vault::
+	  scripts/test --test product -- --ignored import_vault::
 
 # Alone on the machine. All data lies in target/benchmark, unless BENCH="--folder ..." says otherwise.
 bench: needs
@@ -94,21 +97,21 @@ bench-hour: needs
 # Exit code 2 of the harness, "too little was done to tell", is a failure too. See docs/testing.md.
 jepsen: needs
 	@scripts/install-jepsen-needs
-	cargo build --release --workspace
+	cargo build --release --workspace --bin conclave --bin conclave-jepsen
 	@scripts/with-many-files $(BUILT)/conclave-jepsen run $(JEPSEN)
 
 # Faults are planted in a build of its own, and each must be found. The plain program is put back
 # before anything runs.
 planted: needs
 	@scripts/install-jepsen-needs
-	cargo build --release --package conclave --bin conclave --features planted-faults
+	cargo build --release --workspace --bin conclave --features conclave/planted-faults
 	cp $(BUILT)/conclave $(BUILT)/conclave-with-planted-faults
-	cargo build --release --workspace
+	cargo build --release --workspace --bin conclave --bin conclave-jepsen
 	@scripts/with-many-files $(BUILT)/conclave-jepsen planted --conclave $(BUILT)/conclave-with-planted-faults
 
 soak: needs
 	@scripts/install-jepsen-needs
-	cargo build --release --workspace
+	cargo build --release --workspace --bin conclave --bin conclave-jepsen
 	@scripts/with-many-files $(BUILT)/conclave-jepsen soak --hours $(HOURS) $(JEPSEN)
 
 # A seed that fails prints the line that replays it. SIMULATE_TRACE=file writes every event of one seed.
@@ -118,7 +121,7 @@ simulate: needs
 
 # `scripts/fuzz seeds` and `scripts/fuzz keep` make the corpora: see docs/testing.md.
 fuzz: needs
-	cargo build --release --workspace
+	cargo build --release --workspace --bin conclave
 	@scripts/fuzz $(SECONDS) $(TARGET)
 
 # Property tests have a fixed seed in `make test`. This runs them with a random one, or with SEED.

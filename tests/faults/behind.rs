@@ -2,11 +2,10 @@
 //! and what its edge keeps in memory is made anew from that.
 
 use conclave_client::Client;
-use conclave_testkit::{PATIENCE, TestCluster, eventually, turn};
+use conclave_testkit::{PATIENCE, TestCluster, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_was_sent_a_snapshot_lists_what_was_put_meanwhile() {
-    let _turn = turn().await;
     let cluster = TestCluster::builder()
         .nodes(3)
         .with_network()

@@ -3,7 +3,7 @@
 //! the state's time, by which everything expires, does not run ahead.
 
 use conclave_proto::messages::HealthState;
-use conclave_testkit::{PATIENCE, TestCluster, eventually, turn};
+use conclave_testkit::{PATIENCE, TestCluster, eventually};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -12,7 +12,6 @@ const TOLERANCE_MS: u64 = 10_000;
 
 #[tokio::test]
 async fn two_nodes_clocks_an_hour_apart() {
-    let _turn = turn().await;
     let cluster = TestCluster::builder().nodes(3).with_faults().start().await;
     let client = cluster.client();
     assert_eq!(client.put("app/key", b"before").await, Ok(1));
@@ -64,7 +63,6 @@ async fn two_nodes_clocks_an_hour_apart() {
 
 #[tokio::test]
 async fn a_wrong_clock_never_leads_also_after_the_leader_died() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder().nodes(3).with_faults().start().await;
     let client = cluster.client();
     let leader = cluster.leader().await;
@@ -104,7 +102,6 @@ async fn a_wrong_clock_never_leads_also_after_the_leader_died() {
 
 #[tokio::test]
 async fn no_two_clocks_agree() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder().nodes(3).with_faults().start().await;
     let client = cluster.client();
     assert_eq!(client.put("app/key", b"before").await, Ok(1));

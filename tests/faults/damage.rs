@@ -2,7 +2,7 @@
 //! file's name; one changed byte in a row that nobody reads is found by `conclave cluster verify`.
 
 use conclave_fault_layer::{copy_directory, files_below};
-use conclave_testkit::{PATIENCE, PROGRAM, TestCluster, eventually, load::Load, turn};
+use conclave_testkit::{PATIENCE, PROGRAM, TestCluster, eventually, load::Load};
 use rocksdb::{DB, IteratorMode, Options};
 use std::{
     fs::{self, OpenOptions},
@@ -16,7 +16,6 @@ const SNAPSHOT_LOG_BYTES: &str = "1048576";
 
 #[tokio::test]
 async fn damaged_files_are_refused_or_detected_by_name() {
-    let _turn = turn().await;
     let mut cluster = with_snapshots().await;
     let load = Load::start(&cluster, 4);
     load.wait_for_more(100).await;
@@ -110,7 +109,6 @@ async fn damaged_files_are_refused_or_detected_by_name() {
 
 #[tokio::test]
 async fn a_damaged_snapshot_is_never_used() {
-    let _turn = turn().await;
     let mut cluster = with_snapshots().await;
     let leader = cluster.leader().await;
 
@@ -161,7 +159,6 @@ async fn a_damaged_snapshot_is_never_used() {
 
 #[tokio::test]
 async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
-    let _turn = turn().await;
     let mut cluster = with_snapshots().await;
     assert_eq!(verify(&cluster), Ok(()));
     let leader = cluster.leader().await;
@@ -232,7 +229,6 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
 /// Each node reads it when it starts, and could only stay sealed without it.
 #[tokio::test]
 async fn a_node_halts_whose_keyring_is_damaged() {
-    let _turn = turn().await;
     let mut cluster = with_snapshots().await;
     let node = (cluster.leader().await + 1) % 3;
     cluster.kill(node).await;

@@ -3,7 +3,7 @@
 
 use conclave_fault_layer::copy_directory;
 use conclave_proto::messages::{HealthState, NodeRole};
-use conclave_testkit::{PATIENCE, TestCluster, eventually, load::Load, turn};
+use conclave_testkit::{PATIENCE, TestCluster, eventually, load::Load};
 use std::{
     collections::BTreeSet,
     fs,
@@ -15,7 +15,6 @@ const OBSERVED: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let load = Load::start(&cluster, 4);
     load.wait_for_more(50).await;
@@ -68,7 +67,6 @@ async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
 
 #[tokio::test]
 async fn another_clusters_disk_is_refused() {
-    let _turn = turn().await;
     // Every test cluster has the same name and the same names of nodes: only the disk is foreign.
     let mut other = TestCluster::builder().nodes(3).start().await;
     for node in 0..3 {
@@ -127,7 +125,6 @@ async fn another_clusters_disk_is_refused() {
 /// An entry on nodes 1 and 2 only; 2 is wiped, and 1 is killed: 2 and 3 must not elect.
 #[tokio::test]
 async fn two_wipes_lose_nothing() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     assert_eq!(cluster.client().put("app/before", b"first").await, Ok(1));
     let mut used = ids(&cluster).await;

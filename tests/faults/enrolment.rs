@@ -7,7 +7,6 @@ use conclave_testkit::{
     Identity, PATIENCE, TestCluster, eventually,
     setec::Answer,
     tailscale::{Machine, Tailnet, id, refused, secret},
-    turn,
 };
 use futures::future::join_all;
 use rcgen::{CertificateParams, KeyPair};
@@ -28,7 +27,6 @@ const HOUR_MS: i64 = 3_600_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_and_machines_outlive_faults() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder()
         .nodes(3)
         .production()

@@ -1,7 +1,7 @@
 //! SIGTERM hands leadership over before anything is refused, so that a rolling restart under load
 //! fails no write.
 
-use conclave_testkit::{TestCluster, load::Load, turn};
+use conclave_testkit::{TestCluster, load::Load};
 use std::time::{Duration, Instant};
 
 /// Leadership that is handed over costs much less than an election after a crash.
@@ -9,7 +9,6 @@ const LONGEST_GAP: Duration = Duration::from_secs(2);
 
 #[tokio::test]
 async fn a_rolling_restart_fails_no_write() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let load = Load::start(&cluster, 8);
     load.wait_for_more(200).await;

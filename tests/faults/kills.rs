@@ -1,7 +1,7 @@
 //! kill -9 of the leader, of a follower and of all nodes under load: nothing acknowledged is lost,
 //! no version number stands for two values, and the nodes agree afterwards.
 
-use conclave_testkit::{TestCluster, load::Load, turn};
+use conclave_testkit::{TestCluster, load::Load};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,6 @@ const LONGEST_GAP: Duration = Duration::from_secs(3);
 
 #[tokio::test]
 async fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let load = Load::start(&cluster, 8);
     load.wait_for_more(200).await;

@@ -1,5 +1,8 @@
-//! The table of faults, each against real processes over real TLS: one file a row. The tests
-//! take turns, because they measure elections and bounds in real time.
+//! Fault tests: real nodes are killed, partitioned and given bad disks and clocks, one kind of fault per file.
+//!
+//! They measure elections and time bounds, so `.config/nextest.toml` runs each with no other test running.
+//!
+//! May depend on the testkit and on the storage crates, whose files some tests corrupt.
 
 mod behind;
 mod clocks;

@@ -3,7 +3,7 @@
 
 use conclave_client::Client;
 use conclave_proto::messages::HealthState;
-use conclave_testkit::{PATIENCE, TestCluster, eventually, turn};
+use conclave_testkit::{PATIENCE, TestCluster, eventually};
 use std::time::{Duration, Instant};
 
 const NAME: &str = "app/key";
@@ -25,7 +25,6 @@ async fn a_leader_and_one_follower_cut_off_from_three() {
 }
 
 async fn a_leader_is_cut_off(nodes: usize, followers: usize) {
-    let _turn = turn().await;
     let cluster = TestCluster::builder().nodes(nodes).with_network().start().await;
     assert_eq!(cluster.client().put(NAME, b"first").await, Ok(1));
     let leader = cluster.leader().await;

@@ -6,13 +6,11 @@ use conclave_fault_layer::{FaultLayer, Lost};
 use conclave_testkit::{
     TestCluster, eventually,
     load::{Ledger, Load},
-    turn,
 };
 use std::{process::Command, time::Duration};
 
 #[tokio::test]
 async fn nothing_acknowledged_is_lost_when_the_power_is_cut() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder().nodes(3).with_faults().start().await;
     let load = Load::start(&cluster, 8);
     load.wait_for_more(200).await;
@@ -53,7 +51,6 @@ async fn nothing_acknowledged_is_lost_when_the_power_is_cut() {
 
 #[tokio::test]
 async fn without_syncing_a_power_cut_loses_what_was_acknowledged() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder()
         .nodes(3)
         .with_faults()
@@ -162,7 +159,6 @@ os.pwrite(file, b'2nd-third', 6)";
 /// The nodes do rely on what they sync of directories: without it nothing is left of a disk.
 #[tokio::test]
 async fn without_syncing_directories_a_power_cut_loses_what_was_acknowledged() {
-    let _turn = turn().await;
     let mut cluster = TestCluster::builder()
         .nodes(1)
         .with_faults()

@@ -4,7 +4,7 @@
 
 use conclave_client::ClientError;
 use conclave_proto::messages::HealthState;
-use conclave_testkit::{PATIENCE, TestCluster, eventually, turn};
+use conclave_testkit::{PATIENCE, TestCluster, eventually};
 use std::{fs, path::PathBuf, time::Duration};
 
 /// The variable by which a node believes a file's figure rather than its file system.
@@ -17,7 +17,6 @@ const BELOW_RESERVE: u64 = 56 << 20;
 
 #[tokio::test]
 async fn a_disk_down_to_its_reserve() {
-    let _turn = turn().await;
     let figures = Figures::new();
     let mut builder = TestCluster::builder().nodes(3);
     for node in 0..3 {

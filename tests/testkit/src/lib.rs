@@ -761,7 +761,8 @@ pub fn skip(reason: &str) {
     eprintln!("skipped: {reason}");
     if let Some(path) = std::env::var_os("CONCLAVE_SKIPPED_FILE") {
         let file = OpenOptions::new().create(true).append(true).open(path);
-        file.and_then(|mut file| writeln!(file, "{reason}"))
+        // One write, so that the lines of concurrent test processes do not mix.
+        file.and_then(|mut file| file.write_all(format!("{reason}\n").as_bytes()))
             .expect("the list of skipped tests can be written");
     }
 }
