@@ -1,9 +1,10 @@
 //! Which ports a development cluster listens on.
 //!
 //! Nodes have to know one another's ports before any of them listens, so "whatever is free" is not
-//! enough: between choosing and listening somebody else could take it. With base 0 we take a block
-//! of ports outside of the range from which the kernel gives ports to others, and hold the block's
-//! first port for as long as we run, so that two clusters never share a block.
+//! enough: between choosing and listening somebody else could take it. With base 0 we take blocks
+//! of ports outside of the range from which the kernel gives ports to others, and hold each block's
+//! first port for as long as we run, so that two clusters never share a block. All blocks have the
+//! same size: otherwise a small cluster could take the ports of a larger one's stopped node.
 
 use super::DevError;
 use std::{
@@ -25,7 +26,7 @@ pub enum PortChoice {
 #[derive(Debug)]
 pub struct Ports {
     nodes: Vec<NodePorts>,
-    _hold: Option<TcpListener>,
+    _held: Vec<TcpListener>,
 }
 
 /// One node's listeners.
@@ -78,42 +79,38 @@ impl Ports {
         }
         Ok(Self {
             nodes: chosen,
-            _hold: None,
+            _held: Vec::new(),
         })
     }
 
     fn free(nodes: usize) -> Result<Self, DevError> {
-        let block_ports = 1 + 3 * nodes;
         let range = range_without_kernel();
-        let blocks = range.len() / block_ports;
-        if blocks == 0 {
-            return Err(DevError(format!("there is no room for {block_ports} ports")));
+        let blocks: Vec<u16> = range.clone().step_by(STEP).take(range.len() / STEP).collect();
+        let needed = nodes.div_ceil(NODES_PER_BLOCK).max(1);
+        let candidates: Vec<&[u16]> = blocks.windows(needed).collect();
+        if candidates.is_empty() {
+            return Err(DevError(format!("there is no room for {} ports", needed * STEP)));
         }
         // Somewhere at random, so that clusters that start at the same time rarely meet.
         let mut random = [0; 8];
         rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty())
             .map_err(|error| DevError(format!("randomness: {error}")))?;
-        let start = usize::try_from(u64::from_ne_bytes(random) % blocks as u64).unwrap_or(0);
-        for block in (0..blocks).map(|offset| (start + offset) % blocks) {
-            let first = range.start + u16::try_from(block * block_ports).expect("a block lies in the range");
-            let Ok(hold) = bind(first) else { continue };
-            let nodes: Vec<NodePorts> = (0..u16::try_from(nodes).expect("fewer nodes than ports"))
-                .map(|node| first + 1 + 3 * node)
+        let start = usize::try_from(u64::from_ne_bytes(random) % candidates.len() as u64).unwrap_or(0);
+        for firsts in candidates[start..].iter().chain(&candidates[..start]) {
+            let held: Result<Vec<_>, _> = firsts.iter().copied().map(bind).collect();
+            let Ok(held) = held else { continue };
+            let nodes: Vec<NodePorts> = firsts
+                .iter()
+                .flat_map(|first| (first + 1..).step_by(3).take(NODES_PER_BLOCK))
+                .take(nodes)
                 .map(|api| NodePorts {
                     api,
                     cluster: api + 1,
                     metrics: api + 2,
                 })
                 .collect();
-            if nodes
-                .iter()
-                .flat_map(NodePorts::all)
-                .all(|port| bind(port).is_ok())
-            {
-                return Ok(Self {
-                    nodes,
-                    _hold: Some(hold),
-                });
+            if Self::are_free(&nodes) {
+                return Ok(Self { nodes, _held: held });
             }
         }
         Err(DevError("no block of free ports was found".into()))
@@ -134,7 +131,10 @@ pub(super) fn check_free(port: u16) -> Result<(), DevError> {
         .map_err(|error| DevError(format!("port {port} of 127.0.0.1 cannot be used: {error}")))
 }
 
+/// The distance between the nodes of [`PortChoice::From`], and the size of a block of [`PortChoice::Free`].
 const STEP: usize = 10;
+/// A block has the port that is held and three ports for each of its nodes.
+const NODES_PER_BLOCK: usize = (STEP - 1) / 3;
 
 fn bind(port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
@@ -164,8 +164,9 @@ mod tests {
 
     #[test]
     fn clusters_never_share_free_ports() {
-        let clusters: Vec<Ports> = (0..20)
-            .map(|_| Ports::choose(PortChoice::Free, 3).expect("free ports"))
+        // No node listens, so only the held ports keep these clusters of 1 to 5 nodes apart.
+        let clusters: Vec<Ports> = (0..200)
+            .map(|number| Ports::choose(PortChoice::Free, 1 + number % 5).expect("free ports"))
             .collect();
         let mut seen = BTreeSet::new();
         for port in clusters
@@ -175,7 +176,7 @@ mod tests {
         {
             assert!(seen.insert(port), "{port} was given out twice");
         }
-        assert_eq!(seen.len(), 20 * 9);
+        assert_eq!(seen.len(), 200 * 9);
     }
 
     #[test]

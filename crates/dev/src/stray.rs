@@ -104,8 +104,9 @@ mod tests {
     const DATA: &str = "CONCLAVE_TEST_STRAY_DATA";
     const HELD: &str = "THE LOG IS OPEN";
 
-    /// Nothing, unless another test runs it in a process of its own. That ends when its input does.
+    /// Holds a log until its standard input is closed.
     #[test]
+    #[ignore = "runs in a process of its own, for another test"]
     fn hold_a_log() {
         if let Some(data) = std::env::var_os(DATA) {
             let _log = SegmentDisk::within(Path::new(&data)).open().unwrap();
@@ -116,7 +117,7 @@ mod tests {
 
     fn hold(data: &Path) -> Child {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "stray::tests::hold_a_log", "--nocapture"])
+            .args(["--exact", "stray::tests::hold_a_log", "--ignored", "--nocapture"])
             .env(DATA, data)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
