@@ -1,7 +1,9 @@
-//! The workspace keeps its shape: `conclave` → `conclave-cluster` → `conclave-raft`, never back, and
-//! no cipher for data below the edge (rule 1 of docs/architecture.md). TLS between nodes is rustls' own matter.
-//! Within `src` imports go one way too, and no dialect knows another.
+//! Rules for the workspace that Cargo cannot enforce: who may depend on what, and what every crate must look like.
+//!
+//! Above all, `conclave-cluster` and the crates below it have no cipher for data (rule 1 of docs/architecture.md). TLS
+//! between nodes is rustls' own matter.
 
+use conclave_testkit::repository;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,150 +40,197 @@ const CIPHERS: [&str; 22] = [
 /// These hold ciphers and are there for TLS only: through rustls, never directly.
 const ONLY_FOR_TLS: [&str; 3] = ["ring", "aws-lc-rs", "aws-lc-sys"];
 /// What source below the edge must not say.
-const WORDS: [&str; 9] = [
-    "conclave::",
+const WORDS: [&str; 8] = [
     "ring::aead",
     "ring::cipher",
     "crypto::cipher",
     "chacha20poly1305",
     "XChaCha20",
     "aes_gcm",
-    "\"../src",
-    "\"../../src",
+    "../src/",
+    "../crates/",
 ];
-
-/// What lies in `src`, the uppermost first: each may import what comes after it.
-const SRC: [&str; 36] = [
-    "main",
-    "command",
-    "dev",
-    "bench",
-    "client",
-    "node",
-    "api",
-    "operator",
-    "stream",
-    "config_check",
-    "server",
-    "proofs",
-    "mounts",
-    "devices",
-    "leases",
-    "operations",
-    "metric_definitions",
-    "audit",
-    "index",
-    "registry",
-    "metadata",
-    "identity",
-    "outbound",
-    "telemetry",
-    "config",
-    "seal",
-    "grants",
-    "pki",
-    "name",
-    "hardening",
-    "go_json",
-    "credential",
-    "object",
-    "plaintext",
-    "cache",
-    "lib",
+/// The crates that handle only ciphertext, and their directories.
+const CIPHERTEXT_ONLY: [(&str, &str); 4] = [
+    ("conclave-audit-retention", "crates/audit-retention"),
+    ("conclave-cluster", "cluster"),
+    ("conclave-files", "crates/files"),
+    ("conclave-raft", "raft"),
+];
+/// Every crate of the server depends on this one, so a package without it is not recompiled when the server changes.
+const LOWEST_SERVER_CRATE: &str = "conclave-raft";
+/// The size at which a crate must be split, with its unit tests: about 25,000 lines.
+const CRATE_LIMIT_LINES: usize = 26_000;
+/// `conclave-cluster` is larger than that, and must not grow much.
+const CLUSTER_LIMIT_LINES: usize = 29_500;
+/// The macros of `tracing` that write a log line or open a span.
+const LOG_MACROS: [&str; 12] = [
+    "trace",
+    "debug",
+    "info",
+    "warn",
+    "error",
+    "event",
+    "span",
+    "trace_span",
+    "debug_span",
+    "info_span",
+    "warn_span",
+    "error_span",
 ];
 
 #[test]
-fn imports_within_the_edge_go_downwards() {
-    let place = |path: &str| {
-        let name = path.split("::").next().unwrap_or(path);
-        let place = SRC.iter().position(|known| *known == name);
-        place.unwrap_or_else(|| panic!("src/{name} has no place in this test's order"))
-    };
-    let mut upwards = imports(&root().join("src"));
-    upwards.retain(|(from, to)| place(to) < place(from));
-    assert!(upwards.is_empty(), "these imports run upwards: {upwards:#?}");
+fn no_crate_has_a_forbidden_dependency() {
+    assert_eq!(dependency_violations(&metadata()), Vec::<String>::new());
 }
 
 #[test]
-fn no_dialect_knows_another() {
-    let dialects: BTreeSet<String> = fs::read_dir(root().join("src/api"))
-        .expect("the dialects' folder")
-        .map(|entry| entry.expect("an entry").path())
-        .filter(|path| path.is_dir())
-        .map(|path| format!("api::{}", path.file_name().expect("a name").display()))
-        .collect();
-    assert!(dialects.contains("api::setec") && dialects.len() > 1);
-    for (from, to) in imports(&root().join("src")) {
-        let knows = |path: &str| {
-            dialects
-                .iter()
-                .find(|dialect| path.starts_with(*dialect))
-                .cloned()
-        };
-        if let (Some(from), Some(to)) = (knows(&from), knows(&to)) {
-            assert_eq!(from, to, "one dialect imports the other");
-        }
-    }
-}
-
-#[test]
-fn imports_are_found_however_they_are_written() {
-    let source = "use crate::{a::{self, b as x}, c}; // crate::no
-        use super::super::g;
-        fn f() { crate::d::e::f(); super::h(); }
-        #[cfg(test)]
-        mod tests {
-        use crate::only_here;";
-    let found: BTreeSet<String> = imported(source, &["k", "l", "m"]).into_iter().collect();
-    let expected = ["a::self", "a::b", "c", "d::e::f", "k::g", "k::l::h"];
-    assert_eq!(found, expected.map(str::to_owned).into());
-}
-
-#[test]
-fn the_core_has_no_cipher_for_data_and_no_import_of_the_edge() {
+fn a_forbidden_dependency_is_found() {
     let metadata = metadata();
-    assert_eq!(dependency_violations(&metadata), Vec::<String>::new());
-    let sources = ["raft", "cluster"].map(|folder| root().join(folder));
-    assert_eq!(source_violations(&sources), Vec::<String>::new());
-}
-
-/// Else everything above that crate is compiled once for `make dev`, and again for the tests.
-#[test]
-fn tests_ask_no_more_of_a_dependency_than_the_program_does() {
-    let with_features = |edges: &str| -> BTreeSet<String> {
-        let tree = cargo(&["tree", "--workspace", "--prefix=none", "--format={p} {f}", edges]);
-        let tree = String::from_utf8_lossy(&tree);
-        tree.lines().map(|line| line.replace(" (*)", "")).collect()
-    };
-    let program = with_features("--edges=normal,build");
-    let tests = with_features("--edges=normal,build,dev");
-    let otherwise: Vec<_> = program.difference(&tests).collect();
-    assert!(program.len() > 100 && otherwise.is_empty(), "{otherwise:?}");
-}
-
-#[test]
-fn a_violation_would_be_seen() {
     for (from, to) in [
         ("conclave-raft", "conclave-cluster"),
-        ("conclave-raft", "conclave"),
-        ("conclave-cluster", "conclave"),
+        ("conclave-cluster", "conclave-types"),
         ("conclave-cluster", "chacha20poly1305"),
-        ("conclave-raft", "ring"),
+        ("conclave-files", "ring"),
         ("crc32c", "aes-gcm"),
+        ("conclave-proto", "axum"),
+        ("conclave-api-crud", "conclave-api-setec"),
+        ("conclave-api-native", "conclave-vault"),
+        ("conclave-dev", "conclave-identity"),
+        ("conclave-product-tests", "conclave-cluster"),
     ] {
-        let mut metadata = metadata();
+        let mut metadata = metadata.clone();
         add_dependency(&mut metadata, from, to);
         assert!(
             !dependency_violations(&metadata).is_empty(),
-            "{from} → {to} was not seen"
+            "{from} → {to} was not found"
         );
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    fs::write(folder.path().join("leak.rs"), "use conclave::seal;").expect("the file is written");
-    assert_eq!(source_violations(&[folder.path().to_owned()]).len(), 1);
 }
 
-/// Each package's normal and build dependencies (not those of tests), as resolved. Packages are told
+#[test]
+fn ciphertext_only_crates_use_no_cipher_for_data() {
+    let sources = CIPHERTEXT_ONLY.map(|(_, directory)| repository().join(directory));
+    assert_eq!(source_violations(&sources), Vec::<String>::new());
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    fs::write(directory.path().join("leak.rs"), "use ring::aead;").expect("the file is written");
+    assert_eq!(source_violations(&[directory.path().to_owned()]).len(), 1);
+}
+
+/// Otherwise everything above that dependency is compiled once for `make dev`, and again for the tests.
+#[test]
+fn tests_enable_no_more_features_than_the_binary() {
+    let binary = with_features(&["--workspace", "--edges=normal,build"]);
+    let tests = with_features(&["--workspace", "--edges=normal,build,dev"]);
+    let different: Vec<_> = binary.difference(&tests).collect();
+    assert!(binary.len() > 100 && different.is_empty(), "{different:?}");
+}
+
+/// Otherwise `make test TEST="-p NAME"` compiles dependencies again.
+#[test]
+fn the_features_package_enables_what_the_workspace_does() {
+    let workspace = with_features(&["--workspace", "--edges=normal,build"]);
+    let package = with_features(&["--package=conclave-workspace-features", "--edges=normal,build"]);
+    let missing = workspace.difference(&package);
+    let missing: Vec<_> = missing
+        .filter(|line| !line.is_empty() && !line.starts_with("conclave"))
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "add to tests/workspace-features/Cargo.toml: {missing:?}"
+    );
+}
+
+#[test]
+fn every_crate_says_what_it_may_depend_on() {
+    let mut silent = product_crates();
+    silent.retain(|directory| {
+        let source = read(&directory.join("src/lib.rs"));
+        let comment: Vec<_> = source
+            .lines()
+            .map_while(|line| line.strip_prefix("//!"))
+            .collect();
+        !comment.concat().to_lowercase().contains("may depend on")
+    });
+    assert!(
+        silent.is_empty(),
+        "lib.rs does not say \"May depend on\": {silent:?}"
+    );
+}
+
+/// A crate is compiled as a whole, so its size decides how long an edit takes to test.
+#[test]
+fn no_crate_is_too_large() {
+    for directory in product_crates() {
+        let files = source_files(&directory.join("src"));
+        let lines: usize = files.iter().map(|file| read(file).lines().count()).sum();
+        let limit = if directory == repository().join("cluster") {
+            CLUSTER_LIMIT_LINES
+        } else {
+            CRATE_LIMIT_LINES
+        };
+        assert!(
+            lines <= limit,
+            "{} has {lines} lines: split it",
+            directory.display()
+        );
+    }
+}
+
+/// The default target is the module path. Operators' log filters would break whenever code moves to another crate.
+#[test]
+fn every_log_call_names_its_target() {
+    let mut missing = Vec::new();
+    for directory in ["crates", "src"] {
+        for file in source_files(&repository().join(directory)) {
+            let lines = log_calls_without_target(&read(&file)).into_iter();
+            missing.extend(lines.map(|line| format!("{}:{line}", file.display())));
+        }
+    }
+    assert!(missing.is_empty(), "add `target: LOG_TARGET`: {missing:#?}");
+}
+
+#[test]
+fn a_log_call_without_target_is_found() {
+    let source = r#"info!(target: T, "a");
+        tracing::warn!("b");
+        debug!(
+            target: T, "c");
+        compile_error!("d"); // info!("e")
+        let span = info_span!(
+            "f");
+#[cfg(test)]
+mod tests {
+    info!("g");"#;
+    assert_eq!(log_calls_without_target(source), [2, 6]);
+}
+
+/// The name of a fuzz target selects its corpus.
+#[test]
+fn fuzz_targets_and_corpora_match_one_to_one() {
+    let mut targets = Vec::new();
+    for file in product_crates()
+        .iter()
+        .flat_map(|directory| source_files(&directory.join("src")))
+    {
+        let source = read(&file);
+        let names = source
+            .split("explore!(")
+            .skip(1)
+            .filter_map(|call| call.split('"').nth(1));
+        targets.extend(names.map(str::to_owned));
+    }
+    targets.sort();
+    let corpora = entries(&repository().join("tests/fuzz/corpus"));
+    let corpora: Vec<_> = corpora
+        .iter()
+        .filter_map(|path| path.file_name()?.to_str())
+        .collect();
+    assert_eq!(targets, corpora);
+}
+
+/// Each package's normal and build dependencies as resolved, and those of its tests if it is only tests. Packages are told
 /// apart by id, since two versions of a crate may have different dependencies.
 struct Dependencies {
     names: BTreeMap<String, String>,
@@ -196,9 +245,10 @@ impl Dependencies {
         }
         let mut of: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for node in list(&metadata["resolve"]["nodes"]) {
+            let is_only_tests = names[&text(&node["id"])].ends_with("-tests");
             let dependencies = list(&node["deps"]).iter().filter(|dependency| {
                 let kinds = list(&dependency["dep_kinds"]);
-                kinds.iter().any(|kind| kind["kind"].as_str() != Some("dev"))
+                is_only_tests || kinds.iter().any(|kind| kind["kind"].as_str() != Some("dev"))
             });
             let dependencies = dependencies.map(|dependency| text(&dependency["pkg"]));
             of.entry(text(&node["id"])).or_default().extend(dependencies);
@@ -235,23 +285,70 @@ impl Dependencies {
 fn dependency_violations(metadata: &Value) -> Vec<String> {
     let dependencies = Dependencies::read(metadata);
     let mut violations = Vec::new();
-    for (name, above) in [
-        ("conclave-raft", &["conclave-cluster", "conclave"][..]),
-        ("conclave-cluster", &["conclave"][..]),
-    ] {
-        let all = dependencies.all(name);
-        for forbidden in above.iter().chain(&CIPHERS) {
-            if all.contains(*forbidden) {
-                violations.push(format!("{name} depends on {forbidden}"));
-            }
-        }
-        for forbidden in ONLY_FOR_TLS {
-            if dependencies.direct(name).contains(forbidden) {
-                violations.push(format!("{name} depends directly on {forbidden}"));
-            }
+    let mut forbid = |name: &str, found: BTreeSet<&str>, is_forbidden: &dyn Fn(&str) -> bool| {
+        let forbidden = found.into_iter().filter(|dependency| is_forbidden(dependency));
+        violations.extend(forbidden.map(|dependency| format!("{name} depends on {dependency}")));
+    };
+
+    let ciphertext_only = CIPHERTEXT_ONLY.map(|(name, _)| name);
+    for name in ciphertext_only {
+        forbid(name, dependencies.all(name), &|other| {
+            let is_above = other.starts_with("conclave") && !ciphertext_only.contains(&other);
+            is_above || other == "conclave-cluster" || CIPHERS.contains(&other)
+        });
+        forbid(name, dependencies.direct(name), &|other| {
+            ONLY_FOR_TLS.contains(&other)
+        });
+    }
+    forbid("conclave-client", dependencies.all("conclave-client"), &|other| {
+        ["rocksdb", "openraft", "axum"].contains(&other)
+    });
+    forbid(
+        "conclave-product-tests",
+        dependencies.all("conclave-product-tests"),
+        &|other| other == LOWEST_SERVER_CRATE,
+    );
+    for name in dependencies.names.values() {
+        if let Some(api) = api_of(name) {
+            forbid(name, dependencies.all(name), &|other| {
+                api_of(other).is_some_and(|other| other != api)
+            });
         }
     }
     violations
+}
+
+/// The API that a crate implements. All of Vault's crates are one API.
+fn api_of(name: &str) -> Option<&str> {
+    if name.starts_with("conclave-vault") {
+        Some("vault")
+    } else {
+        name.strip_prefix("conclave-api-")
+    }
+}
+
+/// The line numbers of log calls without a target, outside the file's test module.
+fn log_calls_without_target(source: &str) -> Vec<usize> {
+    let product = source
+        .split("#[cfg(test)]\nmod tests {")
+        .next()
+        .unwrap_or_default();
+    let mut lines = Vec::new();
+    for (at, _) in product.match_indices("!(") {
+        let (before, arguments) = (&product[..at], &product[at + 2..]);
+        let line = before.rsplit('\n').next().unwrap_or_default();
+        let name = line
+            .rsplit(|c: char| !c.is_alphanumeric() && c != '_')
+            .next()
+            .unwrap_or_default();
+        if LOG_MACROS.contains(&name)
+            && !line.contains("//")
+            && !arguments.trim_start().starts_with("target:")
+        {
+            lines.push(before.matches('\n').count() + 1);
+        }
+    }
+    lines
 }
 
 fn source_violations(folders: &[PathBuf]) -> Vec<String> {
@@ -259,7 +356,7 @@ fn source_violations(folders: &[PathBuf]) -> Vec<String> {
     let mut files_seen = 0;
     for path in folders.iter().flat_map(|folder| source_files(folder)) {
         files_seen += 1;
-        let source = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        let source = read(&path);
         for (number, line) in source.lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
             for word in WORDS.iter().filter(|word| code.contains(*word)) {
@@ -271,86 +368,21 @@ fn source_violations(folders: &[PathBuf]) -> Vec<String> {
     violations
 }
 
-/// Which module imports what of its crate, both as paths.
-fn imports(src: &Path) -> Vec<(String, String)> {
-    let mut imports = Vec::new();
-    for file in source_files(src) {
-        let module = file
-            .strip_prefix(src)
-            .expect("it lies in there")
-            .with_extension("");
-        let parts = module
-            .iter()
-            .map(|part| part.to_str().expect("our names are text"));
-        let module: Vec<&str> = parts.filter(|part| *part != "mod").collect();
-        let source = fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        let imported = imported(&source, &module).into_iter();
-        imports.extend(imported.map(|to| (module.join("::"), to)));
-    }
-    imports
+/// The directories of the crates that make up the binary.
+fn product_crates() -> Vec<PathBuf> {
+    let mut directories = entries(&repository().join("crates"));
+    directories.retain(|directory| directory.join("Cargo.toml").is_file());
+    directories.extend([
+        repository().to_owned(),
+        repository().join("cluster"),
+        repository().join("raft"),
+    ]);
+    directories
 }
 
-/// What the source of a module names of its crate, but for its tests.
-fn imported(source: &str, module: &[&str]) -> Vec<String> {
-    let mut code = String::new();
-    for line in source.lines() {
-        if line.ends_with("mod tests {") {
-            break;
-        }
-        code.push_str(line.split("//").next().unwrap_or_default());
-        code.push('\n');
-    }
-    let mut paths = Vec::new();
-    for named in code.split("crate::").skip(1) {
-        take_path(named, "", &mut paths);
-    }
-    for (at, _) in code.match_indices("super::") {
-        if code[..at].ends_with("super::") {
-            continue;
-        }
-        let (mut named, mut above) = (&code[at..], module);
-        while let Some(rest) = named.strip_prefix("super::") {
-            (named, above) = (rest, above.split_last().map_or(above, |(_, above)| above));
-        }
-        let above: String = above.iter().map(|part| format!("{part}::")).collect();
-        take_path(named, &above, &mut paths);
-    }
-    paths
-}
-
-/// Takes the path, or each of a group of paths, that a text begins with. Answers what follows.
-fn take_path<'t>(text: &'t str, below: &str, paths: &mut Vec<String>) -> &'t str {
-    let end = text
-        .find(|c: char| !c.is_alphanumeric() && c != '_')
-        .unwrap_or(text.len());
-    let (name, rest) = text.split_at(end);
-    let path = format!("{below}{name}");
-    if let Some(rest) = rest.strip_prefix("::") {
-        return take_path(rest, &format!("{path}::"), paths);
-    }
-    let Some(mut group) = rest.strip_prefix('{').filter(|_| name.is_empty()) else {
-        paths.push(path);
-        return rest;
-    };
-    loop {
-        group = group.trim_start_matches(|c: char| c.is_whitespace() || c == ',');
-        match group.strip_prefix('}') {
-            Some(rest) => return rest,
-            None if group.is_empty() => return group,
-            None => {
-                group = take_path(group, below, paths);
-                // Past the name that it may have here.
-                group = &group[group.find([',', '}']).unwrap_or(group.len())..];
-            }
-        }
-    }
-}
-
-fn source_files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+fn source_files(directory: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for entry in entries {
-        let path = entry.expect("a folder's entry").path();
+    for path in entries(directory) {
         if path.is_dir() {
             files.extend(source_files(&path));
         } else if path.extension().is_some_and(|extension| extension == "rs") {
@@ -358,6 +390,27 @@ fn source_files(folder: &Path) -> Vec<PathBuf> {
         }
     }
     files
+}
+
+/// The entries of a directory, sorted.
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
+    let mut paths: Vec<_> = entries
+        .map(|entry| entry.expect("a directory entry").path())
+        .collect();
+    paths.sort();
+    paths
+}
+
+fn read(file: &Path) -> String {
+    fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
+/// A line with name, version and enabled features for each package that these options of `cargo tree` select.
+fn with_features(options: &[&str]) -> BTreeSet<String> {
+    let tree = cargo(&[&["tree", "--prefix=none", "--format={p} {f}"], options].concat());
+    let tree = String::from_utf8_lossy(&tree);
+    tree.lines().map(|line| line.replace(" (*)", "")).collect()
 }
 
 fn metadata() -> Value {
@@ -370,7 +423,7 @@ fn cargo(arguments: &[&str]) -> Vec<u8> {
     let output = Command::new(env!("CARGO"))
         .args(arguments)
         .args(["--offline", "--locked"])
-        .current_dir(root())
+        .current_dir(repository())
         .output()
         .expect("cargo runs");
     assert!(
@@ -408,8 +461,4 @@ fn list(value: &Value) -> &[Value] {
 
 fn text(value: &Value) -> String {
     value.as_str().expect("a string").to_owned()
-}
-
-fn root() -> PathBuf {
-    conclave_testkit::repository().to_owned()
 }
