@@ -21,7 +21,7 @@ use tokio::runtime;
 #[test]
 fn messages() {
     explore!(
-        "messages",
+        "raft_messages",
         golden(include_str!("golden.txt")),
         |input: &[u8]| {
             fn read<T: Serialize + DeserializeOwned>(input: &[u8]) {

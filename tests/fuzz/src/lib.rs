@@ -1,13 +1,15 @@
-//! What the fuzz targets share. A target is a test in a module `fuzz` beside what it tries; its corpus
-//! lies in `__fuzz__/NAME/corpus` beside that, and inputs on which it failed in `__fuzz__/NAME/crashes`.
+//! What the fuzz targets share. A target is a test in a module `fuzz` beside the code that it tests. Its corpus is in
+//! `tests/fuzz/corpus/NAME`, and inputs on which it failed are in `tests/fuzz/crashes/NAME`.
 //!
-//! The same test runs in two ways. As a test it replays both folders and a few inputs drawn at random.
+//! The same test runs in two ways. As a test it replays both directories and a few random inputs.
 //! Built by `scripts/fuzz`, it is explored by libFuzzer, guided by what of the code each input reaches.
 //! With [`PLANTING`] set it writes its seeds, which are valid examples, into its corpus, and ends.
+//!
+//! May depend on no other Conclave crate.
 
 use http::{HeaderName, HeaderValue};
 use std::{
-    fs,
+    env, fs,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::{Path, PathBuf},
 };
@@ -29,51 +31,84 @@ const CONSTANT_BYTES: u64 = 4 * 1024 * 1024;
 /// Memory that reading may take for each byte of the input.
 const BYTES_PER_BYTE: u64 = 256;
 
-/// Tries a property of bytes: `explore!("name", seeds, |input: &[u8]| …)`. The name is unique in its
-/// folder. `seeds` are valid examples, and are made only where they are written.
+/// Tests a property of bytes: `explore!("name", seeds, |input: &[u8]| …)`. The name is unique in the
+/// workspace. `seeds` are valid examples, and are evaluated only when they are written.
 #[macro_export]
 macro_rules! explore {
     ($name:literal, $seeds:expr, $property:expr) => {
         if $crate::is_planting() {
-            $crate::plant(env!("CARGO_MANIFEST_DIR"), file!(), $name, $seeds);
+            $crate::plant($name, $seeds);
         } else {
+            let mut property = $property;
+            $crate::replay($name, &mut property);
             $crate::bolero::check!(name = $name)
                 .with_iterations($crate::DRAWN)
                 .with_max_len($crate::INPUT_LIMIT_BYTES)
-                .for_each($property);
+                .for_each(property);
         }
     };
 }
 
 /// Whether seeds are to be written.
 pub fn is_planting() -> bool {
-    std::env::var_os(PLANTING).is_some()
+    env::var_os(PLANTING).is_some()
 }
 
 /// Writes seeds into a target's corpus, as `seed-N`.
 ///
 /// # Panics
-/// The folder cannot be written.
-pub fn plant<S: AsRef<[u8]>>(manifest: &str, file: &str, name: &str, seeds: impl IntoIterator<Item = S>) {
-    let corpus = folder_of(manifest, file)
-        .join("__fuzz__")
-        .join(name)
-        .join("corpus");
+/// The directory cannot be written.
+pub fn plant<S: AsRef<[u8]>>(name: &str, seeds: impl IntoIterator<Item = S>) {
+    let corpus = inputs_directory().join("corpus").join(name);
     fs::create_dir_all(&corpus).expect("the corpus can be made");
     for (number, seed) in seeds.into_iter().enumerate() {
         fs::write(corpus.join(format!("seed-{number:02}")), seed).expect("a seed can be written");
     }
 }
 
-/// The compiler names a file from where it was started, which is the folder of the package or one above.
-fn folder_of(manifest: &str, file: &str) -> PathBuf {
-    let found = Path::new(manifest)
-        .ancestors()
-        .map(|above| above.join(file))
-        .find(|path| path.exists());
-    let mut path = found.unwrap_or_else(|| panic!("{file} is not below or above {manifest}"));
-    path.pop();
-    path
+/// Runs a property on the target's corpus and on the inputs on which it once failed.
+///
+/// # Panics
+/// The target has no corpus, or the property panics.
+pub fn replay(name: &str, property: &mut dyn FnMut(&[u8])) {
+    // `scripts/fuzz` sets these when it lists the targets and when libFuzzer supplies the inputs.
+    if ["CARGO_BOLERO_SELECT", "BOLERO_LIBFUZZER_ARGS"]
+        .iter()
+        .any(|variable| env::var_os(variable).is_some())
+    {
+        return;
+    }
+    let [corpus, crashes] =
+        ["corpus", "crashes"].map(|kind| files_in(&inputs_directory().join(kind).join(name)));
+    assert!(
+        !corpus.is_empty(),
+        "tests/fuzz/corpus/{name} has no input: run this test once with {PLANTING}=1"
+    );
+    for path in crashes.iter().chain(&corpus) {
+        let input = fs::read(path).expect("an input can be read");
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| property(&input))) {
+            eprintln!("the input was {}", path.display());
+            resume_unwind(panic);
+        }
+    }
+}
+
+/// `tests/fuzz`, found from the working directory: a program that was compiled in another clone may run in this one.
+fn inputs_directory() -> PathBuf {
+    let current = env::current_dir().expect("a working directory");
+    let mut candidates = current.ancestors().map(|above| above.join("tests/fuzz"));
+    let found = candidates.find(|directory| directory.join("corpus").is_dir());
+    found.expect("tests run inside the repository")
+}
+
+/// The files of a directory, sorted; none if it does not exist.
+fn files_in(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten();
+    let mut files: Vec<_> = entries
+        .map(|entry| entry.expect("a directory entry").path())
+        .collect();
+    files.sort();
+    files
 }
 
 /// Reads an input of so many bytes, and demands that no more memory is held meanwhile than a small
@@ -159,10 +194,17 @@ mod tests {
     }
 
     #[test]
-    fn the_folder_of_a_target_is_found() {
-        // Asked for now: what was compiled in another clone may be used in this one.
-        let manifest = std::env::var("CARGO_MANIFEST_DIR").unwrap();
-        let folder = folder_of(&manifest, file!());
-        assert!(folder.join("lib.rs").exists());
+    fn a_replay_runs_every_input_of_the_corpus() {
+        let mut inputs = Vec::new();
+        replay("names", &mut |input| inputs.push(input.to_vec()));
+        let corpus = inputs_directory().join("corpus/names");
+        assert!(inputs.len() >= fs::read_dir(&corpus).unwrap().count());
+        assert!(inputs.contains(&fs::read(corpus.join("seed-00")).unwrap()));
+    }
+
+    #[test]
+    #[should_panic(expected = "has no input")]
+    fn a_target_without_a_corpus_fails() {
+        replay("no_such_target", &mut |_| {});
     }
 }
