@@ -16,8 +16,9 @@ use std::{
 /// Copies of all data directories. One node dies as it is, the others end in order.
 pub async fn copies_of_disks(cluster: &mut TestCluster, scratch: &Path) -> Vec<PathBuf> {
     cluster.kill(0).await;
-    cluster.stop(1).await;
-    cluster.stop(2).await;
+    for node in 1..cluster.len() {
+        cluster.stop(node).await;
+    }
     let copy = |node: usize| {
         let copied = scratch.join(format!("copy-{node}"));
         folders::copy(&cluster.node(node).data_dir, &copied);
