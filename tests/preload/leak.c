@@ -11,7 +11,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-// The starts of the marks of tests/edge/blind_disk.rs: names, callers, and an address.
+// The starts of the marks of tests/white-box/blind_disk.rs: names, callers, and an address.
 static const char *const marks[] = {"qzx-marked-name", "qzx-marked-actor", "127.93.82.71"};
 
 // Bytes around a mark that are leaked with it.
