@@ -563,6 +563,7 @@ async fn what_lies_in_an_archive_is_not_believed() {
 #[tokio::test]
 async fn what_was_pruned_is_told_from_what_was_left_out() {
     let cluster = TestCluster::builder()
+        .nodes(1)
         .setting("audit.limit_bytes", "65536")
         .start()
         .await;

@@ -634,8 +634,8 @@ async fn unharmed(cluster: &mut TestCluster, setec: &Setec) {
     assert!(verification.agreed, "{verification:?}");
 }
 
-/// Two windows in which refusals are counted together.
-const HAMMERED_S: u64 = 20;
+/// The default is short. `CONCLAVE_HAMMER_SECONDS` lets the test span several windows in which denials are aggregated.
+const HAMMERED_S: u64 = 2;
 
 /// Between two calls of the one who may, who stays far below the rate.
 const AT_EASE: Duration = Duration::from_millis(20);
@@ -678,18 +678,26 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
             }
         })
     };
+    let began = Instant::now();
     let hammering: Vec<_> = (0..8)
         .map(|_| hammer(&intruder, &denied))
         .chain((0..4).map(|_| hammer(&nobody, &unknown)))
         .collect();
 
-    let end = Instant::now() + hammering_time(HAMMERED_S);
-    let (mut calls, mut slowest) = (0_u64, Duration::ZERO);
-    while Instant::now() < end {
-        let began = Instant::now();
+    let mut calls = 0_u64;
+    let has_enough = |count: &AtomicU64| count.load(Ordering::Relaxed) > 100;
+    while began.elapsed() < hammering_time(HAMMERED_S)
+        || calls <= 50
+        || !has_enough(&denied)
+        || !has_enough(&unknown)
+    {
+        assert!(
+            began.elapsed() < hammering_time(HAMMERED_S) + PATIENCE,
+            "{calls} {denied:?} {unknown:?}"
+        );
+        // A request that is held up beyond the node's request timeout fails.
         let answer = app.json("get", json!({"Name": "app/key"})).await.expect(200);
         assert_eq!(answer.value(), (b"value".to_vec(), 1));
-        slowest = slowest.max(began.elapsed());
         calls += 1;
         tokio::time::sleep(AT_EASE).await;
     }
@@ -697,16 +705,8 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
     for task in hammering {
         task.await.expect("the hammering went on");
     }
+    let hammered_s = began.elapsed().as_secs();
     let [denied, limited, unknown] = [denied, limited, unknown].map(|count| count.load(Ordering::Relaxed));
-    eprintln!(
-        "{denied} refused, {limited} over the rate, {unknown} unidentified; {calls} served, the slowest in \
-         {slowest:?}"
-    );
-    assert!(denied > 100 && unknown > 100, "{denied} {unknown}");
-    assert!(
-        calls > 50 && slowest < Duration::from_secs(5),
-        "{calls} {slowest:?}"
-    );
 
     // Few entries, with the right count, once the last window has ended.
     let records = eventually("all refusals are in the audit log", PATIENCE, async || {
@@ -739,7 +739,7 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
     })
     .await;
     // Each node records ten, and once what is beyond, and once what is over the rate.
-    let windows = hammering_time(HAMMERED_S).as_secs() / 10 + 2;
+    let windows = hammered_s / 10 + 2;
     let at_most = cluster.len() as u64 * windows * 12;
     assert!(records.len() as u64 <= at_most, "{} records", records.len());
     for record in &records {

@@ -46,12 +46,8 @@ async fn a_cluster_is_measured() {
 }
 
 #[tokio::test]
-async fn values_are_exact_and_exit_codes_distinct() {
-    let cluster = TestCluster::builder()
-        .nodes(3)
-        .grant("uri:reader", &["get"], &["shared/*"])
-        .start()
-        .await;
+async fn values_are_stored_and_printed_byte_for_byte() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let run = |arguments: &[&str], input: &[u8]| run(cluster.command(), arguments, input);
     let value = b"\x00binary\r\nwith a newline at the end\n\xff";
 
@@ -86,7 +82,35 @@ async fn values_are_exact_and_exit_codes_distinct() {
         json!({"name": "shared/a", "version": 7, "value": "c2V2ZW4="})
     );
 
-    // Exit codes.
+    // `--yes` confirms a deletion.
+    succeed(run(&["delete-version", "shared/a", "1", "--yes"], b""));
+    succeed(run(&["delete", "shared/a", "--yes"], b""));
+    assert_eq!(code(&run(&["get", "shared/a"], b"")), 3);
+}
+
+/// Starts a node at which `shared/a` has the versions 1, 2 and 7, and `uri:reader` may get `shared/*`.
+async fn start_with_secret() -> TestCluster {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .grant("uri:reader", &["get"], &["shared/*"])
+        .start()
+        .await;
+    let client = cluster.client();
+    for value in [b"one", b"two"] {
+        client.put("shared/a", value).await.expect("a put");
+    }
+    succeed(run(
+        cluster.command(),
+        &["create-version", "shared/a", "7"],
+        b"seven",
+    ));
+    cluster
+}
+
+#[tokio::test]
+async fn each_kind_of_failure_has_its_own_exit_code() {
+    let cluster = start_with_secret().await;
+    let run = |arguments: &[&str], input: &[u8]| run(cluster.command(), arguments, input);
     assert_eq!(code(&run(&["get", "shared/missing"], b"")), 3);
     assert_eq!(code(&run(&["get", "shared/a", "--version", "5"], b"")), 3);
     let reader = cluster.identity("uri:reader");
@@ -114,11 +138,7 @@ async fn values_are_exact_and_exit_codes_distinct() {
     assert_eq!(code(&wrong), 2);
     let error: Value = serde_json::from_slice(&wrong.stderr).expect("an error as JSON");
     assert_eq!(error["error"]["code"], "usage", "{error}");
-    assert_eq!(
-        code(&run(&["seal", "rekey", "/a/key"], b"")),
-        2,
-        "one of three nodes"
-    );
+
     assert_eq!(code(&run(&["delete", "shared/a"], b"")), 2, "nobody can be asked");
     let mut nowhere = cluster.command();
     nowhere
@@ -128,14 +148,17 @@ async fn values_are_exact_and_exit_codes_distinct() {
     assert_eq!(code(&unavailable), 6);
     let error: Value = serde_json::from_slice(&unavailable.stderr).expect("an error as JSON");
     assert_eq!(error["error"]["code"], "unavailable");
+}
 
-    // Each node's line, whether it answers or not; one that answers is enough.
+#[tokio::test]
+async fn status_shows_every_node_and_succeeds_if_one_responds() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let status_of = |addresses: &str, timeout_s: &str, more: &[&str]| {
         let mut command = cluster.command();
         command
             .env("CONCLAVE_ADDRESSES", addresses)
             .env("CONCLAVE_TIMEOUT_S", timeout_s);
-        self::run(command, &[&["status"], more].concat(), b"")
+        run(command, &[&["status"], more].concat(), b"")
     };
     let (dead, alive) = ("https://127.0.0.1:9,https://127.0.0.1:7", cluster.api(0));
     for more in [&[][..], &["--json"]] {
@@ -153,13 +176,20 @@ async fn values_are_exact_and_exit_codes_distinct() {
         shown.matches("no answer").count() == 2 && shown.contains("node-1"),
         "{shown}"
     );
+}
 
-    // Destruction, once it was said aloud.
-    succeed(run(&["delete-version", "shared/a", "1", "--yes"], b""));
-    succeed(run(&["delete", "shared/a", "--yes"], b""));
-    assert_eq!(code(&run(&["get", "shared/a"], b"")), 3);
+#[tokio::test]
+async fn audit_list_shows_who_did_what_and_what_was_denied() {
+    let cluster = start_with_secret().await;
+    let run = |arguments: &[&str], input: &[u8]| run(cluster.command(), arguments, input);
+    let reader = cluster.identity("uri:reader");
+    let as_reader = |arguments: &[&str]| self::run(cluster.command_as(Some(&reader)), arguments, b"value");
+    succeed(as_reader(&["get", "shared/a"]));
+    for denied in [["get", "private/a"], ["put", "shared/a"], ["info", "shared/a"]] {
+        assert_eq!(code(&as_reader(&denied)), 4, "{denied:?}");
+    }
+    assert_eq!(code(&run(&["get", "shared/missing"], b"")), 3);
 
-    // Who did what, and what was refused.
     let records = succeed(run(&["audit", "list", "--json", "--limit", "0"], b"")).stdout;
     let records: Vec<Value> = String::from_utf8(records)
         .expect("text")
@@ -219,8 +249,17 @@ async fn values_are_exact_and_exit_codes_distinct() {
     let cursor = next["next"].as_str().expect("a cursor");
     assert_eq!(lines.len(), 2);
     succeed(run(&[&puts[..], &["--cursor", cursor]].concat(), b""));
+}
 
-    // Operators' commands.
+#[tokio::test]
+async fn operator_commands_cover_every_node() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let run = |arguments: &[&str], input: &[u8]| run(cluster.command(), arguments, input);
+    assert_eq!(
+        code(&run(&["seal", "rekey", "/a/key"], b"")),
+        2,
+        "one of three nodes"
+    );
     let members = json_of(&succeed(run(&["cluster", "list", "--json"], b"")));
     assert_eq!(members["members"].as_array().map(Vec::len), Some(3), "{members}");
     let verification = json_of(&succeed(run(&["cluster", "verify", "--json"], b"")));

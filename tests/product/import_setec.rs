@@ -23,7 +23,7 @@ const VALUE: &[u8] = b"\x00a value that nobody may see\n\xff";
 #[tokio::test]
 async fn every_version_moves_under_its_number() {
     let cluster = TestCluster::builder()
-        .nodes(3)
+        .nodes(1)
         .production()
         .grant(
             "uri:mover",

@@ -2,11 +2,11 @@
 //! grants that are reloaded, and the metrics.
 
 use conclave_audit_retention::AtAuditLimit;
-use conclave_client::ClientError;
+use conclave_client::{Client, ClientError};
 use conclave_proto::{
     events::StreamRequest,
     messages::{
-        AuditEntry, AuditLimit, AuditListRequest, HealthState, MemberEntry, NodeRole, Status,
+        AuditEntry, AuditLimit, AuditList, AuditListRequest, HealthState, MemberEntry, NodeRole, Status,
         TransferLeadership,
     },
 };
@@ -117,12 +117,7 @@ async fn no_node_says_that_it_is_behind_what_it_has_answered() {
 
 #[tokio::test]
 async fn status_shows_where_a_node_stands() {
-    let cluster = TestCluster::builder()
-        .production()
-        .grant("uri:operator", &["operate"], &[])
-        .grant("uri:app", &["get", "info", "audit"], &["*"])
-        .start()
-        .await;
+    let cluster = TestCluster::builder().production().start().await;
     let client = cluster.client();
     assert_eq!(client.put("example", b"value").await, Ok(1));
     let leader = cluster.leader().await;
@@ -167,7 +162,19 @@ async fn status_shows_where_a_node_stands() {
         assert_eq!(status.grants_digest, statuses[0].grants_digest);
         assert_eq!(status.grants_error, None);
     }
-    // In JSON, with the names that other programs read.
+
+    members(&cluster, leader).await;
+}
+
+#[tokio::test]
+async fn status_has_stable_field_names_and_requires_the_operate_permission() {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .grant("uri:operator", &["operate"], &[])
+        .grant("uri:app", &["get", "info", "audit"], &["*"])
+        .start()
+        .await;
     let operator = Setec::principal(&cluster, "uri:operator");
     let status = send(operator.bare(reqwest::Method::GET, "/conclave/v1/status"))
         .await
@@ -212,10 +219,17 @@ async fn status_shows_where_a_node_stands() {
     }
     let request = operator.bare(reqwest::Method::POST, "/conclave/v1/audit/list");
     assert_eq!(send(request).await.status, 403);
+}
 
-    members(&cluster, leader).await;
-
-    // How much audit is kept can be changed, by whoever may operate.
+#[tokio::test]
+async fn every_node_shows_a_new_audit_limit_and_the_same_state_digest() {
+    let cluster = TestCluster::builder()
+        .nodes(3)
+        .production()
+        .grant("uri:operator", &["operate"], &[])
+        .start()
+        .await;
+    let client = cluster.client();
     let operating = cluster.client_as(Some(&cluster.identity("uri:operator")));
     let limit = AuditLimit {
         limit_bytes: Some(1 << 20),
@@ -305,9 +319,11 @@ async fn members(cluster: &TestCluster, leader: usize) {
     cluster.wait_until_leads(target).await;
 }
 
-#[tokio::test]
-async fn the_audit_log_is_filtered_paged_and_records_its_readers() {
+/// Starts a cluster and sends one request with each outcome. Returns the cluster, a client that may read the audit log, and
+/// the time of an entry in the middle.
+async fn start_with_audit_log(nodes: usize) -> (TestCluster, Client, u64) {
     let cluster = TestCluster::builder()
+        .nodes(nodes)
         .production()
         .grant("uri:app", &["get", "put"], &["app/*"])
         .grant("uri:auditor", &["audit"], &[])
@@ -316,11 +332,6 @@ async fn the_audit_log_is_filtered_paged_and_records_its_readers() {
     let app = Setec::principal(&cluster, "uri:app");
     let administrator = Setec::administrator(&cluster);
     let auditor = cluster.client_as(Some(&cluster.identity("uri:auditor")));
-    let list = async |request: AuditListRequest| auditor.audit_list(&request).await.expect("a page");
-    let all = || AuditListRequest {
-        limit: Some(1000),
-        ..AuditListRequest::default()
-    };
 
     app.put("app/key", b"one").await;
     app.put("app/key", b"two").await;
@@ -335,7 +346,12 @@ async fn the_audit_log_is_filtered_paged_and_records_its_readers() {
     app.json("get", json!({"Name": "other"})).await.expect(403);
     app.json("info", json!({"Name": "app/key"})).await.expect(403);
     app.json("list", json!({})).await.expect(200);
-    let middle_ms = list(all()).await.records.last().expect("records").time_ms;
+    let middle_ms = list(&auditor, all())
+        .await
+        .records
+        .last()
+        .expect("records")
+        .time_ms;
     administrator
         .json("info", json!({"Name": "app/key"}))
         .await
@@ -372,8 +388,25 @@ async fn the_audit_log_is_filtered_paged_and_records_its_readers() {
     administrator.json("get", json!({"Name": ""})).await.expect(400);
     administrator.call("get", "{").await.expect(400);
 
-    // Everything, in order, with who and whence.
-    let records = list(all()).await.records;
+    (cluster, auditor, middle_ms)
+}
+
+/// A request for the whole audit log.
+fn all() -> AuditListRequest {
+    AuditListRequest {
+        limit: Some(1000),
+        ..AuditListRequest::default()
+    }
+}
+
+async fn list(auditor: &Client, request: AuditListRequest) -> AuditList {
+    auditor.audit_list(&request).await.expect("a page")
+}
+
+#[tokio::test]
+async fn the_audit_log_has_the_requests_of_all_nodes_in_order() {
+    let (cluster, auditor, _) = start_with_audit_log(3).await;
+    let records = list(&auditor, all()).await.records;
     let of_secrets: Vec<(&str, &str, &str, Option<u32>, &str)> = records
         .iter()
         .filter(|record| !matches!(record.action.as_str(), "audit-read" | "operate" | "configure"))
@@ -455,6 +488,22 @@ async fn the_audit_log_is_filtered_paged_and_records_its_readers() {
         records.last().map(|record| record.action.as_str()),
         Some("audit-read")
     );
+
+    // Every node returns the same.
+    for node in 0..cluster.len() {
+        let request = AuditListRequest {
+            outcome: Some("denied".into()),
+            ..all()
+        };
+        let page = auditor.at(node).audit_list(&request).await.expect("a page");
+        assert_eq!(page.records.len(), 2, "{page:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_audit_log_is_filtered_and_paged() {
+    let (_cluster, auditor, middle_ms) = start_with_audit_log(1).await;
+    let records = list(&auditor, all()).await.records;
 
     // Filters, alone and together. Each is what filtering everything by hand gives.
     let by_hand = |keep: &dyn Fn(&AuditEntry) -> bool| -> Vec<String> {
@@ -575,7 +624,7 @@ async fn the_audit_log_is_filtered_paged_and_records_its_readers() {
             }),
         ),
     ] {
-        let page = list(request.clone()).await;
+        let page = list(&auditor, request.clone()).await;
         let found: Vec<String> = page.records.into_iter().map(|record| record.id).collect();
         assert_eq!((found, page.next), (expected.clone(), None), "by {what}");
         // The other way round, in pages of two.
@@ -586,7 +635,7 @@ async fn the_audit_log_is_filtered_paged_and_records_its_readers() {
             ..request
         };
         loop {
-            let page = list(request.clone()).await;
+            let page = list(&auditor, request.clone()).await;
             assert!(page.records.len() <= 2);
             backwards.extend(page.records.into_iter().map(|record| record.id));
             match page.next {
@@ -599,25 +648,23 @@ async fn the_audit_log_is_filtered_paged_and_records_its_readers() {
         backwards.retain(|id| records.iter().any(|record| record.id == *id));
         assert_eq!(backwards, expected, "by {what}, newest first");
     }
+}
 
-    // By every node alike, and only for who may.
-    for node in 0..cluster.len() {
-        let request = AuditListRequest {
-            outcome: Some("denied".into()),
-            ..all()
-        };
-        let page = auditor.at(node).audit_list(&request).await.expect("a page");
-        assert_eq!(page.records.len(), 2, "{page:?}");
-    }
+#[tokio::test]
+async fn denied_audit_reads_and_operator_requests_are_audited() {
+    let (cluster, auditor, _) = start_with_audit_log(1).await;
     let refused = cluster
         .client_as(Some(&cluster.identity("uri:app")))
         .audit_list(&all())
         .await;
     assert!(matches!(refused, Err(ClientError::Denied(_))), "{refused:?}");
-    let denied = list(AuditListRequest {
-        outcome: Some("denied".into()),
-        ..all()
-    })
+    let denied = list(
+        &auditor,
+        AuditListRequest {
+            outcome: Some("denied".into()),
+            ..all()
+        },
+    )
     .await
     .records;
     assert_eq!(
@@ -626,10 +673,14 @@ async fn the_audit_log_is_filtered_paged_and_records_its_readers() {
         "{denied:?}"
     );
     // Operating is recorded with what was done.
-    let operated = list(AuditListRequest {
-        action: Some("operate".into()),
-        ..all()
-    })
+    cluster.client().status().await.expect("a status");
+    let operated = list(
+        &auditor,
+        AuditListRequest {
+            action: Some("operate".into()),
+            ..all()
+        },
+    )
     .await
     .records;
     assert!(
@@ -888,7 +939,11 @@ async fn every_metric_says_what_it_is_and_none_names_a_secret_or_a_person() {
         assert_eq!(count("invalid"), Some(1.0));
         assert_eq!(count("not_modified"), Some(1.0));
     }
-    // Only that path, and only to be read.
+}
+
+#[tokio::test]
+async fn the_metrics_port_serves_only_get_metrics() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let port = cluster.node(0).ports.metrics;
     let plain = cluster.http(None);
     let status = async |method: reqwest::Method, path: &str| {

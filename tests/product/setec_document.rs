@@ -10,15 +10,15 @@ use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 use serde_json::json;
 use std::time::Duration;
 
-async fn three_nodes() -> (TestCluster, Setec) {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+async fn start(nodes: usize) -> (TestCluster, Setec) {
+    let cluster = TestCluster::builder().nodes(nodes).start().await;
     let setec = Setec::administrator(&cluster);
     (cluster, setec)
 }
 
 #[tokio::test]
 async fn the_documents_examples_are_answered_as_they_stand_there() {
-    let (_cluster, setec) = three_nodes().await;
+    let (_cluster, setec) = start(3).await;
     let expect = async |method: &str, body: &'static str, answer: &str| {
         let answered = setec.call(method, body).await.expect(200);
         assert_eq!(answered.text(), answer, "{method} {body}");
@@ -69,7 +69,7 @@ async fn the_documents_examples_are_answered_as_they_stand_there() {
 
 #[tokio::test]
 async fn a_call_must_be_a_post_of_json_that_no_browser_sends() {
-    let (_cluster, setec) = three_nodes().await;
+    let (_cluster, setec) = start(1).await;
     setec.put("example", b"value").await;
     let body = r#"{"Name":"example"}"#;
 
@@ -143,7 +143,7 @@ async fn a_call_must_be_a_post_of_json_that_no_browser_sends() {
 /// `tests/bad_input.rs` has those that are malformed in themselves.
 #[tokio::test]
 async fn requests_that_ask_for_what_cannot_be_are_400() {
-    let (_cluster, setec) = three_nodes().await;
+    let (_cluster, setec) = start(1).await;
     setec.put("example", b"value").await;
     for method in [
         "get",
@@ -187,7 +187,7 @@ async fn requests_that_ask_for_what_cannot_be_are_400() {
 
 #[tokio::test]
 async fn what_is_not_there_is_404() {
-    let (_cluster, setec) = three_nodes().await;
+    let (_cluster, setec) = start(1).await;
     setec.put("example", b"value").await;
     for (method, body) in [
         ("get", json!({"Name": "other"})),
@@ -222,7 +222,7 @@ async fn what_is_not_there_is_404() {
 
 #[tokio::test]
 async fn a_put_activates_only_the_first_and_stores_no_value_twice() {
-    let (_cluster, setec) = three_nodes().await;
+    let (_cluster, setec) = start(3).await;
     assert_eq!(setec.put("example", b"one").await, 1);
     assert_eq!(active(&setec, "example").await, 1);
     assert_eq!(setec.put("example", b"two").await, 2);
@@ -286,7 +286,7 @@ async fn a_put_activates_only_the_first_and_stores_no_value_twice() {
 
 #[tokio::test]
 async fn create_version_makes_and_activates_exactly_that_version_once() {
-    let (_cluster, setec) = three_nodes().await;
+    let (_cluster, setec) = start(1).await;
     let create = |version: u64, value: &'static str| {
         setec.json(
             "create-version",
@@ -333,7 +333,7 @@ async fn create_version_makes_and_activates_exactly_that_version_once() {
 
 #[tokio::test]
 async fn a_poller_hears_not_modified_only_about_the_value_that_it_has() {
-    let (cluster, setec) = three_nodes().await;
+    let (cluster, setec) = start(3).await;
     let poll = |version: u64| {
         setec.json(
             "get",
@@ -435,15 +435,11 @@ async fn each_method_needs_its_own_grant_for_this_very_secret() {
         ("delete", "delete"),
         ("list", "info"),
     ];
-    let mut builder = TestCluster::builder().production();
+    let mut builder = TestCluster::builder().nodes(1).production();
     for action in ["get", "info", "put", "create-version", "activate", "delete"] {
         builder = builder.grant(&format!("uri:{action}"), &[action], &["app/*"]);
     }
-    let cluster = builder
-        .grant("uri:exact", &["get"], &["app/a"])
-        .grant("uri:middle", &["get"], &["a*/b*d"])
-        .start()
-        .await;
+    let cluster = builder.start().await;
     let setec = Setec::administrator(&cluster);
     for name in ["app/a", "app/deep/er", "app/b/c/d", "other"] {
         setec.put(name, b"first").await;
@@ -511,8 +507,28 @@ async fn each_method_needs_its_own_grant_for_this_very_secret() {
     assert_eq!(poller("uri:get").json("get", poll.clone()).await.status, 304);
     assert_eq!(poller("uri:info").json("get", poll).await.status, 403);
 
-    // Patterns: exact ones, and stars anywhere, over slashes as well.
-    let (exact, middle) = (poller("uri:exact"), poller("uri:middle"));
+    // Nobody at all.
+    let nobody = Setec::new(&cluster, None);
+    for (method, _) in METHODS {
+        let answer = nobody.json(method, json!({"Name": "app/a", "Version": 1})).await;
+        assert_refused(&answer, 403, "could not be identified");
+    }
+}
+
+#[tokio::test]
+async fn a_star_in_a_grant_matches_anywhere_and_across_slashes() {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .production()
+        .grant("uri:exact", &["get"], &["app/a"])
+        .grant("uri:middle", &["get"], &["a*/b*d"])
+        .start()
+        .await;
+    let setec = Setec::administrator(&cluster);
+    for name in ["app/a", "app/deep/er", "app/b/c/d"] {
+        setec.put(name, b"value").await;
+    }
+    let [exact, middle] = ["uri:exact", "uri:middle"].map(|name| Setec::principal(&cluster, name));
     for (name, by_exact, by_middle) in [
         ("app/a", 200, 403),
         ("app/b/c/d", 403, 200),
@@ -528,13 +544,6 @@ async fn each_method_needs_its_own_grant_for_this_very_secret() {
             by_middle,
             "{name}"
         );
-    }
-
-    // Nobody at all.
-    let nobody = Setec::new(&cluster, None);
-    for (method, _) in METHODS {
-        let answer = nobody.json(method, json!({"Name": "app/a", "Version": 1})).await;
-        assert_refused(&answer, 403, "could not be identified");
     }
 }
 
@@ -594,7 +603,7 @@ async fn list_is_in_order_and_shows_only_what_the_caller_has_info_for() {
 
 #[tokio::test]
 async fn fields_are_matched_without_regard_to_case_and_unknown_ones_ignored() {
-    let (_cluster, setec) = three_nodes().await;
+    let (_cluster, setec) = start(1).await;
     let put = r#"{"nAmE":"example","VALUE":"aGk=","Comment":{"Name":"other","x":[null]},"version":5}"#;
     assert_eq!(setec.call("put", put).await.expect(200).text(), "1");
     for body in [
@@ -617,7 +626,7 @@ async fn fields_are_matched_without_regard_to_case_and_unknown_ones_ignored() {
 
 #[tokio::test]
 async fn names_and_values_are_kept_byte_for_byte() {
-    let (_cluster, setec) = three_nodes().await;
+    let (_cluster, setec) = start(1).await;
     let longest = "é".repeat(512);
     // Two spellings of one letter are two names.
     for name in [
@@ -651,7 +660,7 @@ async fn names_and_values_are_kept_byte_for_byte() {
 
 #[tokio::test]
 async fn both_versions_of_http_are_spoken() {
-    let (cluster, setec) = three_nodes().await;
+    let (cluster, setec) = start(1).await;
     setec.put("example", b"value").await;
     for (http1, version) in [
         (true, reqwest::Version::HTTP_11),
@@ -692,32 +701,12 @@ async fn outages_are_500_and_say_why_and_when_to_try_again() {
     let mut cluster = TestCluster::builder()
         .nodes(3)
         .setting("limits.request_timeout_ms", "1000")
-        .setting("limits.requests_per_s_per_principal", "200")
-        .grant("uri:eager", &["get"], &["*"])
         .start()
         .await;
     let setec = Setec::administrator(&cluster);
     setec.put("example", b"value").await;
 
-    // Over a rate: 429, the one documented addition.
-    let eager = Setec::principal(&cluster, "uri:eager").at(0);
-    // The first opens the one connection that all the others share: a source may have 512.
-    assert_eq!(eager.json("get", json!({"Name": "example"})).await.status, 200);
-    // Polls are answered from memory, so that a slow disk does not keep them below the rate.
     let poll = json!({"Name": "example", "Version": 1, "UpdateIfChanged": true});
-    let calls = (0..600).map(|_| eager.json("get", poll.clone()));
-    let answers = futures::future::join_all(calls).await;
-    let limited: Vec<&Answer> = answers.iter().filter(|answer| answer.status == 429).collect();
-    assert!(
-        !limited.is_empty(),
-        "600 requests at once are over 200 in a second"
-    );
-    for answer in &limited {
-        assert_refused(answer, 429, "too many requests");
-        assert_eq!(answer.header("retry-after"), "1");
-    }
-    assert!(answers.iter().any(|answer| answer.status == 304));
-    assert!(answers.iter().all(|answer| matches!(answer.status, 304 | 429)));
 
     // No majority: reads, writes and looks, polls beyond the staleness bound as well.
     let others: Vec<usize> = (1..cluster.len()).collect();
@@ -751,6 +740,35 @@ async fn outages_are_500_and_say_why_and_when_to_try_again() {
     ] {
         assert_outage(&setec.json(method, body).await, "no majority");
     }
+}
+
+#[tokio::test]
+async fn requests_over_the_rate_limit_are_429() {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .setting("limits.requests_per_s_per_principal", "200")
+        .grant("uri:eager", &["get"], &["*"])
+        .start()
+        .await;
+    Setec::administrator(&cluster).put("example", b"value").await;
+    let eager = Setec::principal(&cluster, "uri:eager");
+    // The first opens the one connection that all the others share: a source may have 512.
+    assert_eq!(eager.json("get", json!({"Name": "example"})).await.status, 200);
+    // Polls are answered from memory, so that a slow disk does not keep them below the rate.
+    let poll = json!({"Name": "example", "Version": 1, "UpdateIfChanged": true});
+    let calls = (0..600).map(|_| eager.json("get", poll.clone()));
+    let answers = futures::future::join_all(calls).await;
+    let limited: Vec<&Answer> = answers.iter().filter(|answer| answer.status == 429).collect();
+    assert!(
+        !limited.is_empty(),
+        "600 requests at once are over 200 in a second"
+    );
+    for answer in &limited {
+        assert_refused(answer, 429, "too many requests");
+        assert_eq!(answer.header("retry-after"), "1");
+    }
+    assert!(answers.iter().any(|answer| answer.status == 304));
+    assert!(answers.iter().all(|answer| matches!(answer.status, 304 | 429)));
 }
 
 #[tokio::test]

@@ -11,9 +11,44 @@ use serde_json::{Value, json};
 const URI: &str = "openbao+kv2://secret/there";
 
 #[tokio::test]
-async fn wrong_requests_name_what_is_wrong_and_change_nothing() {
+async fn invalid_bodies_are_rejected() {
+    assert_changes_nothing(bodies).await;
+}
+
+#[tokio::test]
+async fn invalid_fields_are_rejected() {
+    assert_changes_nothing(fields).await;
+}
+
+#[tokio::test]
+async fn invalid_queries_are_rejected() {
+    assert_changes_nothing(queries).await;
+}
+
+#[tokio::test]
+async fn invalid_uris_are_rejected() {
+    assert_changes_nothing(uris).await;
+}
+
+#[tokio::test]
+async fn invalid_versions_are_rejected() {
+    assert_changes_nothing(versions).await;
+}
+
+#[tokio::test]
+async fn invalid_bulk_requests_are_rejected() {
+    assert_changes_nothing(bulk).await;
+}
+
+#[tokio::test]
+async fn invalid_addresses_are_rejected() {
+    assert_changes_nothing(addresses).await;
+}
+
+/// Runs a scenario on a node with one secret, and checks that the secret is unchanged and still the only one.
+async fn assert_changes_nothing(scenario: impl AsyncFnOnce(&Crud)) {
     let cluster = TestCluster::builder()
-        .nodes(3)
+        .nodes(1)
         .setting("limits.value_bytes", "65536")
         .setting("limits.body_bytes", "131072")
         .start()
@@ -21,13 +56,7 @@ async fn wrong_requests_name_what_is_wrong_and_change_nothing() {
     let crud = Crud::nobody(&cluster);
     crud.write(URI, json!({ "a": 1 })).await.expect(200);
 
-    bodies(&crud).await;
-    fields(&crud).await;
-    queries(&crud).await;
-    uris(&crud).await;
-    versions(&crud).await;
-    bulk(&crud).await;
-    addresses(&crud).await;
+    scenario(&crud).await;
 
     let listed = crud.get("/metadata", &[]).await.expect(200).json();
     assert_eq!(listed["uris"], json!([URI]));

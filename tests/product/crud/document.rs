@@ -9,7 +9,7 @@ const URI: &str = "openbao+kv2://secret/app/api";
 
 #[tokio::test]
 async fn each_endpoint_does_what_the_reference_says() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let crud = Crud::nobody(&cluster);
     let token = format!("{URI}#token");
 

@@ -10,30 +10,8 @@ use conclave_testkit::{
 };
 use reqwest::Method;
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
 
 const SECRET: &str = "openbao+kv2://secret/";
-
-#[tokio::test]
-async fn all_apis_share_what_is_written() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
-    let (crud, vault) = (Crud::nobody(&cluster), Vault::root(&cluster));
-    let (setec, scaleway) = (Setec::administrator(&cluster), Scaleway::full(&cluster).await);
-
-    written_here(&crud, &setec, &vault, &scaleway).await;
-    written_elsewhere(&crud, &setec, &vault, &scaleway).await;
-    other_mounts(&crud, &vault).await;
-}
-
-#[tokio::test]
-async fn secrets_are_listed_changed_together_and_transferred() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
-    let crud = Crud::nobody(&cluster);
-    lists(&crud).await;
-    bulk(&crud).await;
-    transfers(&cluster, &crud).await;
-    events(&crud).await;
-}
 
 /// Else its operations would be done minutes later, over what somebody wrote since.
 #[tokio::test]
@@ -50,10 +28,10 @@ async fn a_node_without_a_majority_gives_up_a_bulk_request_at_once() {
     }
     let set = |number: u32| json!({ "op": "set", "uri": format!("{SECRET}late/{number}"), "value": number });
     let operations: Vec<Value> = (0..100).map(set).collect();
-    let begun = Instant::now();
+    // Waiting 2 s for each of the 100 operations would exceed the client's timeout.
     let answer = crud.post("/bulk", json!({ "operations": operations })).await;
     let answer = answer.expect(200).json();
-    assert!(begun.elapsed() < Duration::from_secs(15), "{:?}", begun.elapsed());
+
     let results = answer["results"].as_array().expect("a list");
     assert!(
         results.len() == 100 && results.iter().all(|result| result["status"] == 503),
@@ -66,7 +44,13 @@ async fn value(crud: &Crud, name: &str) -> Value {
     answer.expect(200).json()["value"].clone()
 }
 
-async fn written_here(crud: &Crud, setec: &Setec, vault: &Vault, scaleway: &Scaleway) {
+#[tokio::test]
+async fn the_other_apis_read_what_this_one_writes() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let crud = &Crud::nobody(&cluster);
+    let vault = Vault::root(&cluster);
+    let (setec, scaleway) = (Setec::administrator(&cluster), Scaleway::full(&cluster).await);
+
     let map = json!({ "user": "ann", "port": 5432 });
     crud.write(&format!("{SECRET}shared/map"), map.clone())
         .await
@@ -96,7 +80,13 @@ async fn written_here(crud: &Crud, setec: &Setec, vault: &Vault, scaleway: &Scal
     }
 }
 
-async fn written_elsewhere(crud: &Crud, setec: &Setec, vault: &Vault, scaleway: &Scaleway) {
+#[tokio::test]
+async fn this_api_reads_what_the_others_write() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let crud = &Crud::nobody(&cluster);
+    let vault = Vault::root(&cluster);
+    let (setec, scaleway) = (Setec::administrator(&cluster), Scaleway::full(&cluster).await);
+
     setec.put("from/setec", b"plain").await;
     assert_eq!(value(crud, "from/setec").await, json!({ "value": "plain" }));
     assert_eq!(value(crud, "from/setec#value").await, "plain");
@@ -123,7 +113,12 @@ async fn written_elsewhere(crud: &Crud, setec: &Setec, vault: &Vault, scaleway: 
 }
 
 /// A mount of Vault's API is one here, if it keeps versions.
-async fn other_mounts(crud: &Crud, vault: &Vault) {
+#[tokio::test]
+async fn only_kv_version_2_mounts_are_served() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let crud = &Crud::nobody(&cluster);
+    let vault = Vault::root(&cluster);
+
     for (path, version) in [("team", "2"), ("plain", "1")] {
         let mount = json!({ "type": "kv", "options": { "version": version } });
         vault.post(&format!("sys/mounts/{path}"), mount).await.expect(204);
@@ -146,7 +141,11 @@ async fn other_mounts(crud: &Crud, vault: &Vault) {
     }
 }
 
-async fn lists(crud: &Crud) {
+#[tokio::test]
+async fn secrets_are_listed_and_searched_in_pages() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let crud = &Crud::nobody(&cluster);
+
     for name in ["app/a", "app/b", "apple", "web/api", "web/app"] {
         crud.write(&format!("{SECRET}{name}"), json!({ "name": name }))
             .await
@@ -201,7 +200,11 @@ async fn lists(crud: &Crud) {
 }
 
 /// Each by itself, in their order.
-async fn bulk(crud: &Crud) {
+#[tokio::test]
+async fn bulk_operations_run_in_order_and_fail_independently() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let crud = &Crud::nobody(&cluster);
+
     let uri = |name: &str| format!("{SECRET}{name}");
     let operations = json!({ "operations": [
         { "op": "set", "uri": uri("bulk/a"), "value": { "n": 1 } },
@@ -237,7 +240,11 @@ async fn bulk(crud: &Crud) {
     );
 }
 
-async fn transfers(cluster: &TestCluster, crud: &Crud) {
+#[tokio::test]
+async fn secrets_are_copied_and_moved() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let crud = &Crud::nobody(&cluster);
+
     let uri = |name: &str| format!("{SECRET}{name}");
     let transfer = async |path: &str, source: &str, destination: &str| {
         let body = json!({ "source": uri(source), "destination": uri(destination) });
@@ -295,8 +302,17 @@ async fn transfers(cluster: &TestCluster, crud: &Crud) {
     refused(&crud.read(&uri("t/other")).await, 404, "SECRET_NOT_FOUND");
 }
 
-async fn events(crud: &Crud) {
-    let request = crud.at(0).request(Method::GET, "/events", &[]);
+#[tokio::test]
+async fn events_and_the_audit_log_are_served() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let crud = &Crud::nobody(&cluster);
+    for number in 0..20 {
+        crud.write(&format!("{SECRET}earlier/{number}"), json!(number))
+            .await
+            .expect(200);
+    }
+
+    let request = crud.request(Method::GET, "/events", &[]);
     let mut stream = request.send().await.expect("an answer");
     assert_eq!(stream.status(), 200);
     assert_eq!(stream.headers()["content-type"], "text/event-stream");

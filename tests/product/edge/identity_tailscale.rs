@@ -188,14 +188,20 @@ async fn answers_are_believed_for_ten_seconds(cluster: &TestCluster, daemon: &Da
     let alice = caller(cluster);
     let began = Instant::now();
     says(cluster, &alice, "get", json!({"Name": "dev/a"}), 200).await;
+    let cached = Instant::now();
     let asked_before = daemon.asked().len();
     // Withdrawn: on the open connection it holds within ten seconds.
     daemon.names(bob(), &[]);
     says(cluster, &alice, "get", json!({"Name": "dev/a"}), 200).await;
     assert_eq!(daemon.asked().len(), asked_before, "the answer was believed");
     eventually("the withdrawal holds", PATIENCE, async || {
+        // The time at which the request is sent counts, so a slow response cannot fail the test.
+        let sent_after = cached.elapsed();
         match status_of(cluster, &alice, "get", json!({"Name": "dev/a"})).await {
             403 => Ok(()),
+            200 if sent_after >= BELIEVED + Duration::from_secs(4) => {
+                panic!("it was believed for {sent_after:?}")
+            }
             other => Err(other.to_string()),
         }
     })
@@ -204,10 +210,6 @@ async fn answers_are_believed_for_ten_seconds(cluster: &TestCluster, daemon: &Da
     assert!(
         took >= BELIEVED - Duration::from_secs(1),
         "it was asked again after {took:?}"
-    );
-    assert!(
-        took < BELIEVED + Duration::from_secs(4),
-        "it was believed for {took:?}"
     );
 }
 

@@ -10,9 +10,44 @@ use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn wrong_requests_name_the_argument_and_change_nothing() {
-    let mut cluster = TestCluster::builder()
-        .nodes(3)
+async fn fields_of_the_wrong_type_are_rejected() {
+    assert_changes_nothing(async |_, scaleway, secret| types(scaleway, secret).await).await;
+}
+
+#[tokio::test]
+async fn invalid_names_are_rejected() {
+    assert_changes_nothing(async |_, scaleway, secret| names(scaleway, secret).await).await;
+}
+
+#[tokio::test]
+async fn invalid_bodies_are_rejected() {
+    assert_changes_nothing(async |_, scaleway, secret| bodies(scaleway, secret).await).await;
+}
+
+#[tokio::test]
+async fn an_incomplete_body_is_rejected() {
+    assert_changes_nothing(async |cluster, scaleway, _| half_sent(cluster, scaleway).await).await;
+}
+
+#[tokio::test]
+async fn invalid_addresses_are_rejected() {
+    assert_changes_nothing(async |_, scaleway, secret| addresses(scaleway, secret).await).await;
+}
+
+#[tokio::test]
+async fn unknown_callers_are_rejected() {
+    assert_changes_nothing(async |_, scaleway, secret| callers(scaleway, secret).await).await;
+}
+
+#[tokio::test]
+async fn a_read_only_key_changes_nothing() {
+    assert_changes_nothing(async |cluster, _, secret| read_only(cluster, secret).await).await;
+}
+
+/// Runs a scenario on a node with one secret, and checks that the secret is unchanged and still the only one.
+async fn assert_changes_nothing(scenario: impl AsyncFnOnce(&TestCluster, &Scaleway, &Value)) {
+    let cluster = TestCluster::builder()
+        .nodes(1)
         .setting("limits.value_bytes", "65536")
         .setting("limits.body_bytes", "131072")
         .setting("limits.body_timeout_ms", "1000")
@@ -23,13 +58,7 @@ async fn wrong_requests_name_the_argument_and_change_nothing() {
         .create("there", json!({ "tags": ["a"], "description": "b" }))
         .await;
 
-    types(&scaleway, &secret).await;
-    names(&scaleway, &secret).await;
-    bodies(&scaleway, &secret).await;
-    half_sent(&cluster, &scaleway).await;
-    addresses(&scaleway, &secret).await;
-    callers(&scaleway, &secret).await;
-    read_only(&cluster, &secret).await;
+    scenario(&cluster, &scaleway, &secret).await;
 
     let there = scaleway
         .get(&format!("secrets/{}", id(&secret)))
@@ -44,8 +73,6 @@ async fn wrong_requests_name_the_argument_and_change_nothing() {
         .expect(200)
         .json();
     assert_eq!(all, json!({ "secrets": [secret], "total_count": 1 }));
-
-    sealed(&mut cluster, &scaleway).await;
 }
 
 async fn types(scaleway: &Scaleway, secret: &Value) {
@@ -289,17 +316,20 @@ async fn read_only(cluster: &TestCluster, secret: &Value) {
 }
 
 /// A node without its keys knows nobody, and says so: clients take a 401 for final.
-async fn sealed(cluster: &mut TestCluster, scaleway: &Scaleway) {
-    let sealed = (cluster.leader().await + 1) % cluster.len();
+#[tokio::test]
+async fn a_sealed_node_responds_503_to_every_key() {
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let nowhere = cluster.path().join("nowhere.key");
-    cluster.stop(sealed).await;
-    cluster.set_environment(sealed, "CONCLAVE_SEAL__KEY_FILE", &nowhere);
-    cluster.spawn(sealed);
+    cluster.stop(0).await;
+    cluster.set_environment(0, "CONCLAVE_SEAL__KEY_FILE", &nowhere);
+    cluster.spawn(0);
     let nobody = scaleway.with("11111111-1111-4111-8111-111111111111");
     for caller in [scaleway, &nobody] {
         let path = format!("secrets?project_id={}", caller.project_id);
         eventually("the node answers", PATIENCE, async || {
-            let request = caller.at(sealed).request("GET", &path);
+            let request = caller.request("GET", &path);
             let response = request.send().await.map_err(|error| error.to_string())?;
             assert_eq!(response.status().as_u16(), 503);
             assert!(response.headers().contains_key("retry-after"));

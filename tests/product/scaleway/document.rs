@@ -14,7 +14,7 @@ const FORM: &str = "application/x-www-form-urlencoded";
 
 #[tokio::test]
 async fn the_quickstart_works_or_says_what_to_change() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let scaleway = Scaleway::full(&cluster).await;
     let post = async |path: &str, content_type: &str, body: &str| {
         let request = scaleway.request("POST", path).header(CONTENT_TYPE, content_type);

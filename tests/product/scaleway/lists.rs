@@ -18,9 +18,9 @@ const MADE: [(&str, &str); 5] = [
     ("/", "zone"),
 ];
 
-#[tokio::test]
-async fn secrets_are_found_by_all_that_is_said_of_them() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+/// Starts a cluster with the secrets of [`MADE`], which it returns too, and two that setec wrote.
+async fn start(nodes: usize) -> (TestCluster, Scaleway, Vec<Value>) {
+    let cluster = TestCluster::builder().nodes(nodes).start().await;
     let scaleway = Scaleway::full(&cluster).await;
     let setec = Setec::administrator(&cluster);
     let secrets = make(&scaleway).await;
@@ -28,13 +28,7 @@ async fn secrets_are_found_by_all_that_is_said_of_them() {
     setec.put("legacy/key", b"old").await;
     setec.put("odd//name", b"old").await;
 
-    orders_and_pages(&scaleway, &secrets).await;
-    filters(&scaleway, &secrets).await;
-    folders(&scaleway).await;
-    tags_and_types(&scaleway).await;
-    a_key_of_a_folder(&cluster, &scaleway).await;
-    wrong_queries(&scaleway).await;
-    left_out(&cluster).await;
+    (cluster, scaleway, secrets)
 }
 
 async fn make(scaleway: &Scaleway) -> Vec<Value> {
@@ -67,7 +61,9 @@ async fn listed(scaleway: &Scaleway, query: &str) -> (Vec<String>, u64) {
     (secrets.map(path_of).collect(), total)
 }
 
-async fn orders_and_pages(scaleway: &Scaleway, secrets: &[Value]) {
+#[tokio::test]
+async fn every_node_returns_the_same_order_and_pages() {
+    let (_cluster, scaleway, secrets) = &start(3).await;
     // A new version is no change of the secret, and a description is one.
     scaleway.add(id(&secrets[1]), b"x").await;
     let described = json!({ "description": "changed" });
@@ -125,7 +121,9 @@ async fn orders_and_pages(scaleway: &Scaleway, secrets: &[Value]) {
     );
 }
 
-async fn filters(scaleway: &Scaleway, secrets: &[Value]) {
+#[tokio::test]
+async fn secrets_are_filtered_by_name_path_tag_and_type() {
+    let (_cluster, scaleway, secrets) = &start(1).await;
     for (query, expected) in [
         ("name=api", &["/app/api", "/web/public/api"][..]),
         ("name=ap", &[]),
@@ -174,7 +172,9 @@ async fn filters(scaleway: &Scaleway, secrets: &[Value]) {
     assert_eq!(listed(scaleway, "name=api").await.1, 2);
 }
 
-async fn folders(scaleway: &Scaleway) {
+#[tokio::test]
+async fn folders_are_browsed() {
+    let (_cluster, scaleway, _) = &start(1).await;
     let project = &scaleway.project_id;
     let browse = async |query: &str| {
         let path = format!("secrets/browse?project_id={project}&{query}");
@@ -212,7 +212,9 @@ async fn folders(scaleway: &Scaleway) {
     }
 }
 
-async fn tags_and_types(scaleway: &Scaleway) {
+#[tokio::test]
+async fn tags_and_types_are_listed() {
+    let (_cluster, scaleway, _) = &start(1).await;
     let project = &scaleway.project_id;
     let get = async |path: String| scaleway.get(&path).await.expect(200).json();
     assert_eq!(
@@ -231,7 +233,9 @@ async fn tags_and_types(scaleway: &Scaleway) {
 }
 
 /// It sees what it may see, and nothing else counts.
-async fn a_key_of_a_folder(cluster: &TestCluster, scaleway: &Scaleway) {
+#[tokio::test]
+async fn a_key_for_one_folder_lists_only_that_folder() {
+    let (cluster, scaleway, _) = &start(1).await;
     let request = CreateScalewayKey {
         project_id: None,
         permission: Permission::Read,
@@ -255,7 +259,9 @@ async fn a_key_of_a_folder(cluster: &TestCluster, scaleway: &Scaleway) {
     );
 }
 
-async fn wrong_queries(scaleway: &Scaleway) {
+#[tokio::test]
+async fn invalid_queries_are_rejected() {
+    let (_cluster, scaleway, _) = &start(1).await;
     let project = &scaleway.project_id;
     for (query, argument, reason) in [
         ("page=0", "page", "constraint"),
@@ -292,7 +298,11 @@ async fn wrong_queries(scaleway: &Scaleway) {
 }
 
 /// Operators are told how many secrets this API cannot name.
-async fn left_out(cluster: &TestCluster) {
+#[tokio::test]
+async fn a_metric_counts_the_secrets_whose_names_are_not_paths() {
+    let (cluster, scaleway, _) = &start(1).await;
+    // A listing updates the metric.
+    listed(scaleway, "").await;
     let mut counts = Vec::new();
     for node in 0..cluster.len() {
         let url = format!("http://127.0.0.1:{}/metrics", cluster.node(node).ports.metrics);

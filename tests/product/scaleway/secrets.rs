@@ -11,22 +11,10 @@ use serde_json::{Value, json};
 use std::iter;
 
 #[tokio::test]
-async fn a_secret_is_made_changed_protected_deleted_and_restored() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
-    let scaleway = Scaleway::full(&cluster).await;
-    let setec = Setec::administrator(&cluster);
+async fn an_update_changes_only_the_fields_that_it_names() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
 
-    changes(&scaleway).await;
-    what_clients_add(&scaleway).await;
-    renames(&scaleway, &setec).await;
-    one_name_for_many(&scaleway).await;
-    protection(&scaleway, &setec).await;
-    deletion(&scaleway, &setec).await;
-    owners(&scaleway).await;
-    what_is_not_there(&scaleway).await;
-}
-
-async fn changes(scaleway: &Scaleway) {
     let policy =
         json!({ "time_to_live": "1800.000000000s", "expires_once_accessed": false, "action": "disable" });
     let made = scaleway
@@ -70,7 +58,11 @@ async fn changes(scaleway: &Scaleway) {
 }
 
 /// A charset, a body where none is wanted, Python's way to write yes and no, and types that say nothing.
-async fn what_clients_add(scaleway: &Scaleway) {
+#[tokio::test]
+async fn what_the_sdks_add_to_requests_is_accepted() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     for said in ["", "unknown_type", "opaque"] {
         let made = scaleway
             .create("added", json!({ "type": said, "key_id": null }))
@@ -92,7 +84,12 @@ async fn what_clients_add(scaleway: &Scaleway) {
     }
 }
 
-async fn renames(scaleway: &Scaleway, setec: &Setec) {
+#[tokio::test]
+async fn a_secret_is_renamed_unless_the_name_is_taken() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+    let setec = Setec::administrator(&cluster);
+
     let made = scaleway.create("old", json!({ "path": "/a" })).await;
     let path = format!("secrets/{}", id(&made));
     scaleway.add(id(&made), b"kept").await;
@@ -140,7 +137,11 @@ async fn renames(scaleway: &Scaleway, setec: &Setec) {
 }
 
 /// Of those that want a name at the same time one gets it, and the others change nothing.
-async fn one_name_for_many(scaleway: &Scaleway) {
+#[tokio::test]
+async fn one_of_several_concurrent_requests_gets_a_name() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let made = scaleway.create("runner", json!({})).await;
     scaleway.add(id(&made), b"kept").await;
     let path = format!("secrets/{}", id(&made));
@@ -168,7 +169,12 @@ async fn one_name_for_many(scaleway: &Scaleway) {
 }
 
 /// No API deletes a protected secret.
-async fn protection(scaleway: &Scaleway, setec: &Setec) {
+#[tokio::test]
+async fn a_protected_secret_cannot_be_deleted() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+    let setec = Setec::administrator(&cluster);
+
     let made = scaleway.create("guarded", json!({ "protected": true })).await;
     scaleway.add(id(&made), b"kept").await;
     let path = format!("secrets/{}", id(&made));
@@ -198,7 +204,12 @@ async fn protection(scaleway: &Scaleway, setec: &Setec) {
     scaleway.delete(&path).await.expect(204);
 }
 
-async fn deletion(scaleway: &Scaleway, setec: &Setec) {
+#[tokio::test]
+async fn a_deleted_secret_can_be_restored() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+    let setec = Setec::administrator(&cluster);
+
     // A secret without versions is scheduled for deletion like any other.
     let empty = scaleway.create("empty", json!({})).await;
     let path = format!("secrets/{}", id(&empty));
@@ -263,7 +274,11 @@ async fn deletion(scaleway: &Scaleway, setec: &Setec) {
     assert_eq!(value, (b"kept".to_vec(), 1));
 }
 
-async fn owners(scaleway: &Scaleway) {
+#[tokio::test]
+async fn owners_are_added_once() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let made = scaleway.create("owned", json!({})).await;
     let path = format!("secrets/{}", id(&made));
     for said in [
@@ -292,7 +307,11 @@ async fn owners(scaleway: &Scaleway) {
     );
 }
 
-async fn what_is_not_there(scaleway: &Scaleway) {
+#[tokio::test]
+async fn an_unknown_secret_is_404() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let path = "secrets/00000000-0000-4000-8000-000000000000";
     let refused = [
         scaleway.get(path).await,

@@ -8,7 +8,36 @@ use conclave_testkit::{
 };
 use serde_json::{Value, json};
 
-pub async fn nothing_comes_of_wrong_requests(tailnet: &Tailnet) {
+#[tokio::test]
+async fn invalid_requests_for_keys_create_none() {
+    super::run(1, async |_, tailnet| keys(tailnet).await).await;
+}
+
+#[tokio::test]
+async fn invalid_requests_for_devices_change_nothing() {
+    super::run(1, async |_, tailnet| devices(tailnet).await).await;
+}
+
+#[tokio::test]
+async fn all_unknown_callers_get_the_same_error() {
+    super::run(1, async |_, tailnet| callers(tailnet).await).await;
+}
+
+#[tokio::test]
+async fn invalid_token_requests_get_oauth_errors() {
+    super::run(1, async |_, tailnet| {
+        let client = client(tailnet, json!(["auth_keys"]), json!(["tag:ci"])).await;
+        oauth(tailnet, &client).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn invalid_joins_do_not_use_up_the_key() {
+    super::run(1, async |_, tailnet| joiners(tailnet).await).await;
+}
+
+async fn keys(tailnet: &Tailnet) {
     let all = async || {
         let mut keys = listed(&tailnet.get("tailnet/-/keys?all=true").await);
         keys.sort();
@@ -21,10 +50,6 @@ pub async fn nothing_comes_of_wrong_requests(tailnet: &Tailnet) {
     clients(tailnet, &client).await;
     paths(tailnet).await;
     assert_eq!(all().await, before);
-    devices(tailnet).await;
-    callers(tailnet).await;
-    oauth(tailnet, &client).await;
-    joiners(tailnet).await;
 }
 
 async fn bodies(tailnet: &Tailnet) {

@@ -4,7 +4,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_proto::messages::AuditEntry;
 use conclave_testkit::{
-    TestCluster, eventually, requests,
+    PATIENCE, TestCluster, eventually, requests,
     setec::{Answer, Setec, send},
     tailscale::Tailnet,
 };
@@ -75,7 +75,12 @@ const WAYS: [Way; 5] = [
     },
 ];
 
-pub async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn a_key_works_in_every_api_until_it_is_deleted() {
+    super::run(3, a_key_calls_every_api).await;
+}
+
+async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
     let client = cluster.client();
     for name in ["app/a", "other/a"] {
         client.put(name, VALUE.as_bytes()).await.expect("a put");
@@ -196,17 +201,20 @@ async fn deleted(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
         }
     }
     for node in 0..cluster.len() {
-        eventually("a poll is refused", BOUND, async || {
+        eventually("a poll is refused", PATIENCE, async || {
+            // The time at which the poll is sent counts, so a slow response cannot fail the test.
+            let sent_after = deleted.elapsed();
             match poll(node).await.status {
                 403 => Ok(()),
-                status => Err(format!("{status} after {:?}", deleted.elapsed())),
+                304 if sent_after >= BOUND => panic!("a poll was served {sent_after:?} after the deletion"),
+                status => Err(status.to_string()),
             }
         })
         .await;
     }
 }
 
-/// `cluster.staleness_bound_ms`'s default, and time to answer.
+/// `cluster.staleness_bound_ms`'s default, with a margin.
 const BOUND: Duration = Duration::from_secs(4);
 
 fn has_value(answer: &Answer) -> bool {

@@ -15,7 +15,13 @@ struct Joined {
     client: Client,
 }
 
-pub async fn they_go_with_their_key_if_that_is_wanted(cluster: &TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn devices_are_deleted_with_their_key_on_request() {
+    super::run(3, they_go_with_their_key_if_that_is_wanted).await;
+}
+
+async fn they_go_with_their_key_if_that_is_wanted(cluster: &TestCluster, tailnet: &Tailnet) {
+    cluster.client().put("app/a", b"value").await.expect("a put");
     let key = json!({ "reusable": true, "tags": [TAG] });
     let (first, second) = (tailnet.auth_key(key.clone()).await, tailnet.auth_key(key).await);
     let [one, two, other] = [

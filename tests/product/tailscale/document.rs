@@ -14,7 +14,12 @@ pub const TAILNET: &str = "example.com";
 /// From 2021-12-09T23:22:39Z to 2022-03-09T23:22:39Z.
 const NINETY_DAYS_S: i64 = 90 * 24 * 60 * 60;
 
-pub async fn its_examples_work(tailnet: &Tailnet) {
+#[tokio::test]
+async fn the_documented_examples_work() {
+    super::run(1, async |_, tailnet| its_examples_work(tailnet).await).await;
+}
+
+async fn its_examples_work(tailnet: &Tailnet) {
     let keys = format!("tailnet/{TAILNET}/keys");
     let made = its_key(tailnet, &keys).await;
     let one = format!("{keys}/{}", id(&made));
@@ -97,8 +102,13 @@ async fn its_key(tailnet: &Tailnet, keys: &str) -> Value {
     made
 }
 
+#[tokio::test]
+async fn the_fields_of_newer_clients_work() {
+    super::run(1, async |_, tailnet| what_newer_documents_say(tailnet).await).await;
+}
+
 /// What newer clients and documents say beside that.
-pub async fn what_newer_documents_say(tailnet: &Tailnet) {
+async fn what_newer_documents_say(tailnet: &Tailnet) {
     // The caller's own tailnet, whatever it is called; a key as a bearer.
     let request = tailnet.bare("GET", "tailnet/-/keys").bearer_auth(tailnet.key());
     send(request).await.expect(200);

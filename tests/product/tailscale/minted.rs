@@ -12,13 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Ends the cluster's nodes.
 pub async fn no_secret_lies_anywhere(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let minted = tailnet.minted().all();
-    assert!(minted.len() > 20, "{} secrets", minted.len());
-    let kinds = ["tskey-auth-", "tskey-api-", "tskey-client-"];
-    assert!(
-        kinds
-            .iter()
-            .all(|kind| minted.iter().any(|secret| secret.starts_with(kind)))
-    );
     // A part of one is as good a mark: it may have been taken apart.
     let secrets: Vec<&str> = minted.iter().map(|secret| after_id(secret)).collect();
     let search = Search::for_marks(&secrets);

@@ -8,10 +8,15 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 use std::process::Output;
 
-/// Granted `operate` and nothing else, as the cluster that these tests share has it.
+/// Granted `operate` and nothing else.
 pub const OPERATOR: &str = "uri:operator";
 
-pub async fn only_they_make_api_keys(cluster: &TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn only_operators_create_api_keys() {
+    super::run(1, only_they_make_api_keys).await;
+}
+
+async fn only_they_make_api_keys(cluster: &TestCluster, tailnet: &Tailnet) {
     let run = |who: &str, arguments: &[&str]| -> Output {
         let mut command = cluster.command_as(Some(&cluster.identity(who)));
         let command = command.args(["--json", "keys"]).args(arguments);

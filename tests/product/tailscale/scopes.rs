@@ -32,7 +32,21 @@ enum Target {
     Device,
 }
 
-pub async fn each_opens_its_own(cluster: &TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn each_scope_allows_only_its_own_requests() {
+    super::run(1, async |cluster, tailnet| {
+        each_opens_its_own(cluster, tailnet).await;
+        // The search for leaked secrets that follows covers every kind of key.
+        let minted = tailnet.minted().all();
+        assert!(minted.len() > 20, "{} secrets", minted.len());
+        for kind in ["tskey-auth-", "tskey-api-", "tskey-client-"] {
+            assert!(minted.iter().any(|secret| secret.starts_with(kind)), "{kind}");
+        }
+    })
+    .await;
+}
+
+async fn each_opens_its_own(cluster: &TestCluster, tailnet: &Tailnet) {
     let mut holders = Vec::new();
     for scope in SCOPES {
         holders.push((scope, tailnet.beside(cluster, &["--scope", scope]).await));

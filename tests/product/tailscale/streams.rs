@@ -25,7 +25,12 @@ struct Follower {
     end: (&'static str, String, &'static str),
 }
 
-pub async fn they_end_with_keys_and_machines(cluster: &TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn a_stream_ends_when_its_caller_loses_access() {
+    super::run(3, they_end_with_keys_and_machines).await;
+}
+
+async fn they_end_with_keys_and_machines(cluster: &TestCluster, tailnet: &Tailnet) {
     let all = tailnet
         .beside(cluster, &["--scope", "all", "--scope", "secrets"])
         .await;

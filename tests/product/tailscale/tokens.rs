@@ -7,7 +7,12 @@ use conclave_testkit::{
 };
 use serde_json::{Value, json};
 
-pub async fn they_give_what_they_have(cluster: &TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn oauth_tokens_grant_no_more_than_their_client_and_end_with_it() {
+    super::run(3, they_give_what_they_have).await;
+}
+
+async fn they_give_what_they_have(cluster: &TestCluster, tailnet: &Tailnet) {
     let scopes = json!(["auth_keys", "oauth_keys", "devices:core"]);
     let made = client(tailnet, scopes, json!(["tag:ci", "tag:prod"])).await;
     let token = tailnet.token(&made).await;

@@ -176,7 +176,7 @@ async fn each_use_is_won_once_also_while_the_leader_dies() {
 
 #[tokio::test]
 async fn each_part_of_a_role_has_a_path() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     role(&root, json!({})).await;
     for (part, body, shown) in [

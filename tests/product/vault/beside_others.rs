@@ -5,7 +5,7 @@ use serde_json::json;
 
 #[tokio::test]
 async fn what_one_api_writes_the_others_read() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let (vault, setec) = (Vault::root(&cluster), Setec::administrator(&cluster));
 
     // An object of several fields is JSON for others, one text is that text.
@@ -39,7 +39,7 @@ async fn what_one_api_writes_the_others_read() {
 
 #[tokio::test]
 async fn the_current_version_is_the_active_one() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let (vault, setec) = (Vault::root(&cluster), Setec::administrator(&cluster));
     setec.put("staged", b"one").await;
     assert_eq!(setec.put("staged", b"two").await, 2);

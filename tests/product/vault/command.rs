@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 #[tokio::test]
 async fn every_command_of_vault_kv_finds_what_it_needs() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let vault = Vault::root(&cluster);
     let data = "secret/data/app/api";
 

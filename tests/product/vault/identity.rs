@@ -169,8 +169,6 @@ async fn who_logs_in_is_one_person_with_all_that_this_allows() {
     }
     let group = data(&root, &format!("identity/group/id/{inner}")).await;
     assert_eq!(group["member_entity_ids"], json!(null));
-
-    logins_say_who_is_in_a_group(&root, cluster.len()).await;
 }
 
 /// Who says in which groups people are.
@@ -219,7 +217,16 @@ async fn devs(root: &Vault, issuer: &Issuer) -> String {
 }
 
 /// Members of an external group are those of whom an issuer says so.
-async fn logins_say_who_is_in_a_group(root: &Vault, nodes: usize) {
+#[tokio::test]
+async fn logins_set_the_members_of_an_external_group() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let root = &Vault::root(&cluster);
+    root.policy(
+        "shared",
+        r#"path "secret/data/shared" { capabilities = ["read"] }"#,
+    )
+    .await;
+    root.put("shared", json!({"a": "b"})).await;
     let issuer = Issuer::known_to(root).await;
     let log_in = async |node: usize, groups: Value| {
         let (ann, id) = issuer.log_in(&root.at(node), "ann", groups).await;
@@ -230,7 +237,7 @@ async fn logins_say_who_is_in_a_group(root: &Vault, nodes: usize) {
 
     // What was said before somebody made the group counts as well.
     let group = devs(root, &issuer).await;
-    for node in 0..nodes {
+    for node in 0..cluster.len() {
         ann.at(node).get("secret/data/shared").await.expect(200);
     }
     let shown = data(root, &format!("identity/group/id/{group}")).await;
@@ -286,8 +293,8 @@ async fn ten_thousand_others_hold_up_neither_logins_nor_whoever_looks_at_groups(
 
 /// What Terraform's provider does with each of them: made, read, changed, listed, taken away.
 #[tokio::test]
-async fn administrators_say_who_is_who() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let accessor = people(&root, &["ada"]).await;
     let post = async |path: &str, body: Value| root.post(path, body).await;
@@ -296,7 +303,7 @@ async fn administrators_say_who_is_who() {
     let body = json!({"name": "Ada", "metadata": {"team": "core"}, "policies": ["B", "a", "b"]});
     let ada = made("identity/entity", body.clone()).await;
     post("identity/entity", body).await.expect(204);
-    let shown = data(&root.at(1), "identity/entity/name/ADA").await;
+    let shown = data(&root, "identity/entity/name/ADA").await;
     assert_eq!(
         (&shown["id"], &shown["name"], &shown["policies"]),
         (&json!(ada), &json!("Ada"), &json!(["a", "b"]))
@@ -313,72 +320,10 @@ async fn administrators_say_who_is_who() {
         data(&root, &format!("identity/entity/id/{ada}")).await["metadata"],
         json!({"x": "1", "y": "a=b"})
     );
-    for (path, body, said) in [
-        (
-            "identity/entity",
-            json!({"id": "nobody"}),
-            "entity not found from id",
-        ),
-        (
-            "identity/entity",
-            json!({"policies": "root"}),
-            "policies cannot contain root",
-        ),
-        (
-            "identity/entity",
-            json!({"metadata": {"a": "b".repeat(513)}}),
-            "metadata",
-        ),
-        (
-            "identity/entity-alias",
-            json!({"name": "ada"}),
-            "'mount_accessor'",
-        ),
-        (
-            "identity/entity-alias",
-            json!({"name": "ada", "mount_accessor": "x"}),
-            "invalid mount accessor",
-        ),
-        ("identity/group", json!({"type": "other"}), "invalid group type"),
-        (
-            "identity/group",
-            json!({"member_entity_ids": "nobody"}),
-            "invalid entity ID",
-        ),
-        (
-            "identity/group",
-            json!({"member_group_ids": "nobody"}),
-            "invalid member group ID",
-        ),
-        (
-            "identity/group",
-            json!({"type": "external", "member_entity_ids": [ada]}),
-            "external groups",
-        ),
-        (
-            "identity/lookup/entity",
-            json!({}),
-            "query parameter not supplied",
-        ),
-        (
-            "identity/lookup/entity",
-            json!({"id": "a", "name": "b"}),
-            "query parameter conflict",
-        ),
-        (
-            "identity/lookup/group",
-            json!({"alias_name": "a"}),
-            "both 'alias_name'",
-        ),
-    ] {
-        let refused = post(path, body).await.expect(400);
-        assert!(refused.text().contains(said), "{path}: {}", refused.text());
-    }
-
     // Who logs in by this name is somebody who was known before.
     let alias = json!({"name": "ada", "mount_accessor": accessor, "canonical_id": ada});
     let alias = made("identity/entity-alias", alias).await;
-    assert_eq!(log_in(&root.at(2), "ada").await.1, ada);
+    assert_eq!(log_in(&root, "ada").await.1, ada);
     let of_alias = format!("identity/entity-alias/id/{alias}");
     post(&of_alias, json!({"custom_metadata": {"badge": "7"}}))
         .await
@@ -445,8 +390,15 @@ async fn administrators_say_who_is_who() {
         root.delete(&path).await.expect(204);
     }
     send(root.request("LIST", "identity/entity/id")).await.expect(404);
+}
 
-    // Many, in pages, and taken away together.
+#[tokio::test]
+async fn entities_are_listed_in_pages_and_deleted_in_a_batch() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let post = async |path: &str, body: Value| root.post(path, body).await;
+    let made = async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
+
     let many = (0..100).map(|number| made("identity/entity", json!({"name": format!("e{number:03}")})));
     let many = join_all(many).await;
     let (mut seen, mut after) = (Vec::new(), String::new());
@@ -472,6 +424,76 @@ async fn administrators_say_who_is_who() {
         .await
         .expect(204);
     send(root.request("LIST", "identity/entity/id")).await.expect(404);
+}
+
+#[tokio::test]
+async fn invalid_identity_requests_are_rejected() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let post = async |path: &str, body: Value| root.post(path, body).await;
+    let made = async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
+    let ada = made("identity/entity", json!({"name": "ada"})).await;
+    for (path, body, said) in [
+        (
+            "identity/entity",
+            json!({"id": "nobody"}),
+            "entity not found from id",
+        ),
+        (
+            "identity/entity",
+            json!({"policies": "root"}),
+            "policies cannot contain root",
+        ),
+        (
+            "identity/entity",
+            json!({"metadata": {"a": "b".repeat(513)}}),
+            "metadata",
+        ),
+        (
+            "identity/entity-alias",
+            json!({"name": "ada"}),
+            "'mount_accessor'",
+        ),
+        (
+            "identity/entity-alias",
+            json!({"name": "ada", "mount_accessor": "x"}),
+            "invalid mount accessor",
+        ),
+        ("identity/group", json!({"type": "other"}), "invalid group type"),
+        (
+            "identity/group",
+            json!({"member_entity_ids": "nobody"}),
+            "invalid entity ID",
+        ),
+        (
+            "identity/group",
+            json!({"member_group_ids": "nobody"}),
+            "invalid member group ID",
+        ),
+        (
+            "identity/group",
+            json!({"type": "external", "member_entity_ids": [ada]}),
+            "external groups",
+        ),
+        (
+            "identity/lookup/entity",
+            json!({}),
+            "query parameter not supplied",
+        ),
+        (
+            "identity/lookup/entity",
+            json!({"id": "a", "name": "b"}),
+            "query parameter conflict",
+        ),
+        (
+            "identity/lookup/group",
+            json!({"alias_name": "a"}),
+            "both 'alias_name'",
+        ),
+    ] {
+        let refused = post(path, body).await.expect(400);
+        assert!(refused.text().contains(said), "{path}: {}", refused.text());
+    }
 }
 
 #[tokio::test]

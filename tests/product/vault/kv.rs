@@ -7,16 +7,18 @@ use conclave_testkit::{
 };
 use serde_json::{Value, json};
 
-#[tokio::test]
-async fn a_store_without_versions_gets_them() {
-    let mut cluster = TestCluster::builder().nodes(3).start().await;
+/// Starts a cluster with a KV version 1 mount at `team/kv`.
+async fn start(nodes: usize) -> (TestCluster, Vault) {
+    let cluster = TestCluster::builder().nodes(nodes).start().await;
     let vault = Vault::root(&cluster);
     let mount = json!({"type": "kv", "options": {"version": "1"}});
     vault.post("sys/mounts/team/kv", mount).await.expect(204);
+    (cluster, vault)
+}
 
-    documented(&vault).await;
-    objects(&vault).await;
-    wrong_requests(&vault).await;
+#[tokio::test]
+async fn a_store_without_versions_gets_them() {
+    let (mut cluster, vault) = start(3).await;
     lists(&vault, "team/kv").await;
     rights(&vault).await;
 
@@ -54,12 +56,14 @@ async fn a_store_without_versions_gets_them() {
 }
 
 /// What the document shows.
-async fn documented(vault: &Vault) {
+#[tokio::test]
+async fn the_documented_version_1_examples_work() {
+    let (_cluster, vault) = &start(1).await;
     vault
         .post("team/kv/foo", json!({"value": "bar"}))
         .await
         .expect(204);
-    let read = vault.at(1).get("team/kv/foo").await.expect(200).json();
+    let read = vault.get("team/kv/foo").await.expect(200).json();
     assert_eq!(read["data"], json!({"value": "bar"}));
     assert_eq!(
         (&read["lease_duration"], &read["renewable"], &read["lease_id"]),
@@ -100,7 +104,9 @@ async fn documented(vault: &Vault) {
     }
 }
 
-async fn objects(vault: &Vault) {
+#[tokio::test]
+async fn version_1_stores_any_object_at_any_name() {
+    let (_cluster, vault) = &start(1).await;
     for (object, seconds) in [
         (json!({"ttl": "1h", "a": [1, {"b": null}]}), 3_600),
         (json!({"lease": 90}), 90),
@@ -123,7 +129,9 @@ async fn objects(vault: &Vault) {
     vault.delete("team/kv/object").await.expect(204);
 }
 
-async fn wrong_requests(vault: &Vault) {
+#[tokio::test]
+async fn invalid_version_1_writes_change_nothing() {
+    let (_cluster, vault) = &start(1).await;
     vault.post("team/kv/there", json!({"a": "b"})).await.expect(204);
     for (body, status, said) in [
         ("", 400, "missing data fields"),

@@ -83,66 +83,6 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         .await
         .expect(403);
 
-    let unknown = format!("auth/people/login/ada/h{}", "0".repeat(32));
-    for (path, body, status, said) in [
-        ("leases/lookup", json!({}), 400, "lease_id must be specified"),
-        (
-            "leases/lookup",
-            json!({"lease_id": unknown}),
-            400,
-            "invalid lease",
-        ),
-        ("leases/lookup", json!({"lease_id": "x"}), 400, "invalid lease"),
-        (
-            "leases/lookup",
-            json!({"lease_id": ids[0].replace("people", "other")}),
-            400,
-            "invalid lease",
-        ),
-        (
-            "leases/renew",
-            json!({"lease_id": unknown}),
-            400,
-            "lease not found",
-        ),
-        (
-            "leases/renew",
-            json!({"lease_id": ids[0], "increment": 60}),
-            400,
-            "tokens cannot be renewed",
-        ),
-        (
-            "renew",
-            json!({"lease_id": ids[0]}),
-            400,
-            "tokens cannot be renewed",
-        ),
-        ("leases/renew", json!({}), 400, "lease_id must be specified"),
-        ("leases/revoke", json!({}), 400, "lease_id must be specified"),
-        ("leases/revoke", json!({"lease_id": unknown}), 204, ""),
-        (
-            "leases/revoke",
-            json!({"lease_id": unknown, "sync": false}),
-            202,
-            "",
-        ),
-        ("leases/revoke-prefix/auth/nobody", json!({}), 204, ""),
-        ("leases/tidy", json!({}), 202, "tidy"),
-    ] {
-        let answer = root.post(&format!("sys/{path}"), body.clone()).await;
-        let text = answer.text();
-        assert!(
-            answer.status == status && text.contains(said),
-            "{path} {body}: {text}"
-        );
-    }
-
-    for path in ["sys/leases", "sys/leases/count"] {
-        root.get(path).await.expect(400);
-        let stuck = root.get(&format!("{path}?type=irrevocable")).await.expect(200);
-        assert_eq!(stuck.json()["data"]["lease_count"], 0);
-    }
-
     // By the id in the path, as old clients do it; then all that begin so.
     root.post(&format!("sys/leases/revoke/{}", ids[0]), json!({}))
         .await
@@ -180,4 +120,74 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         assert!(!lives(holder, 0).await);
     }
     root.get("auth/token/lookup-self").await.expect(200);
+}
+
+#[tokio::test]
+async fn invalid_lease_requests_are_rejected() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    root.post("sys/auth/people", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    let password = json!({"password": "right"});
+    root.post("auth/people/users/ada", password.clone())
+        .await
+        .expect(204);
+    root.post("auth/people/login/ada", password).await.expect(200);
+    let names = keys(&root, "sys/leases/lookup/auth/people/login/ada").await;
+    let id = format!("auth/people/login/ada/{}", names[0].as_str().expect("a lease"));
+    let unknown = format!("auth/people/login/ada/h{}", "0".repeat(32));
+    for (path, body, status, said) in [
+        ("leases/lookup", json!({}), 400, "lease_id must be specified"),
+        (
+            "leases/lookup",
+            json!({"lease_id": unknown}),
+            400,
+            "invalid lease",
+        ),
+        ("leases/lookup", json!({"lease_id": "x"}), 400, "invalid lease"),
+        (
+            "leases/lookup",
+            json!({"lease_id": id.replace("people", "other")}),
+            400,
+            "invalid lease",
+        ),
+        (
+            "leases/renew",
+            json!({"lease_id": unknown}),
+            400,
+            "lease not found",
+        ),
+        (
+            "leases/renew",
+            json!({"lease_id": id, "increment": 60}),
+            400,
+            "tokens cannot be renewed",
+        ),
+        ("renew", json!({"lease_id": id}), 400, "tokens cannot be renewed"),
+        ("leases/renew", json!({}), 400, "lease_id must be specified"),
+        ("leases/revoke", json!({}), 400, "lease_id must be specified"),
+        ("leases/revoke", json!({"lease_id": unknown}), 204, ""),
+        (
+            "leases/revoke",
+            json!({"lease_id": unknown, "sync": false}),
+            202,
+            "",
+        ),
+        ("leases/revoke-prefix/auth/nobody", json!({}), 204, ""),
+        ("leases/tidy", json!({}), 202, "tidy"),
+    ] {
+        let answer = root.post(&format!("sys/{path}"), body.clone()).await;
+        let text = answer.text();
+        assert!(
+            answer.status == status && text.contains(said),
+            "{path} {body}: {text}"
+        );
+    }
+
+    for path in ["sys/leases", "sys/leases/count"] {
+        root.get(path).await.expect(400);
+        let stuck = root.get(&format!("{path}?type=irrevocable")).await.expect(200);
+        assert_eq!(stuck.json()["data"]["lease_count"], 0);
+    }
 }

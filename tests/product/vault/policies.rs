@@ -11,8 +11,8 @@ use std::fs;
 const TEXT: &str = "# Team A\r\npath \"secret/data/app\" {\n  capabilities = [\"read\"]\n}\n\n";
 
 #[tokio::test]
-async fn policies_are_shown_and_changed_as_openbao_does_it() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+async fn policies_are_written_read_listed_and_deleted() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let data = |answer: Answer| answer.expect(200).json()["data"].clone();
     let listed = async |path: &str| data(send(root.request("LIST", path)).await)["keys"].clone();
@@ -20,8 +20,8 @@ async fn policies_are_shown_and_changed_as_openbao_does_it() {
     assert_eq!(listed("sys/policies/acl").await, json!(["default", "root"]));
     root.get("sys/policies/acl/app").await.expect(404);
     root.policy("app", TEXT).await;
-    root.at(1).policy("team/b", TEXT).await;
-    let app = data(root.at(2).get("sys/policies/acl/app").await);
+    root.policy("team/b", TEXT).await;
+    let app = data(root.get("sys/policies/acl/app").await);
     assert_eq!((&app["name"], &app["version"]), (&json!("app"), &json!(1)));
     assert_eq!(app["policy"], TEXT, "it reads back byte for byte");
     assert!(app["modified"].is_string() && app["expiration"].is_null());
@@ -30,6 +30,23 @@ async fn policies_are_shown_and_changed_as_openbao_does_it() {
         json!(["app", "default", "team/b", "root"])
     );
     assert_eq!(listed("sys/policies/acl/team").await, json!(["team/b"]));
+
+    root.delete("sys/policies/acl/app").await.expect(204);
+    root.delete("sys/policies/acl/app").await.expect(204);
+    root.get("sys/policies/acl/app").await.expect(404);
+
+    // Who changed what is recorded, and nothing of it is in clear.
+    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    assert!(log.contains("vault policy team/b"), "{log}");
+}
+
+#[tokio::test]
+async fn an_invalid_policy_request_changes_nothing() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let data = |answer: Answer| answer.expect(200).json()["data"].clone();
+    root.policy("app", TEXT).await;
+    let app = data(root.get("sys/policies/acl/app").await);
 
     // What is wrong is named with its place, and changes nothing.
     let faulty = json!({"policy": "path \"a\" {\n  capabilities = [\"fly\"]\n}"});
@@ -52,8 +69,15 @@ async fn policies_are_shown_and_changed_as_openbao_does_it() {
         "cannot delete default policy",
     );
     assert_eq!(data(root.get("sys/policies/acl/app").await), app);
+}
 
-    // Check-and-set, and a patch.
+#[tokio::test]
+async fn policies_support_check_and_set_and_patches() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let data = |answer: Answer| answer.expect(200).json()["data"].clone();
+    root.policy("app", TEXT).await;
+
     let strict = json!({"policy": TEXT, "cas": 1, "cas_required": true});
     root.post("sys/policies/acl/app", strict.clone())
         .await
@@ -74,8 +98,13 @@ async fn policies_are_shown_and_changed_as_openbao_does_it() {
     root.patch("sys/policies/acl/nowhere", json!({}))
         .await
         .expect(404);
+}
 
-    // Names have no capitals, and old clients go another way.
+#[tokio::test]
+async fn policy_names_are_lowercased_and_the_old_path_works() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+
     let warned = root
         .post("sys/policies/acl/Other", json!({ "policy": TEXT }))
         .await
@@ -92,12 +121,13 @@ async fn policies_are_shown_and_changed_as_openbao_does_it() {
     );
     let names = root.get("sys/policy").await.expect(200).json();
     assert_eq!(names["policies"], names["data"]["keys"]);
+}
 
-    root.delete("sys/policies/acl/app").await.expect(204);
-    root.delete("sys/policies/acl/app").await.expect(204);
-    root.at(1).get("sys/policies/acl/app").await.expect(404);
-
-    // However a name is spelt, the policy that is meant decides.
+#[tokio::test]
+async fn a_deny_covers_every_spelling_of_a_policy_name() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    root.policy("team/b", TEXT).await;
     let all_but_one = r#"
         path "sys/policies/acl/*" { capabilities = ["read", "update", "delete"] }
         path "sys/policies/acl/team/b" { capabilities = ["deny"] }"#;
@@ -113,10 +143,6 @@ async fn policies_are_shown_and_changed_as_openbao_does_it() {
         most.post(path, json!({ "policy": TEXT })).await.expect(403);
         most.delete(path).await.expect(403);
     }
-
-    // Who changed what is recorded, and nothing of it is in clear.
-    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
-    assert!(log.contains("vault policy team/b"), "{log}");
 }
 
 #[tokio::test]

@@ -10,9 +10,69 @@ use reqwest::{RequestBuilder, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn wrong_requests_are_told_what_is_wrong_and_change_nothing() {
+async fn invalid_bodies_are_rejected() {
+    assert_changes_nothing(async |_, vault| bodies(vault).await).await;
+}
+
+#[tokio::test]
+async fn oversized_values_and_bodies_are_413() {
+    assert_changes_nothing(async |_, vault| sizes(vault).await).await;
+}
+
+#[tokio::test]
+async fn invalid_versions_are_rejected() {
+    assert_changes_nothing(async |_, vault| versions(vault).await).await;
+}
+
+#[tokio::test]
+async fn invalid_paths_are_rejected() {
+    assert_changes_nothing(async |_, vault| paths(vault).await).await;
+}
+
+#[tokio::test]
+async fn paths_with_dot_segments_are_redirected() {
+    assert_changes_nothing(untidy_paths).await;
+}
+
+#[tokio::test]
+async fn head_does_not_read_a_secret() {
+    assert_changes_nothing(async |_, vault| heads(vault).await).await;
+}
+
+#[tokio::test]
+async fn invalid_patches_are_rejected() {
+    assert_changes_nothing(async |_, vault| patches(vault).await).await;
+}
+
+#[tokio::test]
+async fn a_patch_of_a_deleted_version_checks_the_version_first() {
+    assert_changes_nothing(async |_, vault| patches_of_deleted(vault).await).await;
+}
+
+#[tokio::test]
+async fn requests_without_a_valid_token_are_denied() {
+    assert_changes_nothing(async |_, vault| tokens(vault).await).await;
+}
+
+#[tokio::test]
+async fn optional_vault_headers_change_nothing() {
+    assert_changes_nothing(async |_, vault| headers(vault).await).await;
+}
+
+#[tokio::test]
+async fn help_describes_the_paths_that_a_token_may_use() {
+    assert_changes_nothing(async |_, vault| help(vault).await).await;
+}
+
+#[tokio::test]
+async fn every_response_body_is_json() {
+    assert_changes_nothing(async |_, vault| types_of_answers(vault).await).await;
+}
+
+/// Runs a scenario on a node with one secret, and checks that the secret is unchanged and still the only one.
+async fn assert_changes_nothing(scenario: impl AsyncFnOnce(&TestCluster, &Vault)) {
     let cluster = TestCluster::builder()
-        .nodes(3)
+        .nodes(1)
         .setting("limits.value_bytes", "65536")
         .setting("limits.body_bytes", "131072")
         .start()
@@ -20,18 +80,7 @@ async fn wrong_requests_are_told_what_is_wrong_and_change_nothing() {
     let vault = Vault::root(&cluster);
     vault.put("there", json!({"a": "b"})).await;
 
-    bodies(&vault).await;
-    sizes(&vault).await;
-    versions(&vault).await;
-    paths(&vault).await;
-    untidy_paths(&cluster, &vault).await;
-    heads(&vault).await;
-    patches(&vault).await;
-    patches_of_deleted(&vault).await;
-    tokens(&vault).await;
-    headers(&vault).await;
-    help(&vault).await;
-    types_of_answers(&vault).await;
+    scenario(&cluster, &vault).await;
 
     assert_eq!(vault.fields("there").await, (json!({"a": "b"}), 1));
     let keys = vault.get("secret/metadata?list=true").await.expect(200).json();

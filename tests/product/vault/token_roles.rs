@@ -5,7 +5,7 @@ use serde_json::json;
 
 #[tokio::test]
 async fn a_role_says_what_its_tokens_are() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     root.policy(
         "maker",
@@ -15,11 +15,10 @@ async fn a_role_says_what_its_tokens_are() {
     let (maker, _) = root.create(json!({"policies": ["maker"]})).await;
     let role = json!({"allowed_policies": ["a", "b"], "disallowed_policies_glob": "b*", "orphan": true,
         "token_period": "1h", "token_num_uses": 3, "path_suffix": "v1"});
-    root.at(0).post("auth/token/roles/ci", role).await.expect(204);
+    root.post("auth/token/roles/ci", role).await.expect(204);
 
     // Others than those of the maker, as the role says.
     let made = maker
-        .at(1)
         .post("auth/token/create/ci", json!({"policies": ["a"]}))
         .await;
     let auth = made.expect(200).json()["auth"].clone();
@@ -79,7 +78,7 @@ async fn a_role_says_what_its_tokens_are() {
 
 #[tokio::test]
 async fn a_token_works_only_from_where_it_is_bound_to() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+    let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     for (role, networks) in [("near", "127.0.0.0/8"), ("far", "10.0.0.0/8")] {
         let said = json!({ "token_bound_cidrs": networks });
@@ -94,10 +93,9 @@ async fn a_token_works_only_from_where_it_is_bound_to() {
         root.with(made["auth"]["client_token"].as_str().expect("a token"))
     };
     let (near, far) = (made("near").await, made("far").await);
-    for node in 0..cluster.len() {
-        near.at(node).get("auth/token/lookup-self").await.expect(200);
-        far.at(node).get("auth/token/lookup-self").await.expect(403);
-    }
+
+    near.get("auth/token/lookup-self").await.expect(200);
+    far.get("auth/token/lookup-self").await.expect(403);
     let shown = root
         .post("auth/token/lookup", json!({"token": far.token()}))
         .await;

@@ -106,6 +106,18 @@ async fn people_log_in_by_their_passwords() {
     holder.get("secret/data/app").await.expect(200);
     holder.post("auth/token/renew-self", json!({})).await.expect(400);
 
+    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    assert!(log.contains("token:userpass-alice") && log.contains("address:127.0.0.1"));
+    assert!(!log.contains("correct horse") && !cluster.logs().contains("correct horse"));
+}
+
+#[tokio::test]
+async fn invalid_user_requests_are_rejected() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    root.post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
     for (path, body, words) in [
         (
             "users/carol",
@@ -127,9 +139,6 @@ async fn people_log_in_by_their_passwords() {
             .expect(400);
         assert!(refused.text().contains(words), "{path}: {}", refused.text());
     }
-    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
-    assert!(log.contains("token:userpass-alice") && log.contains("address:127.0.0.1"));
-    assert!(!log.contains("correct horse") && !cluster.logs().contains("correct horse"));
 }
 
 #[tokio::test]
@@ -186,21 +195,30 @@ async fn whoever_fails_too_often_is_kept_out() {
     for node in 0..cluster.len() {
         log_in(&root.at(node), "alice", "right").await.expect(200);
     }
+}
 
-    // Who guesses at many names at once keeps nobody else waiting: others, with connections of their own.
-    root.put("a", json!({"b": "c"})).await;
-    let reader = Vault::root(&cluster).at(0);
+#[tokio::test]
+async fn password_guesses_do_not_block_other_callers() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let guesser = Vault::root(&cluster);
+    guesser
+        .post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+
+    guesser.put("a", json!({"b": "c"})).await;
+    // It has its own connection.
+    let reader = Vault::root(&cluster);
     let guess = |number: usize| {
-        let first = &first;
-        async move { log_in(first, &format!("guess{number}"), "wrong").await }
+        let guesser = &guesser;
+        async move { log_in(guesser, &format!("guess{number}"), "wrong").await }
     };
     let mut guesses: FuturesUnordered<_> = (0..100).map(guess).collect();
     guesses.next().await.expect("an answer");
     let reads = async {
         for _ in 0..20 {
-            let began = Instant::now();
+            // A request that is held up beyond the node's request timeout fails.
             assert_eq!(reader.fields("a").await.1, 1);
-            assert!(began.elapsed().as_secs() < 5);
         }
     };
     let others = async {

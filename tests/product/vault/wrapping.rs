@@ -328,19 +328,6 @@ async fn a_cubbyhole_is_its_tokens_alone() {
     one.post("cubbyhole/a", json!({})).await.expect(400);
     one.post("cubbyhole/b/", json!({"v": 1})).await.expect(400);
 
-    // It has an end, and what is there can be written anew all the same.
-    let (full, _) = root.create(json!({"policies": ["default"]})).await;
-    let large = json!({"v": "x".repeat((1 << 20) - 8)});
-    for number in 0..16 {
-        full.post(&format!("cubbyhole/{number}"), large.clone())
-            .await
-            .expect(204);
-    }
-    let refused = full.post("cubbyhole/16", json!({"v": 1})).await.expect(400);
-    assert!(refused.text().contains("16 MiB"), "{}", refused.text());
-    full.post("cubbyhole/15", json!({"v": 1})).await.expect(204);
-    full.post("cubbyhole/16", json!({"v": 1})).await.expect(204);
-
     // One use to leave something there, and the last one to take it out.
     let (twice, _) = root.create(json!({"policies": ["default"], "num_uses": 2})).await;
     twice
@@ -360,4 +347,21 @@ async fn a_cubbyhole_is_its_tokens_alone() {
     one.get("cubbyhole/b/c").await.expect(403);
     let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
     assert!(log.contains("cubbyhole entry") && !log.contains("for-you"));
+}
+
+#[tokio::test]
+async fn a_full_cubbyhole_accepts_only_overwrites() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let (full, _) = root.create(json!({"policies": ["default"]})).await;
+    let large = json!({"v": "x".repeat((1 << 20) - 8)});
+    for number in 0..16 {
+        full.post(&format!("cubbyhole/{number}"), large.clone())
+            .await
+            .expect(204);
+    }
+    let refused = full.post("cubbyhole/16", json!({"v": 1})).await.expect(400);
+    assert!(refused.text().contains("16 MiB"), "{}", refused.text());
+    full.post("cubbyhole/15", json!({"v": 1})).await.expect(204);
+    full.post("cubbyhole/16", json!({"v": 1})).await.expect(204);
 }

@@ -21,7 +21,12 @@ const MOUNTS: [(&str, &str); 6] = [
 
 #[tokio::test]
 async fn wrong_types_are_refused_in_every_field_and_change_nothing() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        // Hundreds of logins fail on purpose.
+        .setting("limits.unknown_keys_per_s_per_source", "10000")
+        .start()
+        .await;
     let vault = Vault::root(&cluster);
     vault.put(NAME, json!({"a": "b"})).await;
     for (path, kind) in MOUNTS {

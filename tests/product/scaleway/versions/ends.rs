@@ -12,17 +12,12 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 #[tokio::test]
-async fn versions_end_by_time_or_use_in_every_api() {
+async fn a_read_through_any_api_uses_up_a_single_access_version() {
     let cluster = TestCluster::builder().nodes(3).start().await;
-    let scaleway = Scaleway::full(&cluster).await;
-    let (setec, vault) = (Setec::administrator(&cluster), Vault::root(&cluster));
+    let scaleway = &Scaleway::full(&cluster).await;
+    let setec = Setec::administrator(&cluster);
+    let vault = Vault::root(&cluster);
 
-    single_access(&scaleway, &setec, &vault).await;
-    time_to_live(&scaleway).await;
-    own_properties(&scaleway).await;
-}
-
-async fn single_access(scaleway: &Scaleway, setec: &Setec, vault: &Vault) {
     let once =
         |action: &str| json!({ "ephemeral_policy": { "expires_once_accessed": true, "action": action } });
     let secret = scaleway.create("once", once("disable")).await;
@@ -102,7 +97,11 @@ async fn single_access(scaleway: &Scaleway, setec: &Setec, vault: &Vault) {
     }
 }
 
-async fn time_to_live(scaleway: &Scaleway) {
+#[tokio::test]
+async fn a_version_expires_after_its_time_to_live() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     for (action, status) in [("disable", "disabled"), ("delete", "scheduled_for_deletion")] {
         ends_in_time(scaleway, action, status).await;
     }
@@ -133,7 +132,11 @@ async fn ends_in_time(scaleway: &Scaleway, action: &str, status: &str) {
     assert_eq!(scaleway.get(&path).await.expect(200).json()["status"], status);
 }
 
-async fn own_properties(scaleway: &Scaleway) {
+#[tokio::test]
+async fn a_version_can_have_its_own_expiry() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let secret = scaleway.create("own", json!({})).await;
     let made = scaleway.add(id(&secret), b"x").await;
     assert_eq!(made["ephemeral_properties"], Value::Null);

@@ -15,19 +15,9 @@ use serde_json::{Value, json};
 use wrong::{assert_names, wrong_requests};
 
 #[tokio::test]
-async fn versions_are_made_read_changed_and_deleted() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
-    let scaleway = Scaleway::full(&cluster).await;
-    let (setec, vault) = (Setec::administrator(&cluster), Vault::root(&cluster));
-
-    life(&scaleway).await;
-    lists(&scaleway).await;
-    by_path(&scaleway).await;
-    types(&scaleway).await;
-    going_back(&scaleway, &setec, &vault).await;
-    what_others_write(&scaleway, &setec, &vault).await;
-    wrong_requests(&scaleway).await;
-    access_beside_disabling(&scaleway).await;
+async fn invalid_requests_are_rejected() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    wrong_requests(&Scaleway::full(&cluster).await).await;
 }
 
 /// Where a secret's versions are.
@@ -35,7 +25,11 @@ fn versions_of(secret: &Value) -> String {
     format!("secrets/{}/versions", id(secret))
 }
 
-async fn life(scaleway: &Scaleway) {
+#[tokio::test]
+async fn a_version_is_created_disabled_deleted_and_restored() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let secret = scaleway.create("life", json!({})).await;
     let versions = versions_of(&secret);
     scaleway.get(&format!("{versions}/latest")).await.expect(404);
@@ -181,7 +175,11 @@ async fn life(scaleway: &Scaleway) {
     assert_eq!(scaleway.data(secret_id, "latest").await, b"third");
 }
 
-async fn lists(scaleway: &Scaleway) {
+#[tokio::test]
+async fn versions_are_listed_by_status_in_pages() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let secret = scaleway.create("listed", json!({})).await;
     let versions = versions_of(&secret);
     let listed = async |query: &str| {
@@ -220,7 +218,11 @@ async fn lists(scaleway: &Scaleway) {
     }
 }
 
-async fn by_path(scaleway: &Scaleway) {
+#[tokio::test]
+async fn a_version_is_accessed_by_path() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let secret = scaleway.create("named", json!({ "path": "/by/path" })).await;
     scaleway.add(id(&secret), b"found").await;
     let project = &scaleway.project_id;
@@ -257,7 +259,11 @@ async fn by_path(scaleway: &Scaleway) {
 }
 
 /// Data is checked before it is stored, and of what is wrong only names are repeated.
-async fn types(scaleway: &Scaleway) {
+#[tokio::test]
+async fn data_must_match_the_type_of_its_secret() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let certificate = "-----BEGIN CERTIFICATE-----\nAAEC\n-----END CERTIFICATE-----\n";
     let database =
         r#"{"engine":"postgres","username":"u","password":"p","host":"h","dbname":"d","port":"5432"}"#;
@@ -296,7 +302,13 @@ async fn types(scaleway: &Scaleway) {
 }
 
 /// Whoever disables, deletes or enables the newest version here decides what setec's and Vault's readers get.
-async fn going_back(scaleway: &Scaleway, setec: &Setec, vault: &Vault) {
+#[tokio::test]
+async fn the_other_apis_read_the_latest_enabled_version() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+    let setec = Setec::administrator(&cluster);
+    let vault = Vault::root(&cluster);
+
     let secret = scaleway.create("back", json!({ "path": "/going" })).await;
     let versions = versions_of(&secret);
     scaleway.add(id(&secret), br#"{"n":1}"#).await;
@@ -338,7 +350,13 @@ async fn going_back(scaleway: &Scaleway, setec: &Setec, vault: &Vault) {
     all_read(2).await;
 }
 
-async fn what_others_write(scaleway: &Scaleway, setec: &Setec, vault: &Vault) {
+#[tokio::test]
+async fn versions_written_by_other_apis_are_served() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+    let setec = Setec::administrator(&cluster);
+    let vault = Vault::root(&cluster);
+
     let secret = scaleway.create("shared", json!({})).await;
     scaleway.add(id(&secret), b"first").await;
     // Staged: setec's readers get it once somebody activates it, and those of `latest` at once.
@@ -395,7 +413,11 @@ async fn what_others_write(scaleway: &Scaleway, setec: &Setec, vault: &Vault) {
 }
 
 /// Whoever is answered before the version is disabled gets its data, and nobody after that.
-async fn access_beside_disabling(scaleway: &Scaleway) {
+#[tokio::test]
+async fn no_node_serves_a_version_after_it_was_disabled() {
+    let cluster = TestCluster::builder().nodes(3).start().await;
+    let scaleway = &Scaleway::full(&cluster).await;
+
     let secret = scaleway.create("raced", json!({})).await;
     scaleway.add(id(&secret), b"x").await;
     let version = format!("{}/1", versions_of(&secret));
