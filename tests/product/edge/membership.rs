@@ -8,6 +8,7 @@ use conclave_testkit::{
     PATIENCE, TestCluster, eventually,
     folders::{self, section},
     raw,
+    vault::Vault,
 };
 use serde_json::{Value, json};
 use std::{
@@ -186,6 +187,28 @@ async fn members_come_go_and_are_replaced() {
     let unknown = ["cluster", "remove", "node-9", "--yes", "--wait-s", "1"];
     let unsure = run(&cluster, &unknown).await;
     assert_eq!(unsure.status.code(), Some(6), "{unsure:?}");
+}
+
+#[tokio::test]
+async fn vaults_api_promotes_a_member_and_demotes_none() {
+    let mut cluster = three_and_one_to_come().await;
+    cluster.spawn(3);
+    done(run(&cluster, &["cluster", "add", "node-4"]).await);
+    wait_for_voters(&cluster, &["node-1", "node-2", "node-3"]).await;
+    let root = Vault::root(&cluster).at(0);
+    for (action, member, status) in [
+        ("promote", "node-9", 400),
+        ("promote", "node-4", 204),
+        ("demote", "node-4", 400),
+    ] {
+        root.post(
+            &format!("sys/storage/raft/{action}"),
+            json!({"server_id": member}),
+        )
+        .await
+        .expect(status);
+    }
+    wait_for_voters(&cluster, &["node-1", "node-2", "node-3", "node-4"]).await;
 }
 
 /// Three nodes form the cluster and know nothing of the fourth, which does not run yet.

@@ -5,7 +5,7 @@ use conclave_testkit::{
     providers::{alias_metadata, assert_error, ca, cert_login, client_identity, enable, params},
     vault::Vault,
 };
-use rcgen::{CustomExtension, DnType, ExtendedKeyUsagePurpose};
+use rcgen::{CustomExtension, DnType, ExtendedKeyUsagePurpose, SanType};
 use serde_json::json;
 
 #[tokio::test]
@@ -74,4 +74,46 @@ async fn extensions_restrict_logins_and_become_metadata() {
         assert_eq!(login.json()["auth"]["metadata"]["1-2-3-4"], "live");
         assert_eq!(alias_metadata(&root, login).await["1-2-3-4"], in_alias);
     }
+}
+
+#[tokio::test]
+async fn each_kind_of_name_restricts_logins() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    enable(&root, "cert").await;
+    let ours = ca("workloads");
+    let mut params = params("web");
+    params
+        .distinguished_name
+        .push(DnType::OrganizationalUnitName, "payments");
+    params.subject_alt_names = vec![
+        SanType::DnsName("shop.example".try_into().expect("ASCII")),
+        SanType::Rfc822Name("ann@mail.example".try_into().expect("ASCII")),
+        SanType::URI("spiffe://example/web".try_into().expect("ASCII")),
+    ];
+    let identity = client_identity(&cluster, &ours, &params);
+
+    for (name, matching, other) in [
+        ("allowed_dns_sans", "shop.*", "web"),
+        ("allowed_email_sans", "*@mail.example", "shop.*"),
+        ("allowed_names", "shop.*", "payments"),
+        ("allowed_organizational_units", "pay*", "web"),
+        ("allowed_uri_sans", "spiffe://example/*", "shop.*"),
+    ] {
+        for (pattern, status) in [(other, 400), (matching, 200)] {
+            root.delete("auth/cert/certs/web").await.expect(204);
+            let role = json!({"certificate": ours.pem(), "display_name": "shop", name: pattern});
+            root.post("auth/cert/certs/web", role).await.expect(204);
+            assert_eq!(
+                cert_login(&cluster, &identity).await.status,
+                status,
+                "{name} {pattern}"
+            );
+        }
+    }
+
+    let login = cert_login(&cluster, &identity).await.expect(200).json();
+    let token = root.with(login["auth"]["client_token"].as_str().expect("a token"));
+    let shown = token.get("auth/token/lookup-self").await.expect(200).json();
+    assert_eq!(shown["data"]["display_name"], "cert-shop");
 }

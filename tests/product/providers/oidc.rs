@@ -1,4 +1,4 @@
-//! OIDC logins at issuers that are strict about client authentication, or slow.
+//! OIDC logins: their settings, and issuers that are strict about client authentication, or slow.
 
 use conclave_testkit::{
     PATIENCE, TestCluster, eventually,
@@ -8,7 +8,7 @@ use conclave_testkit::{
     stand_in::{Question, Reply, StandIn},
     vault::Vault,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -66,9 +66,12 @@ impl Issuer {
         }
     }
 
+    fn config(&self) -> Value {
+        json!({"oidc_discovery_url": self.server.url, "oidc_client_id": "conclave", "oidc_client_secret": SECRET})
+    }
+
     async fn configure(&self, root: &Vault) {
-        let config = json!({"oidc_discovery_url": self.server.url, "oidc_client_id": "conclave", "oidc_client_secret": SECRET});
-        root.post("auth/oidc/config", config).await.expect(200);
+        root.post("auth/oidc/config", self.config()).await.expect(200);
         let role = json!({"user_claim": "sub", "allowed_redirect_uris": REDIRECT_URI});
         root.post("auth/oidc/role/people", role).await.expect(204);
     }
@@ -101,20 +104,35 @@ fn parse_form(text: &str) -> BTreeMap<String, String> {
     form_urlencoded::parse(text.as_bytes()).into_owned().collect()
 }
 
-async fn log_in(vault: &Vault) -> Answer {
-    let body = json!({"role": "people", "redirect_uri": REDIRECT_URI}).to_string();
+/// Begins a login, and returns the query of the URL to which the browser is sent.
+async fn begin(vault: &Vault, redirect_uri: &str) -> BTreeMap<String, String> {
+    let body = json!({"role": "people", "redirect_uri": redirect_uri}).to_string();
     let begun = send(vault.without_token("POST", "auth/oidc/oidc/auth_url").body(body))
         .await
         .expect(200)
         .json();
     let url = begun["data"]["auth_url"].as_str().expect("a URL");
-    let query = parse_form(url.split_once('?').expect("a query").1);
+    parse_form(url.split_once('?').expect("a query").1)
+}
+
+async fn log_in(vault: &Vault) -> Answer {
+    let query = begin(vault, REDIRECT_URI).await;
     // Vault's CLI sends an empty `id_token`.
     let path = format!(
         "auth/oidc/oidc/callback?state={}&code={}&id_token=",
         query["state"], query["nonce"]
     );
     send(vault.without_token("GET", &path)).await
+}
+
+/// Starts a node whose OIDC mount has the role `people` at the issuer that is returned.
+async fn start() -> (TestCluster, Vault, Issuer) {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    enable(&root, "oidc").await;
+    let issuer = Issuer::start(Registration::Basic, Duration::ZERO).await;
+    issuer.configure(&root).await;
+    (cluster, root, issuer)
 }
 
 #[tokio::test]
@@ -156,4 +174,80 @@ async fn the_token_endpoint_may_take_longer_than_the_request_timeout() {
     let issuer = Issuer::start(Registration::Basic, Duration::from_millis(5_300)).await;
     issuer.configure(&root).await;
     log_in(&root).await.expect(200);
+}
+
+#[tokio::test]
+async fn a_role_can_require_a_recent_authentication() {
+    let (_cluster, root, _issuer) = start().await;
+    log_in(&root).await.expect(200);
+    root.post("auth/oidc/role/people", json!({"max_age": "5m"}))
+        .await
+        .expect(204);
+    assert_eq!(begin(&root, REDIRECT_URI).await["max_age"], "300");
+    // This issuer does not report when the user authenticated.
+    assert_error(&log_in(&root).await, 400, "auth_time");
+}
+
+#[tokio::test]
+async fn a_role_can_copy_the_id_token_into_the_metadata() {
+    let (_cluster, root, _issuer) = start().await;
+    for (names, is_copied) in [(json!([]), false), (json!(["id_token"]), true)] {
+        root.post("auth/oidc/role/people", json!({"oauth2_metadata": names}))
+            .await
+            .expect(204);
+        let login = log_in(&root).await.expect(200).json();
+        assert_eq!(
+            login["auth"]["metadata"]["oauth2_id_token"].is_string(),
+            is_copied,
+            "{login}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_namespace_travels_in_the_state_or_in_the_redirect_uri() {
+    let (_cluster, root, issuer) = start().await;
+    let with_namespace = format!("{REDIRECT_URI}?namespace=team");
+    let role = json!({"allowed_redirect_uris": [REDIRECT_URI, with_namespace]});
+    root.post("auth/oidc/role/people", role).await.expect(204);
+    for (is_in_state, redirect_uri) in [(true, REDIRECT_URI), (false, with_namespace.as_str())] {
+        let mut config = issuer.config();
+        config["namespace_in_state"] = json!(is_in_state);
+        root.post("auth/oidc/config", config).await.expect(200);
+        let query = begin(&root, &with_namespace).await;
+        assert_eq!(query["redirect_uri"], redirect_uri);
+        assert_eq!(query["state"].ends_with(",ns=team"), is_in_state);
+    }
+}
+
+#[tokio::test]
+async fn only_the_code_flow_with_a_query_response_can_be_configured() {
+    let (_cluster, root, issuer) = start().await;
+    for (name, supported, other) in [
+        ("oidc_response_mode", "query", "form_post"),
+        ("oidc_response_types", "code", "id_token"),
+    ] {
+        let mut config = issuer.config();
+        config[name] = json!(other);
+        assert_error(&root.post("auth/oidc/config", config.clone()).await, 400, name);
+        config[name] = json!(supported);
+        root.post("auth/oidc/config", config).await.expect(200);
+        log_in(&root).await.expect(200);
+    }
+}
+
+#[tokio::test]
+async fn an_error_from_the_issuer_fails_the_login() {
+    let (_cluster, root, issuer) = start().await;
+    let query = begin(&root, REDIRECT_URI).await;
+    let path = format!(
+        "auth/oidc/oidc/callback?state={}&code={}&error=access_denied",
+        query["state"], query["nonce"]
+    );
+    assert_error(
+        &send(root.without_token("GET", &path)).await,
+        400,
+        "access_denied",
+    );
+    assert_eq!(issuer.token_requests.load(Ordering::SeqCst), 0);
 }

@@ -456,7 +456,9 @@ async fn a_login_at_an_issuer_is_finished_once_at_any_node() {
     // A device asks until somebody has agreed.
     let mut device = role;
     device["callback_mode"] = json!("device");
-    root.post("auth/oidc/role/device", device).await.expect(204);
+    root.post("auth/oidc/role/device", device.clone())
+        .await
+        .expect(204);
     let told = begin(0, json!({"role": "device", "client_nonce": "n"})).await;
     assert_eq!(
         (&told["user_code"], &told["poll_interval"]),
@@ -472,4 +474,12 @@ async fn a_login_at_an_issuer_is_finished_once_at_any_node() {
     let answer = poll(2).await.expect(200).json();
     assert_eq!(answer["auth"]["metadata"], json!({"role": "device"}));
     refused(&poll(0).await, 400, "Expired or missing OAuth state");
+
+    // The role's interval replaces the issuer's.
+    device["poll_interval"] = json!(7);
+    root.post("auth/oidc/role/device", device).await.expect(204);
+    assert_eq!(
+        begin(0, json!({"role": "device", "client_nonce": "n"})).await["poll_interval"],
+        "7"
+    );
 }

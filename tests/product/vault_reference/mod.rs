@@ -4,6 +4,7 @@
 
 mod credentials_in_audit;
 mod differential;
+mod effects;
 mod openapi;
 pub mod server;
 mod settings;

@@ -23,8 +23,8 @@ const WILDCARD_ROUTES: [(&str, &str); 4] = [
     ("/sys/tools/random/{}/{}", "/sys/tools/random/{}"),
 ];
 
-const DOCUMENT: &str = "sys/internal/specs/openapi";
-const CLASS: &str = "x-conclave-class";
+pub const DOCUMENT: &str = "sys/internal/specs/openapi";
+pub const CLASS: &str = "x-conclave-class";
 
 #[tokio::test]
 #[ignore = "it needs a real Vault server: make clients"]
@@ -100,32 +100,36 @@ async fn every_rejected_field_is_rejected() {
     assert!(named >= 10, "only {named} errors named their field");
 }
 
-async fn document(root: &Vault) -> Value {
+pub async fn mount_every_type(root: &Vault) {
     for (path, kind) in MOUNTS {
         root.post(path, json!({ "type": kind })).await.expect(204);
     }
+}
+
+async fn document(root: &Vault) -> Value {
+    mount_every_type(root).await;
     root.get(DOCUMENT).await.expect(200).json()
 }
 
-fn paths(document: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub fn paths(document: &Value) -> impl Iterator<Item = (&String, &Value)> {
     document["paths"].as_object().expect("paths").iter()
 }
 
 /// A path without the names of its parameters and without a trailing slash.
-fn pattern(path: &str) -> String {
+pub fn pattern(path: &str) -> String {
     let segments = path.trim_end_matches('/').split('/');
     let segments = segments.map(|segment| if segment.starts_with('{') { "{}" } else { segment });
     segments.collect::<Vec<_>>().join("/")
 }
 
-struct DocumentedField<'a> {
-    name: &'a str,
-    schema: &'a Value,
+pub struct DocumentedField<'a> {
+    pub name: &'a str,
+    pub schema: &'a Value,
     is_in_query: bool,
 }
 
 /// The body fields and query parameters of all operations on a path. `list` selects an operation and is left out.
-fn fields<'a>(document: &'a Value, item: &'a Value) -> Vec<DocumentedField<'a>> {
+pub fn fields<'a>(document: &'a Value, item: &'a Value) -> Vec<DocumentedField<'a>> {
     let mut fields = Vec::new();
     for operation in [item, &item["get"], &item["post"], &item["patch"], &item["delete"]] {
         for parameter in operation["parameters"].as_array().into_iter().flatten() {
