@@ -28,7 +28,56 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 #[tokio::test]
-async fn bad_requests_are_told_what_is_wrong_and_harm_nothing() {
+async fn invalid_bodies_are_rejected() {
+    assert_harmless(async |_, setec| bodies(setec).await).await;
+}
+
+#[tokio::test]
+async fn invalid_names_are_rejected() {
+    assert_harmless(async |_, setec| names(setec).await).await;
+}
+
+#[tokio::test]
+async fn oversized_requests_are_rejected() {
+    assert_harmless(sizes).await;
+}
+
+#[tokio::test]
+async fn invalid_native_requests_are_rejected() {
+    assert_harmless(async |_, setec| own_messages(setec).await).await;
+}
+
+#[tokio::test]
+async fn slow_and_incomplete_requests_time_out() {
+    assert_harmless(async |cluster, _| slow_and_half_sent_requests(cluster).await).await;
+}
+
+#[tokio::test]
+async fn invalid_http_is_rejected() {
+    assert_harmless(async |cluster, _| what_is_no_http(cluster).await).await;
+}
+
+#[tokio::test]
+async fn invalid_handshakes_and_certificates_are_rejected() {
+    assert_harmless(async |cluster, _| {
+        what_is_no_tls(cluster).await;
+        certificates(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_cluster_port_rejects_what_is_not_a_node() {
+    assert_harmless(async |cluster, _| what_is_no_node(cluster).await).await;
+}
+
+#[tokio::test]
+async fn foreign_hosts_and_origins_are_rejected() {
+    assert_harmless(async |cluster, _| hosts_and_origins(cluster).await).await;
+}
+
+/// Runs a scenario on a node with one secret, and checks that it leaves no audit entry and that the node still serves.
+async fn assert_harmless(scenario: impl AsyncFnOnce(&TestCluster, &Setec)) {
     let mut cluster = TestCluster::builder()
         .nodes(1)
         .production()
@@ -42,16 +91,7 @@ async fn bad_requests_are_told_what_is_wrong_and_harm_nothing() {
     setec.put("example", b"value").await;
     let entries = recorded(&cluster).await;
 
-    bodies(&setec).await;
-    names(&setec).await;
-    sizes(&cluster, &setec).await;
-    own_messages(&setec).await;
-    slow_and_half_sent_requests(&cluster).await;
-    what_is_no_http(&cluster).await;
-    what_is_no_tls(&cluster).await;
-    certificates(&cluster).await;
-    what_is_no_node(&cluster).await;
-    hosts_and_origins(&cluster).await;
+    scenario(&cluster, &setec).await;
 
     // Nothing of it was worth a record, and the node is as it was.
     let ours = recorded(&cluster).await - entries;

@@ -2,7 +2,7 @@
 
 use conclave_client::{Client, Settings};
 use conclave_dev::{Announcement, PortChoice, Ports};
-use conclave_testkit::{PATIENCE, PROGRAM, eventually, turn};
+use conclave_testkit::{PATIENCE, PROGRAM, eventually};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::{
     fs,
@@ -166,7 +166,6 @@ const QUICK: Duration = Duration::from_secs(4);
 
 #[tokio::test]
 async fn ctrl_c_is_quick_and_no_node_complains() {
-    let _turn = turn().await;
     let outer = tempfile::tempdir().expect("a temporary folder");
     let folder = outer.path().join("dev");
     // It depends on which node is the first to go.

@@ -74,8 +74,8 @@ async fn values_of_a_store_without_versions_wait_for_room() {
     assert!((1..=64).contains(&values), "{values}");
 }
 
-/// How fast a store moves, and what the command takes of memory: `CONCLAVE_IMPORT_SECRETS=1000000 cargo test --release --test
-/// product -- --ignored --nocapture import_many::figures`
+/// How fast a store moves, and what the command takes of memory:
+/// `CONCLAVE_IMPORT_SECRETS=1000000 make test TEST="--test product import_many::figures -- --ignored --nocapture"`
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it measures, which takes a machine that does nothing else"]
 async fn figures() {

@@ -15,7 +15,6 @@ use std::{
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Child,
-    sync::Mutex,
 };
 
 const VALUE: &[u8] = b"\x00a value that nobody may see\n\xff";
@@ -237,9 +236,6 @@ impl SetecServer {
     /// `None`: there is no Go here that can.
     async fn build(cluster: &TestCluster) -> Option<PathBuf> {
         let module = GoModule::find("setec-server", "setec's server")?;
-        // Together they would compile the same packages several times.
-        static TURN: Mutex<()> = Mutex::const_new(());
-        let _turn = TURN.lock().await;
         let program = cluster.path().join("setec-server");
         let path = program.to_str().expect("a path in UTF-8");
         let built = module.go(&cluster.command(), &["build", "-o", path, "."]).await;

@@ -1,5 +1,5 @@
 //! What a read costs here beside setec's, with and without a policy decision point. A node that does nothing else is asked one
-//! by one: `cargo test --release --test product -- --ignored --nocapture crud::figures`
+//! by one: `make test TEST="--test product crud::figures -- --ignored --nocapture"`
 
 use super::caller::{Crud, Provider};
 use conclave_testkit::{

@@ -23,9 +23,9 @@ struct Joined {
     http: Setec,
 }
 
-#[tokio::test]
-async fn a_machine_may_do_what_it_is_granted_now_at_every_node() {
-    let mut cluster = TestCluster::builder()
+/// Starts three nodes at which `tag:ci` may read [`SECRET`].
+async fn start() -> (TestCluster, Tailnet) {
+    let cluster = TestCluster::builder()
         .nodes(3)
         .production()
         .grant("tag:ci", &["get", "info"], &["ci/*"])
@@ -34,14 +34,13 @@ async fn a_machine_may_do_what_it_is_granted_now_at_every_node() {
         .await;
     Setec::administrator(&cluster).put(SECRET, b"value").await;
     let tailnet = Tailnet::full(&cluster).await;
-    what_changed_holds_at_once(&cluster, &tailnet).await;
-    nobody_poses_as_a_machine(&cluster, &tailnet).await;
-    another_authority_signs(&cluster, &tailnet).await;
-    a_node_that_cannot_tell_says_so(&mut cluster, &tailnet).await;
+    (cluster, tailnet)
 }
 
 /// A test that asks the next node at once finds what a node forgot that only lags behind.
-async fn what_changed_holds_at_once(cluster: &TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn a_change_to_a_device_applies_immediately_at_every_node() {
+    let (cluster, tailnet) = &start().await;
     for turn in 0..20 {
         let machine = join(cluster, tailnet, &format!("runner-{turn}"), "tag:ci").await;
         for node in 0..3 {
@@ -63,7 +62,9 @@ async fn what_changed_holds_at_once(cluster: &TestCluster, tailnet: &Tailnet) {
     }
 }
 
-async fn nobody_poses_as_a_machine(cluster: &TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn a_device_certificate_from_another_ca_is_denied() {
+    let (cluster, tailnet) = &start().await;
     let machine = join(cluster, tailnet, "real", "tag:ci").await;
     let (certificate, key) = cluster.layout().client_authority();
     let clients = Authority::load(AuthorityKind::Clients, &certificate, &key).expect("the client CA");
@@ -101,7 +102,9 @@ async fn nobody_poses_as_a_machine(cluster: &TestCluster, tailnet: &Tailnet) {
     machine.at(0).await.expect(200);
 }
 
-async fn another_authority_signs(cluster: &TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn a_ca_rotation_keeps_devices_unless_it_follows_a_leak() {
+    let (cluster, tailnet) = &start().await;
     let old = join(cluster, tailnet, "old", "tag:ci").await;
     let said = cluster.succeed(&["pki", "rotate"]);
     assert!(said.contains("count until"), "{said}");
@@ -135,7 +138,9 @@ async fn another_authority_signs(cluster: &TestCluster, tailnet: &Tailnet) {
     assert_eq!(rotations.count(), 3, "{recorded:#?}");
 }
 
-async fn a_node_that_cannot_tell_says_so(cluster: &mut TestCluster, tailnet: &Tailnet) {
+#[tokio::test]
+async fn a_sealed_or_isolated_node_reports_an_outage_to_a_device() {
+    let (cluster, tailnet) = &mut start().await;
     let machine = join(cluster, tailnet, "last", "tag:ci").await;
     folders::configure(cluster, 2, |config| {
         section(config, "seal").remove("key_file");

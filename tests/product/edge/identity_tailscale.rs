@@ -24,20 +24,17 @@ const CAPABILITY_OLDER: &str = "https://tailscale.com/cap/secrets";
 /// How long an answer about a connection, and about the daemon itself, may be believed.
 const BELIEVED: Duration = Duration::from_secs(10);
 
-#[tokio::test]
-async fn callers_are_whom_the_daemon_names() {
+/// Starts a daemon, and a node that asks it about callers and has the secret `dev/a`.
+async fn start() -> (TestCluster, Daemon) {
     let daemon = Daemon::start();
     let cluster = node_with(&daemon).await;
-    users_and_tags(&cluster, &daemon).await;
-    both_spellings(&cluster, &daemon).await;
-    a_certificate_outranks(&cluster, &daemon).await;
-    policies_of_setec_are_taken(&cluster, &daemon).await;
-    a_daemon_without_a_network_device_names_callers_too(&cluster, &daemon).await;
-    answers_are_believed_for_ten_seconds(&cluster, &daemon).await;
-    nobody_is_known(&cluster, daemon).await;
+    cluster.client().put("dev/a", b"value").await.expect("a put");
+    (cluster, daemon)
 }
 
-async fn users_and_tags(cluster: &TestCluster, daemon: &Daemon) {
+#[tokio::test]
+async fn users_and_tagged_nodes_have_their_own_capabilities() {
+    let (cluster, daemon) = &start().await;
     // Addresses mapped into IPv6 are asked about plainly.
     daemon.names(
         alice(),
@@ -114,7 +111,9 @@ async fn users_and_tags(cluster: &TestCluster, daemon: &Daemon) {
     }
 }
 
-async fn both_spellings(cluster: &TestCluster, daemon: &Daemon) {
+#[tokio::test]
+async fn the_newer_capability_name_overrides_the_older() {
+    let (cluster, daemon) = &start().await;
     let rule = |action: &str| json!([{"action": [action], "secret": ["*"]}]);
     daemon.names(alice(), &[(CAPABILITY_OLDER, rule("get"))]);
     let older = caller(cluster);
@@ -129,7 +128,9 @@ async fn both_spellings(cluster: &TestCluster, daemon: &Daemon) {
     says(cluster, &both, "get", json!({"Name": "dev/a"}), 403).await;
 }
 
-async fn a_certificate_outranks(cluster: &TestCluster, daemon: &Daemon) {
+#[tokio::test]
+async fn a_certificate_takes_precedence_over_the_daemon() {
+    let (cluster, daemon) = &start().await;
     daemon.names(
         alice(),
         &[(CAPABILITY, json!([{"action": ["get"], "secret": ["*"]}]))],
@@ -142,7 +143,9 @@ async fn a_certificate_outranks(cluster: &TestCluster, daemon: &Daemon) {
 }
 
 /// One bad rule, and what Go's JSON takes, cost nobody the other rights.
-async fn policies_of_setec_are_taken(cluster: &TestCluster, daemon: &Daemon) {
+#[tokio::test]
+async fn an_invalid_rule_does_not_disable_the_others() {
+    let (cluster, daemon) = &start().await;
     let rules = json!([
         "get",
         {"action": "get", "secret": ["*"]},
@@ -158,7 +161,9 @@ async fn policies_of_setec_are_taken(cluster: &TestCluster, daemon: &Daemon) {
 }
 
 /// As in a container: the daemon passes callers on from loopback, and knows them by their ports.
-async fn a_daemon_without_a_network_device_names_callers_too(cluster: &TestCluster, daemon: &Daemon) {
+#[tokio::test]
+async fn a_userspace_daemon_identifies_callers_by_port() {
+    let (cluster, daemon) = &start().await;
     daemon.names(
         alice(),
         &[(CAPABILITY, json!([{"action": ["get"], "secret": ["*"]}]))],
@@ -177,10 +182,11 @@ async fn a_daemon_without_a_network_device_names_callers_too(cluster: &TestClust
         }
     })
     .await;
-    daemon.stands(running(&["127.0.0.1"], true));
 }
 
-async fn answers_are_believed_for_ten_seconds(cluster: &TestCluster, daemon: &Daemon) {
+#[tokio::test]
+async fn an_identity_is_cached_for_ten_seconds() {
+    let (cluster, daemon) = &start().await;
     daemon.names(
         alice(),
         &[(CAPABILITY, json!([{"action": ["get"], "secret": ["*"]}]))],
@@ -214,7 +220,10 @@ async fn answers_are_believed_for_ten_seconds(cluster: &TestCluster, daemon: &Da
 }
 
 /// Each of these hears 403, is logged with the reason, is counted, and writes nothing into the log.
-async fn nobody_is_known(cluster: &TestCluster, daemon: Daemon) {
+#[tokio::test]
+async fn unidentified_callers_are_denied_logged_and_counted() {
+    let (cluster, daemon) = start().await;
+    let cluster = &cluster;
     let unidentified = "conclave_unidentified_callers_total";
     let counted = requests::metric(cluster, 0, unidentified).await;
     let entries = audit_records(cluster).await;

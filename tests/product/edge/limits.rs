@@ -31,9 +31,9 @@ const CONNECTIONS_PER_SOURCE: usize = 6;
 const IN_FLIGHT: usize = 3;
 const SLOW_MS: u64 = 2_000;
 
-#[tokio::test]
-async fn each_limit_refuses_clearly_and_harms_nobody() {
-    let mut cluster = TestCluster::builder()
+/// Starts a node with small limits and the secret `size`.
+async fn start() -> TestCluster {
+    let cluster = TestCluster::builder()
         .nodes(1)
         .production()
         .setting("limits.value_bytes", &VALUE_BYTES.to_string())
@@ -50,13 +50,8 @@ async fn each_limit_refuses_clearly_and_harms_nobody() {
         .setting("limits.body_timeout_ms", &SLOW_MS.to_string())
         .start()
         .await;
-    sizes(&cluster).await;
-    both_versions_of_http(&cluster).await;
-    one_source_has_its_share(&cluster).await;
-    slow_clients(&cluster).await;
-    requests_in_flight(&cluster).await;
-    large_answers(&cluster).await;
-    a_stop_finishes_what_was_accepted(&mut cluster).await;
+    cluster.client().put("size", b"value").await.expect("a put");
+    cluster
 }
 
 #[tokio::test]
@@ -84,9 +79,9 @@ const IN_FLIGHT_PER_PRINCIPAL: usize = 2;
 const PER_SECOND: usize = 5;
 const CONNECTIONS: usize = 6;
 
-#[tokio::test]
-async fn each_principal_has_its_limits_and_the_node_one_of_connections() {
-    let cluster = TestCluster::builder()
+/// Starts a node with small limits per principal and on all connections. It has no secret.
+async fn start_with_principals() -> TestCluster {
+    TestCluster::builder()
         .nodes(1)
         .production()
         .grant("uri:slow", &["get"], &["size"])
@@ -103,14 +98,12 @@ async fn each_principal_has_its_limits_and_the_node_one_of_connections() {
         .setting("limits.body_timeout_ms", "120000")
         .setting("limits.header_timeout_ms", "120000")
         .start()
-        .await;
-    callers_without_grants_hold_nothing_of_others(&cluster).await;
-    requests_in_flight_per_principal(&cluster).await;
-    requests_per_second_per_principal(&cluster).await;
-    connections(&cluster).await;
+        .await
 }
 
-async fn requests_in_flight_per_principal(cluster: &TestCluster) {
+#[tokio::test]
+async fn requests_in_flight_per_principal_are_limited() {
+    let cluster = &start_with_principals().await;
     let slow = cluster.identity("uri:slow");
     let mut busy = Vec::new();
     for _ in 0..IN_FLIGHT_PER_PRINCIPAL {
@@ -154,7 +147,9 @@ async fn requests_in_flight_per_principal(cluster: &TestCluster) {
     .await;
 }
 
-async fn requests_per_second_per_principal(cluster: &TestCluster) {
+#[tokio::test]
+async fn requests_per_second_per_principal_are_limited() {
+    let cluster = &start_with_principals().await;
     let quick = Setec::principal(cluster, "uri:quick");
     let mut refused: Option<Answer> = None;
     for _ in 0..40 * PER_SECOND {
@@ -181,7 +176,9 @@ async fn requests_per_second_per_principal(cluster: &TestCluster) {
     .await;
 }
 
-async fn connections(cluster: &TestCluster) {
+#[tokio::test]
+async fn a_connection_over_the_limit_waits() {
+    let cluster = &start_with_principals().await;
     // Those of before are closed in their own time.
     let mut open = Vec::new();
     for source in 0..CONNECTIONS {
@@ -194,7 +191,9 @@ async fn connections(cluster: &TestCluster) {
     waiting.await.expect("its turn comes");
 }
 
-async fn sizes(cluster: &TestCluster) {
+#[tokio::test]
+async fn oversized_values_bodies_and_headers_are_rejected() {
+    let cluster = &start().await;
     let http = cluster.http(Some(&cluster.administrator()));
     let put = |bytes: usize| json!({"Name": "size", "Value": STANDARD.encode(vec![b'x'; bytes])});
     let (status, text) =
@@ -245,7 +244,9 @@ async fn sizes(cluster: &TestCluster) {
     assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
 }
 
-async fn both_versions_of_http(cluster: &TestCluster) {
+#[tokio::test]
+async fn http_1_and_2_are_served() {
+    let cluster = &start().await;
     let http = cluster.http(Some(&cluster.administrator()));
     let second = requests::setec(&http, cluster, 0, "list", json!({}))
         .await
@@ -267,7 +268,9 @@ async fn both_versions_of_http(cluster: &TestCluster) {
     }
 }
 
-async fn one_source_has_its_share(cluster: &TestCluster) {
+#[tokio::test]
+async fn connections_per_source_are_limited() {
+    let cluster = &start().await;
     let mut open = Vec::new();
     for _ in 0..CONNECTIONS_PER_SOURCE {
         open.push(Raw::open(cluster, 22).await.expect("a connection"));
@@ -287,7 +290,9 @@ async fn one_source_has_its_share(cluster: &TestCluster) {
 }
 
 /// Silent before the handshake, within the headers, within the body.
-async fn slow_clients(cluster: &TestCluster) {
+#[tokio::test]
+async fn slow_clients_time_out() {
+    let cluster = &start().await;
     let began = Instant::now();
     let mut silent = connect(cluster, 24).await.expect("a connection");
     let mut headers = Raw::open(cluster, 24).await.expect("a connection");
@@ -316,7 +321,9 @@ async fn slow_clients(cluster: &TestCluster) {
 }
 
 /// Whoever has a certificate and no grant may begin little, whatever he begins.
-async fn callers_without_grants_hold_nothing_of_others(cluster: &TestCluster) {
+#[tokio::test]
+async fn callers_without_grants_take_no_capacity_from_others() {
+    let cluster = &start_with_principals().await;
     let stranger = cluster.identity("uri:stranger");
     let mut first = accepted_in_part(cluster, &stranger, 28, "{\"Na").await;
     let (mut more, answer) = begun(cluster, &stranger, 28).await;
@@ -349,7 +356,9 @@ async fn callers_without_grants_hold_nothing_of_others(cluster: &TestCluster) {
     assert_eq!(refused, [(Some("size"), "denied")]);
 }
 
-async fn requests_in_flight(cluster: &TestCluster) {
+#[tokio::test]
+async fn requests_in_flight_are_limited() {
+    let cluster = &start().await;
     let administrator = cluster.administrator();
     let mut busy = Vec::new();
     for _ in 0..IN_FLIGHT {
@@ -383,7 +392,9 @@ async fn requests_in_flight(cluster: &TestCluster) {
 }
 
 /// Here not even one is kept; how many are otherwise is shown beside the code.
-async fn large_answers(cluster: &TestCluster) {
+#[tokio::test]
+async fn a_response_over_the_limit_is_not_to_be_retried() {
+    let cluster = &start().await;
     const NAME_BYTES: usize = 1_000;
     let http = cluster.http(Some(&cluster.administrator()));
     let listed = async || {
@@ -404,7 +415,9 @@ async fn large_answers(cluster: &TestCluster) {
     assert!(text.contains("limits.large_answer_bytes"), "{text}");
 }
 
-async fn a_stop_finishes_what_was_accepted(cluster: &mut TestCluster) {
+#[tokio::test]
+async fn a_stop_finishes_the_accepted_requests() {
+    let cluster = &mut start().await;
     let administrator = cluster.administrator();
     let mut accepted = accepted_in_part(cluster, &administrator, 26, "{\"Na").await;
     cluster.signal(0, Signal::TERM);

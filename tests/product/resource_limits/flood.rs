@@ -2,7 +2,7 @@
 
 use super::unauthenticated_routes::{AUTH_METHODS, ROUTES, wrong_credentials};
 use bytes::Bytes;
-use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::Setec, turn, vault::Vault};
+use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::Setec, vault::Vault};
 use futures::future::join_all;
 use reqwest::Method;
 use serde_json::json;
@@ -16,7 +16,6 @@ async fn term(cluster: &TestCluster, node: usize) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_flood_of_each_unauthenticated_route_causes_no_election() {
-    let _turn = turn().await;
     let cluster = TestCluster::builder()
         .nodes(3)
         .production()

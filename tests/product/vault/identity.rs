@@ -251,7 +251,7 @@ async fn logins_set_the_members_of_an_external_group() {
     }
 }
 
-/// cargo test --release --test product vault::identity::ten_thousand -- --ignored --nocapture
+/// `make test TEST="--test product vault::identity::ten_thousand -- --ignored --nocapture"`
 #[tokio::test]
 #[ignore = "half a minute: ten thousand people"]
 async fn ten_thousand_others_hold_up_neither_logins_nor_whoever_looks_at_groups() {

@@ -434,7 +434,7 @@ async fn wrong_requests_about_tokens_are_told_what_is_wrong() {
     );
 }
 
-/// cargo test --release --test product vault::tokens::a_hundred_thousand -- --ignored
+/// `make test TEST="--test product vault::tokens::a_hundred_thousand -- --ignored --nocapture"`
 #[tokio::test]
 #[ignore = "a minute or more: a hundred thousand tokens"]
 async fn a_hundred_thousand_that_hang_on_one_are_revoked_within_ten_milliseconds() {
