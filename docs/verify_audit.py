@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Verifies a file of `conclave audit export` or `archive` without any of Conclave's code.
 
-Needs the package `cryptography`. docs/audit.md has the formats.
+Needs the package `cryptography`. docs/reference/audit-formats.md has the formats.
 """
 import argparse, base64, hashlib, hmac, json, struct, sys
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey

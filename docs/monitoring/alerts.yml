@@ -1,7 +1,7 @@
-# Alerts for clusters that Prometheus scrapes as jobs whose names begin with "conclave", one job a cluster.
-# What each one means, and what to do: README.md, which `runbook_url` leads to as the Debian package installs it. Where
-# you publish these pages, put their address there: sed -i 's|/usr/share/doc/conclave|https://…|' alerts.yml
-# They are tested by alerts_test.yml.
+# Alert rules for Conclave. Scrape each cluster as one job whose name starts with "conclave".
+# `runbook_url` points to troubleshooting.md as the Debian package installs it. To use your own copy of the manual:
+#   sed -i 's|/usr/share/doc/conclave|https://…|' alerts.yml
+# The unit tests are in alerts_test.yml.
 groups:
   - name: conclave
     rules:
@@ -14,8 +14,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No node of {{ $labels.job }} is followed by a majority
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavenoquorum
+          summary: "{{ $labels.job }} has no leader with a quorum"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavenoquorum
 
       - alert: ConclaveNothingWritten
         expr: |
@@ -26,8 +26,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Writes to {{ $labels.job }} wait, and none is done
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavenothingwritten
+          summary: "{{ $labels.job }} cannot commit writes"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavenothingwritten
 
       - alert: ConclaveNodeDown
         expr: up{job=~"conclave.*"} == 0
@@ -35,8 +35,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavenodedown
+          summary: "{{ $labels.instance }} is down"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavenodedown
 
       - alert: ConclaveNodeCutOff
         expr: conclave_has_leader == 0
@@ -44,8 +44,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} runs and hears of no majority"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavenodecutoff
+          summary: "{{ $labels.instance }} is partitioned from the quorum"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavenodecutoff
 
       - alert: ConclaveFollowerBehind
         expr: |
@@ -56,8 +56,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.follower }} does not keep up with its leader {{ $labels.instance }}"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavefollowerbehind
+          summary: Follower {{ $labels.follower }} is lagging behind leader {{ $labels.instance }}
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavefollowerbehind
 
       - alert: ConclaveLearnerStays
         expr: max by (job) (conclave_learners) > 0
@@ -65,16 +65,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} members of {{ $labels.job }} have no vote yet"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavelearnerstays
+          summary: "{{ $labels.job }} has {{ $value }} learners that were not promoted"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavelearnerstays
 
       - alert: ConclaveLeaderChanges
         expr: max by (job) (increase(conclave_leader_changes_total[30m])) > 4
         labels:
           severity: warning
         annotations:
-          summary: The leader of {{ $labels.job }} changes again and again
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveleaderchanges
+          summary: "{{ $labels.job }} has frequent leader changes"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveleaderchanges
 
       - alert: ConclaveSealed
         expr: conclave_sealed == 1
@@ -82,8 +82,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has no seal key and serves nobody"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavesealed
+          summary: "{{ $labels.instance }} is sealed and rejects requests"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavesealed
 
       - alert: ConclaveSealKeyLost
         expr: conclave_seal_warning == 1
@@ -91,8 +91,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has its keys and would not get them again at a restart"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavesealkeylost
+          summary: "{{ $labels.instance }} could not unseal again after a restart"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavesealkeylost
 
       - alert: ConclaveRequestsFail
         expr: |
@@ -102,8 +102,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaverequestsfail
+          summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.job }} fail"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverequestsfail
 
       - alert: ConclaveRequestsSlow
         expr: |
@@ -113,8 +113,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: One in a hundred requests to {{ $labels.job }} takes {{ $value | humanizeDuration }}
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaverequestsslow
+          summary: The p99 request latency of {{ $labels.job }} is {{ $value | humanizeDuration }}
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverequestsslow
 
       - alert: ConclaveDiskFull
         expr: conclave_raft_space_below_reserve == 1
@@ -122,8 +122,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The disk of {{ $labels.instance }} is below its reserve
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavediskfull
+          summary: Free disk space on {{ $labels.instance }} is below the reserve
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavediskfull
 
       - alert: ConclaveDisksFull
         expr: avg by (job) (conclave_raft_space_below_reserve) >= 0.5
@@ -131,8 +131,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Most disks of {{ $labels.job }} are below their reserve, and nothing is written
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavedisksfull
+          summary: Most disks of {{ $labels.job }} are full, so writes and secret reads fail
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavedisksfull
 
       - alert: ConclaveDiskFills
         expr: predict_linear(conclave_raft_space_free_bytes[6h], 3 * 86400) < conclave_raft_space_reserve_bytes
@@ -140,8 +140,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The disk of {{ $labels.instance }} will be below its reserve in less than three days
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavediskfills
+          summary: The disk of {{ $labels.instance }} will be full within three days
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavediskfills
 
       - alert: ConclaveDiskSlow
         expr: |
@@ -151,8 +151,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: One in a hundred syncs of {{ $labels.instance }} takes {{ $value | humanizeDuration }}
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavediskslow
+          summary: The p99 fsync latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavediskslow
 
       - alert: ConclaveWritesStall
         expr: increase(conclave_storage_write_stalls_total[15m]) > 0
@@ -160,8 +160,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The database {{ $labels.database }} of {{ $labels.instance }} keeps writes waiting
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavewritesstall
+          summary: RocksDB is stalling writes to the {{ $labels.database }} database on {{ $labels.instance }}
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavewritesstall
 
       - alert: ConclaveAuditFills
         expr: min by (job) (conclave_audit_full_in_seconds) < 30 * 86400
@@ -169,8 +169,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The audit of {{ $labels.job }} is full in {{ $value | humanizeDuration }}
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveauditfills
+          summary: The audit log of {{ $labels.job }} will be full in {{ $value | humanizeDuration }}
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditfills
 
       - alert: ConclaveAuditKeptBriefly
         expr: min by (job) (conclave_audit_kept_seconds) < 7 * 86400
@@ -178,8 +178,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The audit of {{ $labels.job }} has room for {{ $value | humanizeDuration }} only
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveauditkeptbriefly
+          summary: The audit log of {{ $labels.job }} retains entries for only {{ $value | humanizeDuration }}
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditkeptbriefly
 
       - alert: ConclaveArchiveStopped
         expr: |
@@ -192,8 +192,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The audit of {{ $labels.job }} was last archived more than a day ago
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavearchivestopped
+          summary: The audit log of {{ $labels.job }} has not been archived for over a day
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavearchivestopped
 
       - alert: ConclaveAuditNearlyFull
         expr: |
@@ -203,16 +203,16 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The audit of {{ $labels.job }} has {{ $value | humanizePercentage }} of its bytes, and none may go
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveauditnearlyfull
+          summary: The audit log of {{ $labels.job }} is {{ $value | humanizePercentage }} full of entries that cannot be pruned
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditnearlyfull
 
       - alert: ConclaveAuditForked
         expr: increase(conclave_audit_forks_total[1h]) > 0
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} met another history of the audit than its own"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveauditforked
+          summary: "{{ $labels.instance }} detected a fork in the audit log"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditforked
 
       - alert: ConclaveCheckpointOld
         expr: |
@@ -223,8 +223,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The last checkpoint of the audit of {{ $labels.job }} is {{ $value | humanizeDuration }} old
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavecheckpointold
+          summary: The last audit checkpoint of {{ $labels.job }} is {{ $value | humanizeDuration }} old
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavecheckpointold
 
       - alert: ConclaveStreamBehind
         expr: conclave_stream_lag_records > 10000
@@ -232,16 +232,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A stream of {{ $labels.instance }} is {{ $value | humanize }} records behind
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavestreambehind
+          summary: A stream on {{ $labels.instance }} is {{ $value | humanize }} entries behind
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavestreambehind
 
       - alert: ConclaveStatesDiffer
         expr: increase(conclave_digests_differing_total[1h]) > 0
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} found that nodes have different states"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavestatesdiffer
+          summary: "{{ $labels.instance }} detected that replicas have diverged"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavestatesdiffer
 
       - alert: ConclaveClockWrong
         expr: abs(conclave_clock_skew_seconds) > 1
@@ -249,8 +249,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The clock of {{ $labels.instance }} differs from the others' by {{ $value | humanizeDuration }}
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveclockwrong
+          summary: The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveclockwrong
 
       - alert: ConclaveCertificateExpires
         expr: |
@@ -261,8 +261,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavecertificateexpires
+          summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavecertificateexpires
 
       - alert: ConclaveRevocationListOutOfDate
         expr: time() - conclave_revocation_lists_expiry_timestamp_seconds > 0
@@ -270,8 +270,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has a revocation list of the {{ $labels.of }}' CA that is {{ $value | humanizeDuration }} out of date"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaverevocationlistoutofdate
+          summary: The CRL for {{ $labels.of }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} out of date
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverevocationlistoutofdate
 
       - alert: ConclaveKeysOld
         expr: time() - max by (job) (conclave_seal_data_key_made_timestamp_seconds) > 365 * 86400
@@ -279,8 +279,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The keys of {{ $labels.job }} were last rotated {{ $value | humanizeDuration }} ago
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavekeysold
+          summary: The data key of {{ $labels.job }} was last rotated {{ $value | humanizeDuration }} ago
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeysold
 
       - alert: ConclaveGrantsDiffer
         expr: max by (job) (conclave_grants_digest) != min by (job) (conclave_grants_digest)
@@ -288,16 +288,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The nodes of {{ $labels.job }} have different grants in force
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavegrantsdiffer
+          summary: The nodes of {{ $labels.job }} have different grants
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavegrantsdiffer
 
       - alert: ConclaveReloadFailed
         expr: conclave_grants_load_error == 1 or conclave_reload_failed == 1
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} could not read its grants or certificates again"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavereloadfailed
+          summary: "{{ $labels.instance }} failed to reload its grants or certificates"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavereloadfailed
 
       - alert: ConclaveFilesRunOut
         expr: process_open_fds{job=~"conclave.*"} / process_max_fds > 0.8
@@ -305,13 +305,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its files open"
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavefilesrunout
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptors"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavefilesrunout
 
       - alert: ConclaveLogLinesLost
         expr: increase(conclave_log_dropped_lines_total[15m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: Nobody takes the log of {{ $labels.instance }}, and lines of it are lost
-          runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveloglineslost
+          summary: "{{ $labels.instance }} is dropping log lines"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveloglineslost

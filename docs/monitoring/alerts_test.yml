@@ -79,7 +79,7 @@ tests:
         eval_time: 3h
         exp_samples: []
 
-  - name: the last node alone hears of no majority
+  - name: the only surviving node has no quorum
     interval: 1m
     input_series:
       - series: 'up{job="conclave",instance="a"}'
@@ -98,8 +98,8 @@ tests:
               severity: critical
               job: conclave
             exp_annotations:
-              summary: 'No node of conclave is followed by a majority'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavenoquorum
+              summary: 'conclave has no leader with a quorum'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavenoquorum
 
   - name: all nodes are down
     interval: 1m
@@ -118,10 +118,10 @@ tests:
               severity: critical
               job: conclave
             exp_annotations:
-              summary: 'No node of conclave is followed by a majority'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavenoquorum
+              summary: 'conclave has no leader with a quorum'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavenoquorum
 
-  - name: a leader appends, and no majority takes it
+  - name: the leader appends entries that are not committed
     interval: 1m
     input_series:
       - series: 'conclave_raft_last_log_index{job="conclave",instance="a"}'
@@ -140,10 +140,10 @@ tests:
               severity: critical
               job: conclave
             exp_annotations:
-              summary: 'Writes to conclave wait, and none is done'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavenothingwritten
+              summary: 'conclave cannot commit writes'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavenothingwritten
 
-  - name: a restored cluster whose other nodes were not promoted
+  - name: a restored cluster whose learners were not promoted
     interval: 1m
     input_series:
       - series: 'conclave_learners{job="conclave",instance="a"}'
@@ -156,10 +156,10 @@ tests:
               severity: warning
               job: conclave
             exp_annotations:
-              summary: '2 members of conclave have no vote yet'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavelearnerstays
+              summary: 'conclave has 2 learners that were not promoted'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavelearnerstays
 
-  - name: a seal key was deleted under a running node
+  - name: the seal key of a running node was deleted
     interval: 1m
     input_series:
       - series: 'conclave_seal_warning{job="conclave",instance="a"}'
@@ -175,10 +175,10 @@ tests:
               job: conclave
               instance: a
             exp_annotations:
-              summary: 'a has its keys and would not get them again at a restart'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavesealkeylost
+              summary: 'a could not unseal again after a restart'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavesealkeylost
 
-  - name: an archive that somebody stopped, one that goes on, and one that never was
+  - name: a stopped archive, a running one, and a cluster without one
     interval: 5m
     input_series:
       - series: 'conclave_audit_archived_records{job="conclave",instance="a"}'
@@ -201,8 +201,8 @@ tests:
               severity: warning
               job: conclave
             exp_annotations:
-              summary: 'The audit of conclave was last archived more than a day ago'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavearchivestopped
+              summary: 'The audit log of conclave has not been archived for over a day'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavearchivestopped
 
   - name: one of three nodes is down
     interval: 1m
@@ -220,10 +220,10 @@ tests:
               job: conclave
               instance: b
             exp_annotations:
-              summary: 'b does not answer'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavenodedown
+              summary: 'b is down'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavenodedown
 
-  - name: a node is cut off from the others
+  - name: a node is partitioned
     interval: 1m
     input_series:
       - series: 'conclave_has_leader{job="conclave",instance="a"}'
@@ -239,10 +239,10 @@ tests:
               job: conclave
               instance: b
             exp_annotations:
-              summary: 'b runs and hears of no majority'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavenodecutoff
+              summary: 'b is partitioned from the quorum'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavenodecutoff
 
-  - name: a follower falls behind, and the leader knows nothing of itself
+  - name: a follower lags, and the leader reports no lag for itself
     interval: 1m
     input_series:
       - series: 'conclave_raft_follower_lag_entries{job="conclave",instance="a",follower="node-2"}'
@@ -261,10 +261,10 @@ tests:
               instance: a
               follower: node-2
             exp_annotations:
-              summary: 'node-2 does not keep up with its leader a'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavefollowerbehind
+              summary: 'Follower node-2 is lagging behind leader a'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavefollowerbehind
 
-  - name: a leader that changes every few minutes
+  - name: the leader changes every few minutes
     interval: 1m
     input_series:
       - series: 'conclave_leader_changes_total{job="conclave",instance="a"}'
@@ -279,10 +279,10 @@ tests:
               severity: warning
               job: conclave
             exp_annotations:
-              summary: 'The leader of conclave changes again and again'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveleaderchanges
+              summary: 'conclave has frequent leader changes'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveleaderchanges
 
-  - name: a node started without its key
+  - name: a node started without its seal key
     interval: 1m
     input_series:
       - series: 'conclave_sealed{job="conclave",instance="a"}'
@@ -298,10 +298,10 @@ tests:
               job: conclave
               instance: b
             exp_annotations:
-              summary: 'b has no seal key and serves nobody'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavesealed
+              summary: 'b is sealed and rejects requests'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavesealed
 
-  - name: one request in twenty finds no majority
+  - name: 5% of requests are unavailable
     interval: 1m
     input_series:
       - series: 'conclave_requests_total{job="conclave",instance="a",outcome="ok"}'
@@ -318,10 +318,10 @@ tests:
               severity: critical
               job: conclave
             exp_annotations:
-              summary: '5% of the requests to conclave fail'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaverequestsfail
+              summary: '5% of requests to conclave fail'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverequestsfail
 
-  - name: answers take up to a second
+  - name: requests take up to a second
     interval: 1m
     input_series:
       - series: 'conclave_request_seconds_bucket{job="conclave",instance="a",api="setec",le="0.5"}'
@@ -338,10 +338,10 @@ tests:
               severity: warning
               job: conclave
             exp_annotations:
-              summary: 'One in a hundred requests to conclave takes 990ms'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaverequestsslow
+              summary: 'The p99 request latency of conclave is 990ms'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverequestsslow
 
-  - name: a disk below its reserve
+  - name: one disk is below its reserve
     interval: 1m
     input_series:
       - series: 'conclave_raft_space_below_reserve{job="conclave",instance="a"}'
@@ -357,10 +357,10 @@ tests:
               job: conclave
               instance: b
             exp_annotations:
-              summary: 'The disk of b is below its reserve'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavediskfull
+              summary: 'Free disk space on b is below the reserve'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavediskfull
 
-  - name: two of three disks below their reserve
+  - name: two of three disks are below their reserve
     interval: 1m
     input_series:
       - series: 'conclave_raft_space_below_reserve{job="conclave",instance="a"}'
@@ -383,10 +383,10 @@ tests:
               severity: critical
               job: conclave
             exp_annotations:
-              summary: 'Most disks of conclave are below their reserve, and nothing is written'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavedisksfull
+              summary: 'Most disks of conclave are full, so writes and secret reads fail'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavedisksfull
 
-  - name: a disk that loses a hundredth of itself an hour, and one that does not
+  - name: one disk loses 1% of its space per hour, and one is stable
     interval: 1m
     input_series:
       - series: 'conclave_raft_space_free_bytes{job="conclave",instance="a"}'
@@ -406,10 +406,10 @@ tests:
               job: conclave
               instance: a
             exp_annotations:
-              summary: 'The disk of a will be below its reserve in less than three days'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavediskfills
+              summary: 'The disk of a will be full within three days'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavediskfills
 
-  - name: syncs take up to a quarter of a second
+  - name: fsync takes up to 250 ms
     interval: 1m
     input_series:
       - series: 'conclave_raft_log_sync_seconds_bucket{job="conclave",instance="a",le="0.1"}'
@@ -433,10 +433,10 @@ tests:
               job: conclave
               instance: a
             exp_annotations:
-              summary: 'One in a hundred syncs of a takes 247ms'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavediskslow
+              summary: 'The p99 fsync latency of a is 247ms'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavediskslow
 
-  - name: the state keeps writes waiting
+  - name: the state database stalls writes
     interval: 1m
     input_series:
       - series: 'conclave_storage_write_stalls_total{job="conclave",instance="a",database="state"}'
@@ -453,10 +453,10 @@ tests:
               instance: a
               database: state
             exp_annotations:
-              summary: 'The database state of a keeps writes waiting'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavewritesstall
+              summary: 'RocksDB is stalling writes to the state database on a'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavewritesstall
 
-  - name: an audit of which nothing may go, and one that prunes
+  - name: an audit log that cannot be pruned, and one that can
     interval: 1m
     input_series:
       - series: 'conclave_audit_staying_bytes{job="conclave",instance="a"}'
@@ -475,10 +475,10 @@ tests:
               severity: critical
               job: conclave
             exp_annotations:
-              summary: 'The audit of conclave has 90% of its bytes, and none may go'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveauditnearlyfull
+              summary: 'The audit log of conclave is 90% full of entries that cannot be pruned'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditnearlyfull
 
-  - name: an audit that is full in ten days, one that is in forty, and one that prunes
+  - name: audit logs that are full in ten days, in forty days, and never
     interval: 5m
     input_series:
       - series: 'conclave_audit_full_in_seconds{job="conclave",instance="a"}'
@@ -495,10 +495,10 @@ tests:
               severity: warning
               job: conclave
             exp_annotations:
-              summary: 'The audit of conclave is full in 10d 0h 0m 0s'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveauditfills
+              summary: 'The audit log of conclave will be full in 10d 0h 0m 0s'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditfills
 
-  - name: an audit that has room for two days, one for a month, and one that is archived
+  - name: audit logs that retain two days, that retain a month, and that are archived
     interval: 1m
     input_series:
       - series: 'conclave_audit_kept_seconds{job="conclave",instance="a"}'
@@ -515,10 +515,10 @@ tests:
               severity: warning
               job: conclave
             exp_annotations:
-              summary: 'The audit of conclave has room for 2d 0h 0m 0s only'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveauditkeptbriefly
+              summary: 'The audit log of conclave retains entries for only 2d 0h 0m 0s'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditkeptbriefly
 
-  - name: a node signed another history
+  - name: a node signed a different history
     interval: 1m
     input_series:
       - series: 'conclave_audit_forks_total{job="conclave",instance="a"}'
@@ -534,10 +534,10 @@ tests:
               job: conclave
               instance: a
             exp_annotations:
-              summary: 'a met another history of the audit than its own'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveauditforked
+              summary: 'a detected a fork in the audit log'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditforked
 
-  - name: records without checkpoints, and a cluster that rests
+  - name: entries without a checkpoint, and an idle cluster
     interval: 1m
     input_series:
       - series: 'conclave_audit_checkpoint_timestamp_seconds{job="conclave",instance="a"}'
@@ -556,10 +556,10 @@ tests:
               severity: warning
               job: conclave
             exp_annotations:
-              summary: 'The last checkpoint of the audit of conclave is 2h 0m 0s old'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavecheckpointold
+              summary: 'The last audit checkpoint of conclave is 2h 0m 0s old'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavecheckpointold
 
-  - name: one that watches takes nothing any more
+  - name: a stream consumer stops reading
     interval: 1m
     input_series:
       - series: 'conclave_stream_lag_records{job="conclave",instance="a"}'
@@ -575,8 +575,8 @@ tests:
               job: conclave
               instance: a
             exp_annotations:
-              summary: 'A stream of a is 30k records behind'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavestreambehind
+              summary: 'A stream on a is 30k entries behind'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavestreambehind
 
   - name: a node's digest differs
     interval: 1m
@@ -594,10 +594,10 @@ tests:
               job: conclave
               instance: b
             exp_annotations:
-              summary: 'b found that nodes have different states'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavestatesdiffer
+              summary: 'b detected that replicas have diverged'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavestatesdiffer
 
-  - name: a clock that is three seconds behind
+  - name: a clock is three seconds behind
     interval: 1m
     input_series:
       - series: 'conclave_clock_skew_seconds{job="conclave",instance="a"}'
@@ -613,10 +613,10 @@ tests:
               job: conclave
               instance: b
             exp_annotations:
-              summary: 'The clock of b differs from the others'' by 3s'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveclockwrong
+              summary: 'The clock of b is off by 3s'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveclockwrong
 
-  - name: a node's certificate ends in ten days, a client's in a hundred
+  - name: a peer certificate expires in ten days, and an API certificate in a hundred
     interval: 1m
     input_series:
       - series: 'conclave_api_certificate_expiry_timestamp_seconds{job="conclave",instance="a"}'
@@ -632,10 +632,10 @@ tests:
               job: conclave
               instance: a
             exp_annotations:
-              summary: 'A certificate of a ends in 9d 23h 40m 0s'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavecertificateexpires
+              summary: 'A certificate of a expires in 9d 23h 40m 0s'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavecertificateexpires
 
-  - name: a revocation list that is out of date, and a node without one
+  - name: an outdated CRL, and a node without one
     interval: 1m
     input_series:
       - series: 'conclave_revocation_lists_expiry_timestamp_seconds{job="conclave",instance="a",of="clients"}'
@@ -652,10 +652,10 @@ tests:
               instance: a
               of: clients
             exp_annotations:
-              summary: "a has a revocation list of the clients' CA that is 1h 10m 0s out of date"
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaverevocationlistoutofdate
+              summary: 'The CRL for clients on a is 1h 10m 0s out of date'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverevocationlistoutofdate
 
-  - name: a data key that was made before all time
+  - name: a data key is more than a year old
     interval: 1m
     input_series:
       - series: 'conclave_seal_data_key_made_timestamp_seconds{job="conclave",instance="a"}'
@@ -668,10 +668,10 @@ tests:
               severity: warning
               job: conclave
             exp_annotations:
-              summary: 'The keys of conclave were last rotated 366d 1h 30m 0s ago'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavekeysold
+              summary: 'The data key of conclave was last rotated 366d 1h 30m 0s ago'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeysold
 
-  - name: a node was left out of a reload
+  - name: one node missed a reload
     interval: 1m
     input_series:
       - series: 'conclave_grants_digest{job="conclave",instance="a"}'
@@ -686,10 +686,10 @@ tests:
               severity: warning
               job: conclave
             exp_annotations:
-              summary: 'The nodes of conclave have different grants in force'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavegrantsdiffer
+              summary: 'The nodes of conclave have different grants'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavegrantsdiffer
 
-  - name: certificates that could not be read again
+  - name: certificates could not be reloaded
     interval: 1m
     input_series:
       - series: 'conclave_grants_load_error{job="conclave",instance="a"}'
@@ -707,10 +707,10 @@ tests:
               job: conclave
               instance: a
             exp_annotations:
-              summary: 'a could not read its grants or certificates again'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavereloadfailed
+              summary: 'a failed to reload its grants or certificates'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavereloadfailed
 
-  - name: connections take all files
+  - name: connections use up the file descriptors
     interval: 1m
     input_series:
       - series: 'process_open_fds{job="conclave",instance="a"}'
@@ -726,10 +726,10 @@ tests:
               job: conclave
               instance: a
             exp_annotations:
-              summary: 'a has 90% of its files open'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclavefilesrunout
+              summary: 'a is using 90% of its file descriptors'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavefilesrunout
 
-  - name: a log that nobody took for a moment, long ago and now
+  - name: log lines were dropped, long ago and recently
     interval: 1m
     input_series:
       - series: 'conclave_log_dropped_lines_total{job="conclave",instance="a"}'
@@ -745,5 +745,5 @@ tests:
               job: conclave
               instance: b
             exp_annotations:
-              summary: 'Nobody takes the log of b, and lines of it are lost'
-              runbook_url: /usr/share/doc/conclave/monitoring/README.md#conclaveloglineslost
+              summary: 'b is dropping log lines'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveloglineslost

@@ -1,4 +1,4 @@
-# Scrapes three nodes and evaluates the alert rules beside this file.
+# Scrapes three nodes and evaluates the rules in alerts.yml.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
