@@ -1,4 +1,4 @@
-# Three nodes on one machine, with Prometheus: see docs/deployment.md. Tried by tests/compose.sh.
+# Three nodes and Prometheus on one host. See docs/install.md. Tested by tests/compose.sh.
 x-conclave: &conclave
   image: conclave
   build: .
@@ -9,18 +9,18 @@ x-conclave: &conclave
 x-node: &node
   <<: *conclave
   restart: unless-stopped
-  # More than limits.shutdown_grace_ms.
+  # Must exceed limits.shutdown_grace_ms.
   stop_grace_period: 30s
   ulimits:
     nofile: 16384
-    # Memory is locked only where there is no limit to it.
+    # A node locks its memory only if this is unlimited.
     memlock: -1
   depends_on:
     keys:
       condition: service_completed_successfully
 
 services:
-  # Makes certificates and the seal key, and ends.
+  # Creates the certificates and the seal key, then exits.
   keys:
     <<: *conclave
     entrypoint: [/make-keys, /keys, "10001"]
@@ -72,7 +72,7 @@ services:
       - node-3-keys:/etc/conclave/keys:ro
       - node-3-data:/var/lib/conclave
 
-  # Not a service: `docker-compose run --rm client status`.
+  # The CLI, run on demand: `docker-compose run --rm client status`.
   client:
     <<: *conclave
     profiles: [client]
@@ -83,7 +83,7 @@ services:
     volumes:
       - client-keys:/etc/conclave/keys:ro
 
-  # This and the next stand by the tag of a release: raise it for security mends. docs/deployment.md tells how to pin one.
+  # Update the Prometheus and Grafana tags for security patches. docs/install.md shows how to pin a digest.
   prometheus:
     image: prom/prometheus:v3.5.0
     read_only: true
@@ -95,7 +95,7 @@ services:
       - ./docs/monitoring:/etc/prometheus:ro
       - prometheus-data:/prometheus
 
-  # Only if asked for: `docker-compose --profile grafana up --detach`. Whoever reaches its port can look, and change nothing.
+  # Optional: `docker-compose --profile grafana up --detach`. Anyone who can reach the port has read-only access.
   grafana:
     image: grafana/grafana:12.1.0
     profiles: [grafana]

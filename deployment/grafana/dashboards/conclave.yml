@@ -1,4 +1,4 @@
-# docs/monitoring/dashboard.json, where docker-compose.yml mounts it.
+# Loads docs/monitoring/dashboard.json, which docker-compose.yml mounts at /dashboards.
 apiVersion: 1
 providers:
   - name: Conclave

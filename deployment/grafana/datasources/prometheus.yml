@@ -1,4 +1,4 @@
-# The Prometheus of docker-compose.yml.
+# The Prometheus service in docker-compose.yml.
 apiVersion: 1
 datasources:
   - name: Prometheus

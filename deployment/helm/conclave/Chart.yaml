@@ -1,6 +1,6 @@
 apiVersion: v2
 name: conclave
-description: A replicated secrets cluster that survives the loss of one node of three
+description: A highly available, Raft-replicated secrets cluster
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

@@ -1,49 +1,49 @@
-# docs/deployment.md tells how to install it. What is not said here has the default of docs/configuration.md.
+# See docs/install.md. Other node settings have the defaults in docs/reference/configuration.md.
 
 image:
-  # Built by `docker build .`, and brought to a registry of yours.
+  # Build the image with `docker build .` and push it to your registry.
   repository: conclave
   # Default: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Part of each node's name in its certificate, conclave://CLUSTER/NODE. It stays for good.
+# Part of each node's certificate name, conclave://CLUSTER/NODE. It cannot be changed later.
 clusterName: conclave
 
-# How many nodes there are: 1, 3 or 5. A cluster of 3 goes on when one is gone.
+# Number of nodes: 1, 3 or 5. Three nodes tolerate one failure.
 nodes: 3
-# Whether an upgrade may have fewer nodes than there are: after `conclave cluster remove` took the last ones out.
+# Allows an upgrade to reduce `nodes`. First remove the highest-numbered nodes with `conclave cluster remove`.
 fewerNodes: false
 
 certificates:
-  # "secrets": for each node a Secret of its name, as deployment/make-keys makes its files.
-  # "cert-manager": Certificates and Issuers, for a cluster that has cert-manager.
+  # "secrets": one Secret per node, named after it, with the files from deployment/make-keys.
+  # "cert-manager": the chart creates Certificates and Issuers.
   from: secrets
   certManager:
-    # How long certificates of nodes are valid. Pods take up new ones when they start: see docs/deployment.md.
+    # Lifetime of node certificates. Pods load renewed ones only when they restart; see docs/install.md.
     duration: 8760h
     renewBefore: 2160h
-  # Host names under which clients reach the nodes from outside, beside the Services' own.
+  # External host names that clients use, in addition to the Service names.
   hosts: []
 
 seal:
-  # "secret": the key in seal.key of the Secret that is named here, or beside the certificates if none is.
-  # "shares": people open each node after each start, with `vault operator unseal`. Until then its pod is not ready.
+  # "secret": seal.key from the Secret named below or, if none is named, from each node's certificate Secret.
+  # "shares": run `vault operator unseal` on each node after each start. A sealed pod is not ready.
   from: secret
   secret: ""
 
-# Who may do what, in TOML: docs/access.md. Nodes take up changes within two minutes, without a restart.
+# Permissions, in TOML; see docs/authentication.md. Changes take effect within two minutes, without a restart.
 grants: |
   "cn:operator" = [
       { action = ["get", "info", "put", "create-version", "activate", "delete"], secret = ["*"] },
       { action = ["audit", "operate"] },
   ]
 
-# Other keys of docs/configuration.md, as "section.key": value.
+# Other keys from docs/reference/configuration.md, as "section.key": value.
 settings: {}
 
-# More for the nodes' container, in the format of a pod spec: a proxy, CA files, a volume for the audit archive.
+# Additions to the node container, in pod spec format: a proxy, CA files, a volume for the audit archive.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
@@ -54,9 +54,9 @@ kubernetesAuth:
   enabled: false
 
 storage:
-  # Enough for small clusters; 100,000 secrets and a full audit log need 12Gi. Kubernetes does not let an upgrade change it.
+  # Enough for small clusters; 100,000 secrets and a full audit log need 12Gi. An upgrade cannot change it.
   size: 10Gi
-  # Default: the cluster's. It has to sync fast.
+  # Default: the cluster's default class. Choose one with low fsync latency.
   className: ""
 
 resources:
@@ -66,7 +66,7 @@ resources:
   limits:
     memory: 2Gi
 
-# Keeps nodes of the cluster on different machines. False: only if possible.
+# Requires each node to run on a different host. If false, that is only preferred.
 spread: true
 nodeSelector: {}
 tolerations: []
@@ -75,17 +75,17 @@ podAnnotations: {}
 
 service:
   type: ClusterIP
-  # "Local", for a type that is reached from outside: nodes see clients' own addresses, for the audit and for limits by source.
+  # Set "Local" for an external Service, so that the audit log and per-source limits see client addresses.
   externalTrafficPolicy: ""
   annotations: {}
 
-# A Service that leads to the node that leads. Every node serves everything; at the leader writes take one way less.
-# A second container in each pod keeps its label up to date, and may change labels and status of these pods alone.
+# A Service that routes to the leader. Every node serves all requests, but the leader saves one round trip.
+# A sidecar in each pod maintains the label. It can patch only these pods' labels and status.
 leaderService:
   enabled: true
 
 metrics:
-  # For Prometheus' operator.
+  # Requires the Prometheus Operator.
   serviceMonitor:
     enabled: false
     labels: {}

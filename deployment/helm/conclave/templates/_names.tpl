@@ -20,7 +20,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{- end -}}
 
-{{/* The names under which a Service is found in its namespace and outside of it. */}}
+{{/* The DNS names of a Service, inside and outside its namespace. */}}
 {{- define "conclave.hosts" -}}
 {{- $name := .name -}}
 {{- $namespace := .root.Release.Namespace -}}

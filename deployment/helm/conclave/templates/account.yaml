@@ -8,8 +8,8 @@ metadata:
 automountServiceAccountToken: false
 {{- if .Values.leaderService.enabled }}
 ---
-# For the label of who leads: it may be written with a pod's status too, and with that no image can be changed, which would
-# be given the keys of the nodes.
+# For the leader label. pods/status can set labels but, unlike pods, cannot change the image, which would expose
+# the nodes' keys.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

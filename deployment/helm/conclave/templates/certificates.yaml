@@ -21,7 +21,7 @@ spec:
   secretName: {{ $name }}-{{ $kind }}
   isCA: true
   commonName: {{ $name }}-{{ $kind }}
-  # Ten years. How one is replaced stands in docs/operations.md.
+  # Ten years. To replace a CA, see docs/operations.md.
   duration: 87600h
   privateKey:
     algorithm: ECDSA
@@ -54,7 +54,7 @@ spec:
   secretName: {{ $node }}-node
   commonName: {{ $node }}
   uris: [{{ printf "conclave://%s/%s" $.Values.clusterName $node | quote }}]
-  # A node is both to the others.
+  # Nodes are both TLS servers and TLS clients of each other.
   usages: [digital signature, server auth, client auth]
   duration: {{ $life.duration }}
   renewBefore: {{ $life.renewBefore }}
@@ -93,7 +93,7 @@ spec:
     name: {{ $name }}-node-ca
 {{- end }}
 ---
-# For whoever administers the cluster: `cn:operator` in the grants.
+# The administrator's certificate: `cn:operator` in the grants.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

@@ -1,7 +1,7 @@
 {{- $name := include "conclave.name" . -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if and (gt (int .spec.replicas) (int $.Values.nodes)) (not $.Values.fewerNodes) }}
-{{- fail (printf "nodes: there are %d, and who is left may be no majority. Take the last ones out with `conclave cluster remove`, then set fewerNodes" (int .spec.replicas)) }}
+{{- fail (printf "nodes: scaling down from %d nodes could lose the quorum. Remove the highest-numbered nodes with `conclave cluster remove`, then set fewerNodes=true" (int .spec.replicas)) }}
 {{- end }}
 {{- end }}
 apiVersion: apps/v1
@@ -21,7 +21,7 @@ spec:
   selector:
     matchLabels:
       {{- include "conclave.selector" . | nindent 6 }}
-  # A node's data is never deleted with its pod, nor with the chart.
+  # Keep a node's data when its pod or the release is deleted.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -41,7 +41,7 @@ spec:
       labels:
         {{- include "conclave.labels" . | nindent 8 }}
       annotations:
-        # Whoever changes the configuration has the nodes start again, one by one. Changed grants they read as they run.
+        # A configuration change restarts the nodes one at a time. Grants are reloaded without a restart.
         conclave/configuration: {{ include "conclave.configuration" . | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
@@ -49,7 +49,7 @@ spec:
     spec:
       serviceAccountName: {{ $name }}
       automountServiceAccountToken: false
-      # More than preStop and twice limits.shutdown_grace_ms.
+      # Must exceed preStop plus twice limits.shutdown_grace_ms.
       terminationGracePeriodSeconds: 30
       enableServiceLinks: false
       {{- include "conclave.scheduling" . | nindent 6 }}
@@ -62,7 +62,7 @@ spec:
                 matchLabels:
                   {{- include "conclave.selector" . | nindent 18 }}
           {{- end }}
-          # Where their volumes are bound to a zone, they stay in the one that they were put into first.
+          # With zonal volumes, a pod stays in the zone where it was first scheduled.
           preferredDuringSchedulingIgnoredDuringExecution:
             {{- range $key := list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
             - weight: 50
@@ -109,10 +109,10 @@ spec:
               containerPort: 8201
             - name: metrics
               containerPort: 8202
-          # A pod is ready when its node serves and votes. Rollouts and drains wait for that.
+          # A pod is ready when its node serves requests and is a voter. Rollouts and drains wait for that.
           #
-          # There is no livenessProbe: a node that cannot go on ends by itself. One that waits, for the others, for its seal
-          # key or for people, would only lose what it has.
+          # There is no livenessProbe: a failed node exits by itself, and restarting one that is waiting for a quorum or
+          # for its seal key would only lose progress.
           readinessProbe:
             httpGet:
               scheme: HTTPS
@@ -123,7 +123,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Until all machines know that nobody is to be sent here any more.
+                # Gives every host time to remove this pod from its Service endpoints.
                 command: [sleep, "5"]
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
@@ -134,11 +134,11 @@ spec:
               mountPath: /etc/conclave/node.toml
               subPath: node.toml
               readOnly: true
-            # A folder, for single files would stay as they are when the pod starts.
+            # Mounted as a directory, because a subPath mount does not receive updates.
             - name: grants
               mountPath: /etc/conclave/grants
               readOnly: true
-            # Of all nodes' keys a pod sees its own.
+            # Each pod sees only its own keys.
             - name: keys
               mountPath: /etc/conclave/keys
               subPathExpr: $(CONCLAVE_NODE_NAME)
@@ -229,7 +229,7 @@ spec:
             secretName: {{ .Values.seal.secret }}
             defaultMode: 0440
         {{- else if and (eq .Values.seal.from "secret") (eq .Values.certificates.from "cert-manager") }}
-        {{- fail "seal.secret: with cert-manager the seal key needs a Secret of its own (conclave seal generate-key seal.key; kubectl create secret generic NAME --from-file=seal.key)" }}
+        {{- fail "seal.secret: with cert-manager, the seal key needs its own Secret (conclave seal generate-key seal.key; kubectl create secret generic NAME --from-file=seal.key)" }}
         {{- end }}
         {{- if .Values.leaderService.enabled }}
         - name: node-authority
@@ -266,7 +266,7 @@ spec:
                         fieldPath: metadata.namespace
         {{- end }}
 ---
-# A drain, or an upgrade of machines, takes one node after the other.
+# Drains and host upgrades evict one node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

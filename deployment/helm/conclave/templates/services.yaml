@@ -1,5 +1,5 @@
 {{- $name := include "conclave.name" . -}}
-# Every node that serves.
+# Routes to every ready node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -39,7 +39,7 @@ spec:
       targetPort: api
 {{- end }}
 ---
-# Each node by its own name, also before it is ready: so they find each other.
+# Gives each pod a DNS name before it is ready, so that the nodes can find each other.
 apiVersion: v1
 kind: Service
 metadata:
