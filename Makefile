@@ -42,7 +42,7 @@ help:
 	@echo 'make jepsen  a few minutes of real faults on real nodes, and a verdict (root)'
 	@echo 'make soak HOURS=n  the same with every fault, mixed too, for hours (root)'
 	@echo 'make planted  plants faults in a build of its own, and demands that they are found (root)'
-	@echo 'make bench   beside etcd and a bare handler, in turns; writes the tables of docs/benchmarks.md (root)'
+	@echo 'make bench   beside etcd and a bare handler, in turns; writes the tables of docs/dev/benchmark-report.md (root)'
 	@echo 'make bench-hour MINUTES=60  mixed load for an hour: memory, files, latency over time'
 	@echo 'make simulate  many seeds of the simulated cluster: SEEDS=1000, or one: SEED=7'
 	@echo 'make fuzz SECONDS=60  any bytes where peers, disks, clients and people give us some'

@@ -109,9 +109,9 @@ fn every_alert_is_tested_and_explained() {
         names.map(str::to_owned).collect()
     };
     assert_eq!(named(&read("alerts_test.yml"), "- alertname: "), alerts);
-    assert_eq!(named(&read("README.md"), "### "), alerts);
+    assert_eq!(named(&read("../troubleshooting.md"), "### "), alerts);
     for alert in alerts {
-        let leads = format!("/monitoring/README.md#{}\n", alert.to_lowercase());
+        let leads = format!("/troubleshooting.md#{}\n", alert.to_lowercase());
         assert!(
             RULES.contains(&leads),
             "{alert} has no runbook_url that ends with {leads}"

@@ -1,5 +1,5 @@
 //! `make bench`: Conclave beside etcd and a bare handler, in turns on one machine, and the figures written
-//! into `docs/benchmarks.md`.
+//! into `docs/dev/benchmark-report.md`.
 //!
 //! One generator drives all of them: `conclave bench`'s own (`conclave_load`), with a driver for each
 //! program. The invariant: whatever is compared had the same number of clients and connections, the same
@@ -12,7 +12,7 @@
 //! | `parts`        | the rows of the table, one file a row or group of rows             |
 //! | `options`      | the command line                                                   |
 //! | `machine`      | what this was measured on                                          |
-//! | `report`       | the tables between the markers of `docs/benchmarks.md`             |
+//! | `report`       | the tables between the markers of `docs/dev/benchmark-report.md`             |
 //! | `summary`      | the ten lines at its top                                           |
 //! | `progress`     | lines for who waits                                                |
 

@@ -4,7 +4,7 @@ use crate::peers::BareHandler;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
-/// Measures Conclave beside etcd and a bare handler, and writes docs/benchmarks.md.
+/// Measures Conclave beside etcd and a bare handler, and writes docs/dev/benchmark-report.md.
 #[derive(Parser, Debug)]
 #[command(name = "conclave-benchmark")]
 pub struct Command {
@@ -117,7 +117,7 @@ pub struct Setup {
     #[arg(long, default_value = "target/benchmark")]
     pub folder: PathBuf,
     /// The tables are written into this file, between its markers.
-    #[arg(long, default_value = "docs/benchmarks.md")]
+    #[arg(long, default_value = "docs/dev/benchmark-report.md")]
     pub report: PathBuf,
     /// The `conclave` program. Default: the one beside this program.
     #[arg(long)]

@@ -1,4 +1,4 @@
-//! The tables between the markers of `docs/benchmarks.md`. What stands outside of markers is written by
+//! The tables between the markers of `docs/dev/benchmark-report.md`. What stands outside of markers is written by
 //! hand, and stays; so do the tables of parts that were not measured this time.
 
 use crate::{
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn the_document_has_markers_for_every_part() {
-        let document = include_str!("../../../docs/benchmarks.md");
+        let document = include_str!("../../../docs/dev/benchmark-report.md");
         for name in crate::parts::SECTIONS {
             assert!(replaced(document, name, "").is_some(), "{name}");
         }

@@ -1,4 +1,4 @@
-//! The ten lines at the top of `docs/benchmarks.md`, each beside what it is compared with. A run of some parts replaces
+//! The ten lines at the top of `docs/dev/benchmark-report.md`, each beside what it is compared with. A run of some parts replaces
 //! their lines alone, so that each says which run it comes from.
 
 use crate::report::Table;

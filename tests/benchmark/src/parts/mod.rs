@@ -1,4 +1,4 @@
-//! The rows of the table in `docs/benchmarks.md`, one file a row or a group of rows that share clusters.
+//! The rows of the table in `docs/dev/benchmark-report.md`, one file a row or a group of rows that share clusters.
 //!
 //! | file              | idea                                                           |
 //! |-------------------|----------------------------------------------------------------|
