@@ -24,6 +24,7 @@ mod import_setec;
 mod import_vault;
 mod interop_setec;
 mod joining;
+mod manual;
 mod monitoring;
 mod native_api;
 mod operator_commands;

@@ -49,8 +49,8 @@ fn settings_exist() {
 fn a_fault_in_a_document_is_found() {
     let planted = |text: &str| Document::new(root().join("docs/planted.md"), text);
     let sound = planted(
-        "# One thing\n[here](#one-thing), [there](command.md#how-it-ends), [outside](https://example.org/x)\n\
-         `docs/command.md`, `cluster.rejoin`, `conclave cluster replace NAME --yes`, `journalctl -u conclave`\n\
+        "# One thing\n[here](#one-thing), [there](reference/cli.md#exit-codes), [outside](https://example.org/x)\n\
+         `docs/concepts.md`, `cluster.rejoin`, `conclave cluster replace NAME --yes`, `journalctl -u conclave`\n\
          ```sh\nprintf x | A=b conclave put app/x # conclave nothing\nmake test\n```\n\
          ```toml\n[audit]\nkeep_days = 3\n```\n```toml\n\"cn:a\" = [{ action = [\"get\"], secret = [\"*\"] }]\n```\n",
     );
@@ -67,7 +67,7 @@ fn a_fault_in_a_document_is_found() {
     assert_eq!(faults(&sound), Vec::<String>::new());
     for fault in [
         "[x](nowhere.md)",
-        "[x](command.md#nowhere)",
+        "[x](concepts.md#nowhere)",
         "[x](#nowhere)",
         "`src/nowhere.rs`",
         "`cluster.nothing`",

@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn every_state_is_in_the_document() {
-        let document = include_str!("../../../docs/command.md");
+        let document = include_str!("../../../docs/api/conclave.md");
         for state in [
             HealthState::Leader,
             HealthState::Follower,

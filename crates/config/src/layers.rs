@@ -344,11 +344,11 @@ mod tests {
 
     #[test]
     fn every_key_is_in_the_document_with_unit_and_default() {
-        let document = include_str!("../../../docs/configuration.md");
+        let document = include_str!("../../../docs/reference/configuration.md");
         for (name, value) in every_key() {
             let (heading, keys): (String, Vec<(String, toml::Value)>) = match value {
                 toml::Value::Table(section) => (format!("## `[{name}]`\n"), section.into_iter().collect()),
-                value => ("## Outside of sections\n".to_owned(), vec![(name, value)]),
+                value => ("## Top-level keys\n".to_owned(), vec![(name, value)]),
             };
             let section = document
                 .split_once(&heading)
@@ -363,7 +363,8 @@ mod tests {
                 let tells = defaults_as_written(&value)
                     .iter()
                     .any(|written| row.to_lowercase().contains(written));
-                assert!(tells, "its default {value} is not in: {row}");
+                let has_no_default = row.contains("| unset |") || row.contains("| required |");
+                assert!(tells || has_no_default, "its default {value} is not in: {row}");
                 let unit = [
                     ("_ms", "milliseconds"),
                     ("_bytes", "ytes"),

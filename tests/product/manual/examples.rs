@@ -1,0 +1,267 @@
+//! Runs the console examples of the README and the manual against a real development cluster.
+//!
+//! | Line in a page | Meaning |
+//! |---|---|
+//! | `<!-- tested -->` | Run the next `console` block. |
+//! | `<!-- tested: 3 nodes -->` | The same, and give the page three nodes instead of one. |
+//! | `<!-- tested setup: COMMAND -->` | Run a command that the reader does not see, and ignore its output. |
+//!
+//! Each page gets a new cluster and one shell, in an empty directory, with the variables of `conclave dev env`.
+//! `DEV_DIR` is the cluster's directory. Every command must exit with 0; write an expected failure as `command; echo $?`.
+//! [`output_matches`] describes how output is compared.
+
+use super::{files_below, read};
+use conclave_testkit::{PATIENCE, PROGRAM, programs::succeeded, repository};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
+
+/// Separates the output of a command from its exit status, and that from the output of the next command.
+const SEPARATOR: char = '\u{1e}';
+
+#[test]
+fn console_examples_work() {
+    let pages = tested_pages();
+    assert!(pages.len() >= 3, "the tested examples were not found");
+    for mut page in pages {
+        page.blocks.retain(|block| !calls_vault(block));
+        page.run(None);
+    }
+}
+
+#[test]
+#[ignore = "needs the Vault CLI: make references"]
+fn console_examples_work_with_the_vault_cli() {
+    let installed = Command::new(repository().join("scripts/install-vault-server")).output();
+    let vault = succeeded("installing Vault", &installed.expect("the script runs"));
+    for page in tested_pages() {
+        if page.blocks.iter().any(|block| calls_vault(block)) {
+            page.run(Path::new(vault.trim_end()).parent());
+        }
+    }
+}
+
+#[test]
+fn only_the_stable_parts_of_the_output_are_compared() {
+    for (expected, actual, matches) in [
+        ("version 1", "version   1\n", true),
+        ("version 1", "version 2", false),
+        ("version 1", "version 1\nwarning", false),
+        ("version 1", "", false),
+        ("at 12:00:01 get", "at 13:14:15 get", true),
+        ("at 12:00:01 get", "at 13:14:15 put", false),
+        ("s3cret", "n3w", false),
+        ("node-1 leader", "node-1 follower", true),
+        ("a … d", "a b c d", true),
+        ("{\"id\":…}", "{\"id\":7,\"a\":1}", true),
+        ("a … d", "a b c e", false),
+        ("a\n…\nd", "a\nb\nc\nd", true),
+        ("a\n…\nd", "a\nb", false),
+    ] {
+        assert_eq!(
+            output_matches(expected, actual),
+            matches,
+            "{expected:?}, {actual:?}"
+        );
+    }
+}
+
+/// The tested examples of one Markdown file.
+struct Page {
+    path: PathBuf,
+    nodes: usize,
+    blocks: Vec<Vec<Step>>,
+}
+
+/// A shell command and the output that the page shows for it. Setup commands have no expected output.
+struct Step {
+    command: String,
+    expected: Option<String>,
+}
+
+fn tested_pages() -> Vec<Page> {
+    let paths = [repository().join("README.md")]
+        .into_iter()
+        .chain(files_below("docs", ".md"));
+    paths
+        .map(Page::read)
+        .filter(|page| !page.blocks.is_empty())
+        .collect()
+}
+
+fn calls_vault(block: &[Step]) -> bool {
+    block.iter().any(|step| {
+        let command = step
+            .command
+            .replace("conclave vault", "")
+            .replace("import vault", "");
+        command.split([' ', '(']).any(|word| word == "vault")
+    })
+}
+
+impl Page {
+    fn read(path: PathBuf) -> Self {
+        let text = read(&path);
+        let (mut nodes, mut blocks) = (1, Vec::new());
+        let mut lines = text.lines();
+        while let Some(line) = lines.next() {
+            let Some(marker) = line
+                .strip_prefix("<!-- tested")
+                .and_then(|rest| rest.strip_suffix(" -->"))
+            else {
+                continue;
+            };
+            if let Some(command) = marker.strip_prefix(" setup: ") {
+                let command = command.to_owned();
+                blocks.push(vec![Step {
+                    command,
+                    expected: None,
+                }]);
+                continue;
+            }
+            match marker {
+                "" => {}
+                ": 3 nodes" => nodes = 3,
+                _ => panic!("{}: unknown marker {line}", path.display()),
+            }
+            let fence = lines.find(|line| !line.is_empty());
+            assert_eq!(fence, Some("```console"), "{}: after {line}", path.display());
+            blocks.push(parse_block(lines.by_ref().take_while(|line| *line != "```")));
+        }
+        Self { path, nodes, blocks }
+    }
+
+    /// Runs all steps, and panics at the first one that fails or prints something else than the page shows.
+    fn run(&self, vault_directory: Option<&Path>) {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let (home, work) = (temporary.path(), temporary.path().join("work"));
+        fs::create_dir(&work).expect("a working directory");
+        let _cluster = DevCluster::start(home, self.nodes);
+
+        let mut script = "eval \"$(conclave dev env)\"\n".to_owned();
+        for Step { command, .. } in self.blocks.iter().flatten() {
+            script += &format!("{{ {command}\n}} 2>&1\nprintf '{SEPARATOR}%d{SEPARATOR}' $?\n");
+        }
+        let inherited = std::env::var_os("PATH").unwrap_or_default();
+        let own = Path::new(*PROGRAM).parent().into_iter().chain(vault_directory);
+        let search_path = own.map(Path::to_owned).chain(std::env::split_paths(&inherited));
+        let output = Command::new("timeout")
+            .args([&(2 * PATIENCE).as_secs().to_string(), "bash", "-c", &script])
+            .env_clear()
+            .env("PATH", std::env::join_paths(search_path).expect("a valid PATH"))
+            .env("HOME", home)
+            .env("DEV_DIR", home.join(".local/share/conclave/dev"))
+            .current_dir(work)
+            .stdin(Stdio::null())
+            .output()
+            .expect("bash runs");
+
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let mut parts = printed.split(SEPARATOR);
+        for Step { command, expected } in self.blocks.iter().flatten() {
+            let (actual, status) = (parts.next().unwrap_or_default(), parts.next());
+            let context = format!("{}: $ {command}\n{actual}", self.path.display());
+            assert_eq!(
+                status,
+                Some("0"),
+                "{context}{}",
+                String::from_utf8_lossy(&output.stderr)
+            );
+            if let Some(expected) = expected {
+                assert!(
+                    output_matches(expected, actual),
+                    "{context}\nThe page shows:\n{expected}"
+                );
+            }
+        }
+    }
+}
+
+/// Splits a `console` block at its `$ ` prompts. A command continues after a backslash, and through a here-document.
+fn parse_block<'a>(mut lines: impl Iterator<Item = &'a str>) -> Vec<Step> {
+    let mut steps: Vec<Step> = Vec::new();
+    while let Some(line) = lines.next() {
+        let Some(command) = line.strip_prefix("$ ") else {
+            let expected = steps.last_mut().and_then(|step| step.expected.as_mut());
+            *expected.expect("a block starts with a prompt") += &format!("{line}\n");
+            continue;
+        };
+        let mut command = command.to_owned();
+        let has_here_document = command.contains("<<EOF") || command.contains("<<'EOF'");
+        while command.ends_with('\\') || (has_here_document && !command.ends_with("\nEOF")) {
+            command += &format!("\n{}", lines.next().expect("the command continues"));
+        }
+        let expected = Some(String::new());
+        steps.push(Step { command, expected });
+    }
+    steps
+}
+
+/// Compares output line by line, ignoring blank lines and the width of columns.
+///
+/// In `expected`, a line that is only `…` matches any lines, a word that is only `…` any words, and `…` within
+/// a word any characters. A word that [varies between runs](is_variable) matches any word.
+fn output_matches<'a>(expected: &'a str, actual: &'a str) -> bool {
+    fn words_by_line(text: &str) -> Vec<Vec<&str>> {
+        let lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        lines.filter(|words| !words.is_empty()).collect()
+    }
+    let word_matches = |expected: &&'a str, actual: &&'a str| {
+        let [pattern, text] = [expected, actual].map(|word| word.chars().collect::<Vec<_>>());
+        is_variable(expected) || wildcard_matches(&pattern, &text, &'…', &|left, right| left == right)
+    };
+    let line_matches = |expected: &Vec<&'a str>, actual: &Vec<&'a str>| wildcard_matches(expected, actual, &"…", &word_matches);
+    wildcard_matches(&words_by_line(expected), &words_by_line(actual), &vec!["…"], &line_matches)
+}
+
+/// Whether `items` match `pattern`, in which `wildcard` stands for any number of items.
+fn wildcard_matches<T: PartialEq>(pattern: &[T], items: &[T], wildcard: &T, matches: &dyn Fn(&T, &T) -> bool) -> bool {
+    let Some((first, rest)) = pattern.split_first() else {
+        return items.is_empty();
+    };
+    let rest_matches = |skipped: usize| wildcard_matches(rest, &items[skipped..], wildcard, matches);
+    if first == wildcard {
+        (0..=items.len()).any(rest_matches)
+    } else {
+        items.first().is_some_and(|item| matches(first, item)) && rest_matches(1)
+    }
+}
+
+/// Whether a word is a Raft role, or looks like a time, address or ID: more than three characters, two of them digits.
+fn is_variable(word: &str) -> bool {
+    let has_digits = word.len() > 3 && word.chars().filter(char::is_ascii_digit).count() >= 2;
+    matches!(word, "leader" | "follower") || (has_digits && !word.contains(['…', '{']))
+}
+
+/// A running `conclave dev` in its default directory below `home`. Dropping it stops the nodes.
+struct DevCluster(Child);
+
+impl DevCluster {
+    fn start(home: &Path, nodes: usize) -> Self {
+        let child = Command::new(*PROGRAM)
+            .args(["dev", "--json", "--port-base", "0", "--nodes", &nodes.to_string()])
+            .env("HOME", home)
+            .env_remove("XDG_DATA_HOME")
+            .stdout(Stdio::piped())
+            .spawn();
+        let mut cluster = Self(child.expect("conclave dev starts"));
+        // It prints one line when the cluster serves, and exits if that takes too long.
+        let mut line = String::new();
+        let mut stdout = BufReader::new(cluster.0.stdout.as_mut().expect("piped"));
+        stdout.read_line(&mut line).expect("the output is UTF-8");
+        assert!(!line.is_empty(), "conclave dev exited");
+        cluster
+    }
+}
+
+impl Drop for DevCluster {
+    fn drop(&mut self) {
+        // Either call fails only if the process is gone already.
+        let _ = kill_process(Pid::from_child(&self.0), Signal::INT);
+        let _ = self.0.wait();
+    }
+}
