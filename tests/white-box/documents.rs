@@ -207,6 +207,7 @@ impl Document {
         let folders = [
             ".ci",
             "cluster",
+            "crates",
             "deployment",
             "docs",
             "jepsen",
