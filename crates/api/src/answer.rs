@@ -5,6 +5,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
+use conclave_process::telemetry::in_current_span;
 use conclave_server::Outage;
 use conclave_service::stream::OpenStream;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -73,7 +74,7 @@ impl Answer {
         I: Iterator<Item = io::Result<Bytes>> + Send + 'static,
     {
         let parts = stream::unfold((parts, open), |(mut parts, open)| async move {
-            let read = spawn_blocking(move || (parts.next(), parts)).await;
+            let read = spawn_blocking(in_current_span(move || (parts.next(), parts))).await;
             match read.ok()? {
                 (Some(Ok(part)), parts) => Some((part, (parts, open))),
                 (Some(Err(error)), _) => {

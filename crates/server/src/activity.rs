@@ -13,6 +13,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 use tokio::{sync::Notify, time::Instant};
+use tracing::Span;
 
 /// What one connection is busy with.
 pub(super) struct Activity {
@@ -47,6 +48,8 @@ pub(super) struct Sending {
     body: Body,
     waiting: Option<Arc<Waiting>>,
     has_begun: bool,
+    /// The request's span if the body is a stream. Sending a complete body runs no code that logs.
+    span: Span,
     busy: Arc<Busy>,
 }
 
@@ -129,15 +132,19 @@ impl Sending {
     /// The request is answered with this, and ends with it. What is made while it is sent gives back its request's slot
     /// as it begins: what bounds such answers is the number of streams.
     pub(super) fn new(mut busy: Busy, arrival: Arc<Arrival>, body: Body) -> Self {
-        if hyper::body::Body::size_hint(&body).exact().is_none() {
+        let span = if hyper::body::Body::size_hint(&body).exact().is_none() {
             arrival.give_back();
-        }
+            arrival.span.clone()
+        } else {
+            Span::none()
+        };
         busy.arrival = Some(arrival);
         let busy = Arc::new(busy);
         Self {
             body,
             waiting: Some(Waiting::new(&busy)),
             has_begun: false,
+            span,
             busy,
         }
     }
@@ -173,6 +180,7 @@ impl hyper::body::Body for Sending {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let answer = self.get_mut();
+        let _entered = answer.span.enter();
         // The first part has waited since there is an answer. Each other begins to once it is made.
         let has_begun = mem::replace(&mut answer.has_begun, true);
         let waiting = answer.waiting.take().filter(|_| !has_begun);

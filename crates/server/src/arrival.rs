@@ -13,6 +13,7 @@ use axum::{body::Body, http::Extensions};
 use bytes::{Buf, Bytes};
 use conclave_cluster::model::Action;
 use conclave_identity::ConnectionIdentity;
+use conclave_process::telemetry::request_span;
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, body::Body as _, header::EXPECT};
 use std::{
@@ -27,6 +28,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::timeout;
+use tracing::Span;
 use zeroize::Zeroizing;
 
 /// So much of a body that nobody wants is read away, within so long.
@@ -39,6 +41,8 @@ pub struct Arrival {
     pub connection: Arc<ConnectionIdentity>,
     /// Its id: in the answer, in logs, in the sealed audit record.
     pub request_id: Arc<str>,
+    /// Entered while the request is handled, so that log lines have its id.
+    pub(super) span: Span,
     /// What the entrance says of it.
     entrance: Verdict,
     /// Whether it sends its body only when it is told to go on.
@@ -87,9 +91,11 @@ impl Arrival {
         headers: &HeaderMap,
         body: Body,
     ) -> Arc<Self> {
+        let request_id = new_request_id();
         Arc::new(Self {
             connection,
-            request_id: new_request_id(),
+            span: request_span(&request_id),
+            request_id,
             entrance,
             asks_first: headers.contains_key(EXPECT),
             is_reading: AtomicBool::new(false),

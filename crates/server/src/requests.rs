@@ -26,6 +26,7 @@ use std::{
 };
 use tokio::runtime::Handle;
 use tower::Service;
+use tracing::Instrument;
 
 /// Filters of the log know these lines by this name.
 const LOG_TARGET: &str = "conclave::server::routes";
@@ -120,13 +121,15 @@ impl Answering {
 impl Future for Answering {
     type Output = Option<Response>;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Response>> {
-        self.has_begun = true;
-        let answering = self.answering.as_mut().expect("it is asked until it has ended");
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Response>> {
+        let this = self.get_mut();
+        let _entered = this.arrival.span.enter();
+        this.has_begun = true;
+        let answering = this.answering.as_mut().expect("it is asked until it has ended");
         let answered = ready!(answering.poll_unpin(context));
-        self.answering = None;
+        this.answering = None;
         let response = answered.ok().map(|Ok(response)| response);
-        note(response.as_ref(), &self.arrival, self.began);
+        note(response.as_ref(), &this.arrival, this.began);
         Poll::Ready(response)
     }
 }
@@ -138,10 +141,11 @@ impl Drop for Answering {
         // Without a runtime the process ends.
         if let (Some(answering), Ok(runtime)) = (answering, Handle::try_current()) {
             let (arrival, began) = (self.arrival.clone(), self.began);
-            runtime.spawn(async move {
+            let finishing = async move {
                 let response = answering.await.ok().map(|Ok(response)| response);
                 note(response.as_ref(), &arrival, began);
-            });
+            };
+            runtime.spawn(finishing.instrument(self.arrival.span.clone()));
         }
     }
 }
@@ -197,5 +201,63 @@ fn complete(response: &mut Response, request_id: &str, is_head: bool) {
     );
     if let Ok(request_id) = HeaderValue::from_str(request_id) {
         headers.insert(REQUEST_ID, request_id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{activity::Activity, arrival::tests::arrival};
+    use axum::routing::any;
+    use futures::{poll, stream};
+    use http_body_util::BodyExt;
+    use tokio::{sync::mpsc, task::yield_now};
+    use tracing::{
+        Span,
+        subscriber::{DefaultGuard, set_default},
+    };
+
+    fn enable_spans() -> DefaultGuard {
+        let guard = set_default(tracing_subscriber::registry());
+        // A concurrent test without a subscriber may be the first to create a request span, which caches "disabled".
+        drop(arrival(Body::empty()));
+        tracing::callsite::rebuild_interest_cache();
+        guard
+    }
+
+    #[tokio::test]
+    async fn a_request_stays_in_its_span_after_the_client_disconnects() {
+        let _subscriber = enable_spans();
+        let (sender, mut spans) = mpsc::unbounded_channel();
+        let handler = move || async move {
+            sender.send(Span::current().id()).unwrap();
+            yield_now().await;
+            sender.send(Span::current().id()).unwrap();
+        };
+        let mut router: Router = Router::new().route("/", any(handler));
+        let arrival = arrival(Body::empty());
+        let routed = router.call(Request::new(Body::empty()));
+        let mut answering = Answering::new(routed, arrival.clone(), Instant::now());
+        assert!(poll!(&mut answering).is_pending());
+        assert_eq!(Span::current().id(), None);
+        drop(answering);
+        let id = arrival.span.id().expect("the span is enabled");
+        for _ in 0..2 {
+            assert_eq!(spans.recv().await, Some(Some(id.clone())));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_streamed_body_is_produced_in_the_span_of_its_request() {
+        let _subscriber = enable_spans();
+        let arrival = arrival(Body::empty());
+        let id = arrival.span.id().expect("the span is enabled");
+        let part = async move {
+            assert_eq!(Span::current().id(), Some(id));
+            Ok::<_, Infallible>("part")
+        };
+        let body = Body::from_stream(stream::once(part));
+        let sending = Sending::new(Activity::new().begin(), arrival, body);
+        assert_eq!(sending.collect().await.unwrap().to_bytes(), "part");
     }
 }

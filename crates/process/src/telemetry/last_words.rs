@@ -28,17 +28,16 @@ mod tests {
         io::Read,
         os::unix::process::ExitStatusExt,
         process::{Command, Stdio},
-        time::{Duration, Instant},
     };
 
     /// The variable that makes a process of the tests below lose its disk.
     const LEVEL: &str = "CONCLAVE_TEST_DISK_FAILS_AT_LEVEL";
     const REASON: &str = "the log could not be synced";
 
-    /// Nothing, unless another test runs it in a process of its own.
     #[test]
+    #[ignore = "the child process of the tests below"]
     fn fail() {
-        let Ok(level) = env::var(LEVEL) else { return };
+        let level = env::var(LEVEL).expect("the parent test sets it");
         let log = LogSection {
             level,
             ..LogSection::default()
@@ -54,7 +53,12 @@ mod tests {
     fn failing(level: &str) -> Command {
         let mut command = Command::new(env::current_exe().unwrap());
         command
-            .args(["--exact", "telemetry::last_words::tests::fail", "--nocapture"])
+            .args([
+                "--exact",
+                "telemetry::last_words::tests::fail",
+                "--ignored",
+                "--nocapture",
+            ])
             .env(LEVEL, level)
             .stdout(Stdio::null())
             .stderr(Stdio::piped());
@@ -75,11 +79,10 @@ mod tests {
 
     #[test]
     fn who_does_not_read_does_not_keep_the_process() {
-        let began = Instant::now();
+        // The pipe is read only after the process has exited, so a process that waited for its reader would hang here.
         let mut process = failing("info").spawn().unwrap();
         let status = process.wait().unwrap();
         assert!(status.signal().is_some(), "{status}");
-        assert!(began.elapsed() < Duration::from_secs(30));
         let mut said = Vec::new();
         process.stderr.take().unwrap().read_to_end(&mut said).unwrap();
         assert!(!said.is_empty());

@@ -4,17 +4,22 @@
 //! |------------------|--------------------------------------------------------|
 //! | `line_queue`     | lines wait for a thread of their own that writes them  |
 //! | `standard_error` | where that writes them                                 |
+//! | `request_span`   | the span that adds a request's ID to its lines         |
 //! | `panics`         | are logged as all else is                              |
 //! | `last_words`     | why a process ends that ends at once                   |
 
 mod last_words;
 mod line_queue;
 mod panics;
+mod request_span;
 mod standard_error;
+
+pub use request_span::{in_current_span, request_span};
 
 use conclave_config::{LogFormat, LogSection};
 use conclave_raft::storage::fatal;
 use line_queue::LineQueue;
+use request_span::RequestIdLayer;
 use standard_error::StandardError;
 use std::{
     io::{self, IsTerminal, Write, stderr},
@@ -22,7 +27,13 @@ use std::{
     thread,
     time::Duration,
 };
-use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt, util::SubscriberInitExt};
+use tracing::Dispatch;
+use tracing_subscriber::{
+    EnvFilter,
+    fmt::{self, MakeWriter},
+    layer::SubscriberExt,
+    util::SubscriberInitExt,
+};
 
 const LOG_TARGET: &str = "conclave::telemetry";
 
@@ -37,20 +48,9 @@ const LAST_LINES: Duration = Duration::from_secs(1);
 
 /// Installs the log for this process, on standard error.
 pub fn install(log: &LogSection) -> Result<(), String> {
-    let filter = filter(log).map_err(|error| format!("log.level: {error}"))?;
+    let subscriber = subscriber(log, stderr().is_terminal(), || Queued)?;
     let output = StandardError::open().map_err(|error| format!("standard error: {error}"))?;
-    let is_terminal = stderr().is_terminal();
-    let registry = tracing_subscriber::registry().with(filter);
-    let installed = if is_for_people(log.format, is_terminal) {
-        registry
-            .with(fmt::layer().with_writer(|| Queued).with_ansi(is_terminal))
-            .try_init()
-    } else {
-        registry
-            .with(fmt::layer().json().flatten_event(true).with_writer(|| Queued))
-            .try_init()
-    };
-    installed.map_err(|error| error.to_string())?;
+    subscriber.try_init().map_err(|error| error.to_string())?;
     let writer = thread::Builder::new().name("log".to_owned());
     writer
         .spawn(|| LINES.write_to(output, tell_of_dropped))
@@ -59,6 +59,22 @@ pub fn install(log: &LogSection) -> Result<(), String> {
     panics::log_them();
     fatal::say_last_with(last_words::say_last);
     Ok(())
+}
+
+/// Builds the subscriber that filters and formats lines as `log` specifies.
+fn subscriber<W>(log: &LogSection, is_terminal: bool, writer: W) -> Result<Dispatch, String>
+where
+    W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
+{
+    let filter = filter(log).map_err(|error| format!("log.level: {error}"))?;
+    let registry = tracing_subscriber::registry().with(filter);
+    Ok(if is_for_people(log.format, is_terminal) {
+        let lines = fmt::layer().with_writer(writer).with_ansi(is_terminal);
+        registry.with(RequestIdLayer::HUMAN).with(lines).into()
+    } else {
+        let lines = fmt::layer().json().flatten_event(true).with_writer(writer);
+        registry.with(RequestIdLayer::JSON).with(lines).into()
+    })
 }
 
 /// Says a line on standard error: behind what was logged, where this process logs.
@@ -110,7 +126,8 @@ impl Write for Queued {
 /// When `log.level` is no filter.
 pub fn filter(log: &LogSection) -> Result<EnvFilter, String> {
     let directives = format!("openraft=error,{}", log.level);
-    EnvFilter::try_new(directives).map_err(|error| error.to_string())
+    let filter = EnvFilter::try_new(directives).map_err(|error| error.to_string())?;
+    Ok(filter.add_directive(request_span::directive()))
 }
 
 fn is_for_people(format: LogFormat, is_terminal: bool) -> bool {

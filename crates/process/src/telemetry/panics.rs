@@ -34,10 +34,10 @@ mod tests {
     /// The variable that makes a process of the test below panic.
     const LEVEL: &str = "CONCLAVE_TEST_PANIC_AT_LEVEL";
 
-    /// Nothing, unless another test runs it in a process of its own.
     #[test]
+    #[ignore = "the child process of the test below"]
     fn log_and_abort() {
-        let Ok(level) = env::var(LEVEL) else { return };
+        let level = env::var(LEVEL).expect("the parent test sets it");
         let log = LogSection {
             level,
             ..LogSection::default()
@@ -59,6 +59,7 @@ mod tests {
                 .args([
                     "--exact",
                     "telemetry::panics::tests::log_and_abort",
+                    "--ignored",
                     "--nocapture",
                 ])
                 .env(LEVEL, level)
