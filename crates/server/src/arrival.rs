@@ -27,7 +27,7 @@ use std::{
     task::Poll,
     time::Duration,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::Span;
 use zeroize::Zeroizing;
 
@@ -159,6 +159,8 @@ impl Arrival {
     }
 
     /// Reads the body whole, within these limits of bytes and time. Once: afterwards there is none.
+    ///
+    /// A large body of an unauthenticated caller may be returned after a delay, which is not part of the time limit.
     pub async fn read_body(
         &self,
         limit_bytes: usize,
@@ -177,10 +179,18 @@ impl Arrival {
             self.is_reading.store(false, Ordering::Relaxed);
             read.unwrap_or(Err(BodyError::TooSlow { limit_ms }))
         };
-        if read.is_err() {
-            self.state().body = Some(body);
+        let whole = read.inspect_err(|_| self.state().body = Some(body))?;
+        let delay = self.charge_body(whole.len());
+        if !delay.is_zero() {
+            sleep(delay).await;
         }
-        read
+        Ok(whole)
+    }
+
+    fn charge_body(&self, body_bytes: usize) -> Duration {
+        let state = self.state();
+        let slot = state.slot.as_ref();
+        slot.map_or(Duration::ZERO, |slot| slot.charge_body(body_bytes))
     }
 
     /// Reads away what is left of a small body, so that whoever was refused unread hears why: with the

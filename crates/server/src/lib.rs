@@ -13,6 +13,7 @@
 //! | `arrival`       | what is known of a request, until its answer was sent              |
 //! | `entrance`      | what is refused before the caller is identified                    |
 //! | `slots`         | how many requests are worked on at once                            |
+//! | `body_pacer`    | the rate of large bodies from unauthenticated callers              |
 //! | `large_answers` | how many bytes of large answers wait to be sent                    |
 //!
 //! May depend on `conclave-service` and the crates below it.
@@ -20,6 +21,7 @@
 mod activity;
 mod api_authorities;
 mod arrival;
+mod body_pacer;
 mod connection;
 mod entrance;
 #[cfg(test)]

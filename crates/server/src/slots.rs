@@ -5,18 +5,25 @@
 //! Callers without any grant, who are refused in the end and of whom anybody with a certificate may be
 //! one, have a few slots of their own; so they take none from callers with grants. Neither do those who log in.
 
-use super::large_answers::{LargeAnswers, NoRoom, Room};
+use super::{
+    body_pacer::BodyPacer,
+    large_answers::{LargeAnswers, NoRoom, Room},
+};
 use conclave_config::LimitsSection;
 use conclave_service::operations::{Caller, Permit};
 use conclave_types::grants::PrincipalKind;
-use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::Instant,
+};
 
 /// The slots of one node.
 pub struct Slots {
     with_grants: Arc<Semaphore>,
     without_grants: Arc<Semaphore>,
     logins: Arc<Semaphore>,
+    login_bodies: Arc<BodyPacer>,
     large_answers: Arc<LargeAnswers>,
 }
 
@@ -24,6 +31,8 @@ pub struct Slots {
 pub struct Slot {
     _node: OwnedSemaphorePermit,
     permit: Permit,
+    /// `None` if the caller is authenticated.
+    body_pacer: Option<Arc<BodyPacer>>,
     large_answers: Arc<LargeAnswers>,
     /// Its answer's, once that is there, if it is large.
     room: Option<Room>,
@@ -37,13 +46,15 @@ impl Slots {
             with_grants: Arc::new(Semaphore::new(limits.requests_in_flight)),
             without_grants: Arc::new(Semaphore::new((limits.requests_in_flight / 16).max(1))),
             logins: Arc::new(Semaphore::new((limits.requests_in_flight / 4).max(1))),
+            login_bodies: Arc::new(BodyPacer::new(Instant::now())),
             large_answers: LargeAnswers::new(limits.body_bytes, limits.large_answer_bytes),
         }
     }
 
     /// A slot for a request that its caller's limits allow, unless all are taken.
     pub fn take(&self, caller: &Caller, permit: Permit) -> Option<Slot> {
-        let slots = if caller.principal.kind() == PrincipalKind::Address {
+        let is_unauthenticated = caller.principal.kind() == PrincipalKind::Address;
+        let slots = if is_unauthenticated {
             &self.logins
         } else if caller.grants.is_empty() {
             &self.without_grants
@@ -54,6 +65,7 @@ impl Slots {
         Some(Slot {
             _node: node,
             permit,
+            body_pacer: is_unauthenticated.then(|| self.login_bodies.clone()),
             large_answers: self.large_answers.clone(),
             room: None,
         })
@@ -61,6 +73,14 @@ impl Slots {
 }
 
 impl Slot {
+    /// Counts the request's body, and returns how long the request must wait before the body is parsed.
+    pub(super) fn charge_body(&self, body_bytes: usize) -> Duration {
+        match &self.body_pacer {
+            Some(pacer) => pacer.charge(body_bytes, Instant::now()),
+            None => Duration::ZERO,
+        }
+    }
+
     /// Makes room for the request's answer, until it was sent.
     pub(super) fn make_room(&mut self, answer_bytes: usize) -> Result<(), NoRoom> {
         self.room = self.large_answers.room(self.permit.principal(), answer_bytes)?;
@@ -77,9 +97,8 @@ mod tests {
     };
     use axum::body::Body;
     use conclave_service::operations::{Admission, Dialect, OperationLimits};
-    use conclave_types::grants::{Grants, WrittenGrant};
+    use conclave_types::grants::{Grants, Principal, WrittenGrant};
     use http_body_util::BodyExt;
-    use tokio::time::Instant;
 
     fn caller(principal: &str, has_grants: bool) -> Caller {
         let grant: WrittenGrant = serde_json::from_str(r#"{"action": ["audit"]}"#).unwrap();
@@ -115,6 +134,28 @@ mod tests {
         LimitsSection {
             requests_in_flight,
             ..LimitsSection::default()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_large_bodies_of_unauthenticated_callers_are_delayed_and_none_is_rejected() {
+        for (principal, body_bytes, is_delayed) in [
+            ("cn:known", 50_000, false),
+            ("address:127.0.0.1", 2_000, false),
+            ("address:127.0.0.1", 50_000, true),
+        ] {
+            let (take, began) = (take(&LimitsSection::default()), Instant::now());
+            let mut caller = caller("cn:known", true);
+            if let Some(address) = principal.strip_prefix("address:") {
+                caller.principal = Principal::new(PrincipalKind::Address, address).unwrap();
+            }
+            for _ in 0..100 {
+                let arrival = arrival(Body::from(vec![b' '; body_bytes]));
+                arrival.keep(take(&caller).unwrap());
+                assert_eq!(arrival.read_body(body_bytes, 1).await.unwrap().len(), body_bytes);
+            }
+            // The clock is paused, so only a sleep advances it.
+            assert_eq!(Instant::now() > began, is_delayed, "{principal}, {body_bytes}");
         }
     }
 
