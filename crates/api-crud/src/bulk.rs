@@ -5,7 +5,7 @@ use super::{
     Answered,
     caller::Call,
     errors::{self, Refusal},
-    fields::Fields,
+    fields::CrudBody,
     metadata,
     purpose::Purpose,
     secrets::{self, ok},
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 /// The most operations of a request.
 const OPERATIONS_MAX: usize = 100;
 
-pub(super) async fn bulk(call: Call, fields: Fields) -> Answered {
+pub(super) async fn bulk(call: Call, fields: CrudBody) -> Answered {
     let operations = fields.objects(OPERATIONS)?;
     if operations.is_empty() || operations.len() > OPERATIONS_MAX {
         let reason = format!("has {}; a request has 1 to {OPERATIONS_MAX}", operations.len());
@@ -48,11 +48,11 @@ pub(super) async fn bulk(call: Call, fields: Fields) -> Answered {
 const OPERATIONS: &str = "operations";
 
 /// What an operation needs to be allowed. `None`: it says nothing that could be.
-fn wanted(operation: &Fields) -> Option<(Purpose, SecretUri)> {
+fn wanted(operation: &CrudBody) -> Option<(Purpose, SecretUri)> {
     Some((purpose(operation).ok()?, operation.uri("uri").ok()?))
 }
 
-fn purpose(operation: &Fields) -> Result<Purpose, Refusal> {
+fn purpose(operation: &CrudBody) -> Result<Purpose, Refusal> {
     Ok(match operation.text("op")?.as_str() {
         "set" => Purpose::Write,
         "rotate" => Purpose::Rotate,
@@ -66,7 +66,7 @@ fn purpose(operation: &Fields) -> Result<Purpose, Refusal> {
     })
 }
 
-async fn one(call: &Call, operation: &Fields) -> Result<Value, Refusal> {
+async fn one(call: &Call, operation: &CrudBody) -> Result<Value, Refusal> {
     match purpose(operation)? {
         Purpose::Delete => secrets::remove(call, &operation.uri("uri")?, false).await,
         purpose @ (Purpose::Write | Purpose::Rotate) => secrets::put(call, purpose, operation).await,

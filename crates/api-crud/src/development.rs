@@ -1,7 +1,7 @@
 //! What happens, for whoever develops against this API: a stream of changes, and the last records of the audit. Elsewhere
 //! there are no such paths; the audit has its own.
 
-use super::{Answered, caller::Call, errors::Refusal, fields::Query, secrets::ok, uri::SecretUri};
+use super::{Answered, caller::Call, errors::Refusal, fields::CrudQuery, secrets::ok, uri::SecretUri};
 use axum::Extension;
 use conclave_api::Answer;
 use conclave_audit::AuditQuery;
@@ -42,7 +42,7 @@ pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Arrival
     Ok(Answer::events(telling.parts()))
 }
 
-pub(super) async fn audit(call: Call, query: Query) -> Answered {
+pub(super) async fn audit(call: Call, query: CrudQuery) -> Answered {
     let call = for_development(call)?;
     let limit = query.number("limit")?.map_or(RECORDS, |limit| limit as usize);
     let wanted = AuditQuery {

@@ -2,44 +2,42 @@
 
 use super::{errors::Refusal, uri::SecretUri};
 use axum::extract::{FromRequest, FromRequestParts, Request};
-use conclave_api::{Edge, body};
+use conclave_api::{Edge, body, fields::Fields, query::Query};
 use conclave_cluster::model::Version;
 use conclave_server::Arrival;
-use conclave_types::object::{self, Object};
+use conclave_types::object::Object;
 use hyper::http::request::Parts;
 use std::{convert::Infallible, sync::Arc};
 use zeroize::Zeroizing;
 
 /// The fields of a body, in memory that is wiped. A handler's last argument.
-pub(super) struct Fields(Object);
+pub(super) struct CrudBody(Fields);
 
-impl FromRequest<Arc<Edge>> for Fields {
+impl FromRequest<Arc<Edge>> for CrudBody {
     type Rejection = Refusal;
 
     async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
         let body = body::read(edge, Arrival::of(request.extensions())).await?;
-        Ok(Self(Object::parse(&body)?))
+        Ok(Object::parse(&body)?.into())
     }
 }
 
-impl From<Object> for Fields {
+impl From<Object> for CrudBody {
     fn from(object: Object) -> Self {
-        Self(object)
+        Self(object.into())
     }
 }
 
-impl Fields {
+impl CrudBody {
     /// The JSON text of a field. `null` is none.
     pub(super) fn json(&self, name: &str) -> Option<&str> {
-        self.0.field(name).filter(|value| *value != "null")
+        self.0.json(name)
     }
 
     /// A field that has to be a text.
     pub(super) fn text(&self, name: &'static str) -> Result<Zeroizing<String>, Refusal> {
-        let json = self
-            .json(name)
-            .ok_or_else(|| Refusal::field(name, "is required"))?;
-        object::text_of(json).ok_or_else(|| Refusal::field(name, "has to be a text"))
+        let wrong = |_| Refusal::field(name, "has to be a text");
+        required(name, self.0.string(name).map_err(wrong)?)
     }
 
     /// A field that has to be a URI. It names no version: what is written is always the newest.
@@ -55,10 +53,7 @@ impl Fields {
     /// The versions that a body names: one at least.
     pub(super) fn versions(&self) -> Result<Vec<Version>, Refusal> {
         let wrong = || Refusal::field(VERSIONS, "has to be a list of numbers from 1 to 4294967295");
-        let json = self
-            .json(VERSIONS)
-            .ok_or_else(|| Refusal::field(VERSIONS, "is required"))?;
-        let numbers: Vec<u32> = serde_json::from_str(json).map_err(|_| wrong())?;
+        let numbers: Vec<u32> = required(VERSIONS, self.0.parse(VERSIONS).map_err(|_| wrong())?)?;
         if numbers.is_empty() {
             return Err(Refusal::field(VERSIONS, "names no version"));
         }
@@ -69,23 +64,25 @@ impl Fields {
     /// The objects of a list.
     pub(super) fn objects(&self, name: &'static str) -> Result<Vec<Self>, Refusal> {
         let wrong = || Refusal::field(name, "has to be a list of objects");
-        let json = self
-            .json(name)
-            .ok_or_else(|| Refusal::field(name, "is required"))?;
-        let each: Vec<&serde_json::value::RawValue> = serde_json::from_str(json).map_err(|_| wrong())?;
+        let each: Vec<&serde_json::value::RawValue> =
+            required(name, self.0.parse(name).map_err(|_| wrong())?)?;
         let objects = each
             .iter()
-            .map(|one| Object::parse(one.get().as_bytes()).map(Self));
+            .map(|one| Object::parse(one.get().as_bytes()).map(Self::from));
         objects.collect::<Result<_, _>>().map_err(|_| wrong())
     }
+}
+
+fn required<T>(name: &'static str, value: Option<T>) -> Result<T, Refusal> {
+    value.ok_or_else(|| Refusal::field(name, "is required"))
 }
 
 const VERSIONS: &str = "versions";
 
 /// A request's query, each parameter once.
-pub(super) struct Query(Vec<(String, String)>);
+pub(super) struct CrudQuery(Query);
 
-impl<S: Sync> FromRequestParts<S> for Query {
+impl<S: Sync> FromRequestParts<S> for CrudQuery {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
@@ -93,26 +90,24 @@ impl<S: Sync> FromRequestParts<S> for Query {
     }
 }
 
-impl Query {
+impl CrudQuery {
     fn of(query: &str) -> Self {
-        Self(form_urlencoded::parse(query.as_bytes()).into_owned().collect())
+        Self(Query::parse(query))
     }
 
     /// A parameter. Nobody is guessed to mean one of two.
     pub(super) fn text(&self, name: &'static str) -> Result<Option<&str>, Refusal> {
-        let mut said = self.0.iter().filter(|(known, _)| known == name);
+        let mut said = self.0.values(name);
         let first = said.next();
         if said.next().is_some() {
             return Err(Refusal::field(name, "stands twice in the query"));
         }
-        Ok(first.map(|(_, value)| value.as_str()))
+        Ok(first)
     }
 
     /// The URI of what is to be read, with the version that it or a parameter of its own names.
     pub(super) fn uri_to_read(&self) -> Result<SecretUri, Refusal> {
-        let text = self
-            .text(URI)?
-            .ok_or_else(|| Refusal::field(URI, "is required"))?;
+        let text = required(URI, self.text(URI)?)?;
         let mut uri = SecretUri::parse(text)?;
         if let Some(version) = self.number(VERSION)? {
             let version = Version::new(version).ok_or_else(|| Refusal::field(VERSION, "begins with 1"))?;
@@ -126,9 +121,7 @@ impl Query {
 
     /// The URI of what is to be changed.
     pub(super) fn uri(&self) -> Result<SecretUri, Refusal> {
-        let text = self
-            .text(URI)?
-            .ok_or_else(|| Refusal::field(URI, "is required"))?;
+        let text = required(URI, self.text(URI)?)?;
         unversioned(URI, SecretUri::parse(text)?)
     }
 
@@ -179,8 +172,8 @@ fn whole(name: &'static str, uri: SecretUri) -> Result<SecretUri, Refusal> {
 mod tests {
     use super::*;
 
-    fn fields(body: &str) -> Fields {
-        Fields(Object::parse(body.as_bytes()).expect("it is an object"))
+    fn fields(body: &str) -> CrudBody {
+        Object::parse(body.as_bytes()).expect("it is an object").into()
     }
 
     fn wrong<T>(read: Result<T, Refusal>) -> Option<&'static str> {
@@ -221,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_query_says_each_thing_once() {
-        let read = |query: &str| Query::of(query).uri_to_read();
+        let read = |query: &str| CrudQuery::of(query).uri_to_read();
         let uri = "uri=openbao%2Bkv2%3A%2F%2Fsecret%2Fa%23b";
         assert_eq!(
             read(&format!("{uri}&version=3")).expect("it is right").version,
@@ -238,7 +231,11 @@ mod tests {
         ] {
             assert_eq!(wrong(read(query)), Some(name), "{query}");
         }
-        assert!(Query::of("destroy=True").flag("destroy").expect("it is a flag"));
-        assert!(Query::of("destroy=perhaps").flag("destroy").is_err());
+        assert!(
+            CrudQuery::of("destroy=True")
+                .flag("destroy")
+                .expect("it is a flag")
+        );
+        assert!(CrudQuery::of("destroy=perhaps").flag("destroy").is_err());
     }
 }

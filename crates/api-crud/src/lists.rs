@@ -4,7 +4,7 @@ use super::{
     Answered,
     caller::Call,
     errors::Refusal,
-    fields::Query,
+    fields::CrudQuery,
     place::name_in_store,
     secrets::ok,
     uri::{Provider, SecretUri},
@@ -12,18 +12,18 @@ use super::{
 use conclave_service::operations::Search;
 use serde_json::json;
 
-pub(super) async fn list(call: Call, query: Query) -> Answered {
+pub(super) async fn list(call: Call, query: CrudQuery) -> Answered {
     names(&call, &query, String::new()).await
 }
 
-pub(super) async fn search(call: Call, query: Query) -> Answered {
+pub(super) async fn search(call: Call, query: CrudQuery) -> Answered {
     let piece = query.text("q")?.filter(|piece| !piece.is_empty());
     let piece = piece.ok_or_else(|| Refusal::field("q", "is required"))?;
     names(&call, &query, piece.to_owned()).await
 }
 
 /// Answers by URIs. `after` is the last one of the page before.
-async fn names(call: &Call, query: &Query, piece: String) -> Answered {
+async fn names(call: &Call, query: &CrudQuery, piece: String) -> Answered {
     let (uri, prefix) = below(query.text(PREFIX)?.unwrap_or_default())?;
     let most = call.edge.crud.list_limit;
     let limit = query.number("limit")?.unwrap_or(most);

@@ -5,7 +5,7 @@ use super::{
     caller::Call,
     decide::OWNER,
     errors::Refusal,
-    fields::{Fields, Query},
+    fields::{CrudBody, CrudQuery},
     purpose::Purpose,
     secrets::{allow_writing, ok},
     uri::Provider,
@@ -21,7 +21,7 @@ use conclave_service::operations::{
 use conclave_types::object::Object;
 use serde_json::{Value, json};
 
-pub(super) async fn detail(call: Call, query: Query) -> Answered {
+pub(super) async fn detail(call: Call, query: CrudQuery) -> Answered {
     let uri = query.whole_uri()?;
     let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -35,7 +35,7 @@ pub(super) async fn detail(call: Call, query: Query) -> Answered {
     }))
 }
 
-pub(super) async fn versions(call: Call, query: Query) -> Answered {
+pub(super) async fn versions(call: Call, query: CrudQuery) -> Answered {
     let uri = query.whole_uri()?;
     let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -49,7 +49,7 @@ pub(super) async fn versions(call: Call, query: Query) -> Answered {
 }
 
 /// The names of a secret's fields, where they can be told without giving out its value.
-pub(super) async fn keys(call: Call, query: Query) -> Answered {
+pub(super) async fn keys(call: Call, query: CrudQuery) -> Answered {
     let uri = query.whole_uri()?;
     if uri.provider != Provider::Yaml {
         let reason = "names of fields are a part of the value: they are told of yaml:// alone";
@@ -66,11 +66,11 @@ pub(super) async fn keys(call: Call, query: Query) -> Answered {
     ok(json!({ "uri": uri.to_string(), "keys": keys }))
 }
 
-pub(super) async fn undelete(call: Call, fields: Fields) -> Answered {
+pub(super) async fn undelete(call: Call, fields: CrudBody) -> Answered {
     ok(change_versions(&call, Purpose::Undelete, &fields).await?)
 }
 
-pub(super) async fn destroy_versions(call: Call, fields: Fields) -> Answered {
+pub(super) async fn destroy_versions(call: Call, fields: CrudBody) -> Answered {
     ok(change_versions(&call, Purpose::DestroyVersions, &fields).await?)
 }
 
@@ -78,7 +78,7 @@ pub(super) async fn destroy_versions(call: Call, fields: Fields) -> Answered {
 pub(super) async fn change_versions(
     call: &Call,
     purpose: Purpose,
-    fields: &Fields,
+    fields: &CrudBody,
 ) -> Result<Value, Refusal> {
     let (uri, versions) = (fields.whole_uri("uri")?, fields.versions()?);
     let allowed = allow_writing(call, purpose, &uri).await?;
@@ -99,7 +99,7 @@ pub(super) async fn change_versions(
     Ok(json!({ "uri": uri.to_string(), "versions": numbers }))
 }
 
-pub(super) async fn set_owner(call: Call, fields: Fields) -> Answered {
+pub(super) async fn set_owner(call: Call, fields: CrudBody) -> Answered {
     let (uri, owner) = (fields.whole_uri("uri")?, fields.text(OWNER)?);
     if owner.trim().is_empty() {
         return Err(Refusal::field(OWNER, "is empty"));

@@ -5,7 +5,7 @@ use super::{
     caller::Call,
     decide::{Allowed, CREATED_AT, CREATED_BY, OWNER},
     errors::Refusal,
-    fields::{Fields, Query},
+    fields::{CrudBody, CrudQuery},
     purpose::Purpose,
     uri::{Provider, SecretUri},
 };
@@ -20,16 +20,16 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-pub(super) async fn write(call: Call, fields: Fields) -> Answered {
+pub(super) async fn write(call: Call, fields: CrudBody) -> Answered {
     ok(put(&call, Purpose::Write, &fields).await?)
 }
 
-pub(super) async fn rotate(call: Call, fields: Fields) -> Answered {
+pub(super) async fn rotate(call: Call, fields: CrudBody) -> Answered {
     ok(put(&call, Purpose::Rotate, &fields).await?)
 }
 
 /// Where values lie that are read as a whole: in the store for development.
-pub(super) async fn read_yaml(call: Call, query: Query) -> Answered {
+pub(super) async fn read_yaml(call: Call, query: CrudQuery) -> Answered {
     let uri = query.uri_to_read()?;
     if uri.provider != Provider::Yaml {
         return Err(Refusal::NotServed(
@@ -43,13 +43,13 @@ pub(super) async fn read_yaml(call: Call, query: Query) -> Answered {
     })
 }
 
-pub(super) async fn read(call: Call, query: Query) -> Answered {
+pub(super) async fn read(call: Call, query: CrudQuery) -> Answered {
     let (value, version) = read_value(&call, &query.uri_to_read()?).await?;
     let version = format!(",\"version\":{version}}}");
     Ok(json_around(&[b"{\"value\":", &value, version.as_bytes()]))
 }
 
-pub(super) async fn delete(call: Call, query: Query) -> Answered {
+pub(super) async fn delete(call: Call, query: CrudQuery) -> Answered {
     let uri = query.uri()?;
     ok(remove(&call, &uri, query.flag("destroy")?).await?)
 }
@@ -59,7 +59,7 @@ pub(super) fn ok(answer: Value) -> Answered {
 }
 
 /// Writes what a body says: a whole secret, or one field of it.
-pub(super) async fn put(call: &Call, purpose: Purpose, fields: &Fields) -> Result<Value, Refusal> {
+pub(super) async fn put(call: &Call, purpose: Purpose, fields: &CrudBody) -> Result<Value, Refusal> {
     let uri = fields.uri("uri")?;
     let value = fields
         .json("value")

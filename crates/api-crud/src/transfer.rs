@@ -3,23 +3,23 @@
 use super::{
     Answered,
     caller::Call,
-    fields::Fields,
+    fields::CrudBody,
     purpose::Purpose,
     secrets::{allow_writing, ok, stamp},
 };
 use conclave_service::operations::Transfer;
 use serde_json::json;
 
-pub(super) async fn copy(call: Call, fields: Fields) -> Answered {
+pub(super) async fn copy(call: Call, fields: CrudBody) -> Answered {
     transfer(&call, &fields, false).await
 }
 
 /// The source can be brought back: its current version is only deleted.
-pub(super) async fn relocate(call: Call, fields: Fields) -> Answered {
+pub(super) async fn relocate(call: Call, fields: CrudBody) -> Answered {
     transfer(&call, &fields, true).await
 }
 
-async fn transfer(call: &Call, fields: &Fields, is_moved: bool) -> Answered {
+async fn transfer(call: &Call, fields: &CrudBody, is_moved: bool) -> Answered {
     let (source, destination) = (fields.whole_uri("source")?, fields.whole_uri("destination")?);
     let from = call.allow(Purpose::Read, &source).await?;
     let leaving = if is_moved {

@@ -7,7 +7,7 @@ use super::{
     argument::Reason,
     caller::Call,
     errors::Refusal,
-    query::Query,
+    query::ScalewayQuery,
     types::SecretType,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -37,7 +37,7 @@ pub(super) async fn access(call: Call, version: OfVersion) -> Answered {
     disclose(&call, version.secret.at(&call.place), version.which).await
 }
 
-pub(super) async fn access_by_path(call: Call, Revision(which): Revision, query: Query) -> Answered {
+pub(super) async fn access_by_path(call: Call, Revision(which): Revision, query: ScalewayQuery) -> Answered {
     const PROJECT: &str = "project_id";
     let project = query.text(PROJECT).map(str::parse).transpose();
     let project = project.map_err(|_| Reason::Format.of(PROJECT, "it has to be a UUID"))?;

@@ -6,17 +6,16 @@ use super::{
     errors::{BODY, Refusal},
 };
 use axum::extract::{FromRequest, Request};
-use conclave_api::{Edge, body};
+use conclave_api::{Edge, body, fields::Fields};
 use conclave_server::Arrival;
-use conclave_types::object::{self, Object, ObjectError};
-use serde_json::value::RawValue;
+use conclave_types::object::{Object, ObjectError};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The fields of a body, in memory that is wiped. A handler's last argument.
-pub(super) struct Fields(Option<Object>);
+pub(super) struct ScalewayBody(Fields);
 
-impl FromRequest<Arc<Edge>> for Fields {
+impl FromRequest<Arc<Edge>> for ScalewayBody {
     type Rejection = Refusal;
 
     async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
@@ -24,12 +23,12 @@ impl FromRequest<Arc<Edge>> for Fields {
     }
 }
 
-impl Fields {
+impl ScalewayBody {
     fn read(body: &[u8]) -> Result<Self, Refusal> {
         match body.trim_ascii() {
-            b"" | b"null" => Ok(Self(None)),
+            b"" | b"null" => Ok(Self(Fields::default())),
             _ => match Object::parse(body) {
-                Ok(object) => Ok(Self(Some(object))),
+                Ok(object) => Ok(Self(object.into())),
                 Err(ObjectError::Malformed { at }) if is_wrapped_at(body, at) => {
                     let help = "a text has a line break in it: `base64 -w 0` writes long values without";
                     Err(Reason::Format.of(BODY, help).into())
@@ -41,60 +40,49 @@ impl Fields {
 
     /// The JSON text of a field that says something.
     pub(super) fn json(&self, name: &str) -> Option<&str> {
-        self.0.as_ref()?.field(name).filter(|text| *text != "null")
+        self.0.json(name)
     }
 
     /// A text.
     pub(super) fn text(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, BadArgument> {
-        self.typed(name, "a text, in quotes", object::text_of)
+        self.0
+            .string(name)
+            .map_err(|_| expected(name, "a text, in quotes"))
     }
 
     /// A list of texts.
     pub(super) fn texts(&self, name: &'static str) -> Result<Option<Vec<String>>, BadArgument> {
-        self.typed(name, "a list of texts: [\"a\", \"b\"]", |json| {
-            let texts: Vec<&RawValue> = serde_json::from_str(json).ok()?;
-            let texts = texts.into_iter().map(|text| object::text_of(text.get()));
-            texts.map(|text| text.map(|text| text.to_string())).collect()
-        })
+        let wrong = |_| expected(name, "a list of texts: [\"a\", \"b\"]");
+        self.0.parse(name).map_err(wrong)
     }
 
     /// Yes or no.
     pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, BadArgument> {
-        self.typed(name, "true or false", |json| json.parse().ok())
+        self.0.parse(name).map_err(|_| expected(name, "true or false"))
     }
 
     /// A whole number.
     pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, BadArgument> {
-        self.typed(name, "a whole number from 0 to 4294967295", |json| {
-            serde_json::from_str(json).ok()
-        })
+        let wrong = |_| expected(name, "a whole number from 0 to 4294967295");
+        self.0.parse(name).map_err(wrong)
     }
 
     /// An object.
     pub(super) fn object(&self, name: &'static str) -> Result<Option<Object>, BadArgument> {
-        self.typed(name, "an object", |_| self.0.as_ref()?.object_in(name))
+        self.0.object(name).map_err(|_| expected(name, "an object"))
     }
 
     /// The names of the fields that are none of these, if they are short enough to be names.
     pub(super) fn others(&self, known: &[&str]) -> Vec<String> {
         const NAME_BYTES_MAX: usize = 64;
-        let names = self.0.iter().flat_map(Object::fields).map(|(name, _)| name);
+        let names = self.0.names();
         let others = names.filter(|name| name.len() <= NAME_BYTES_MAX && !known.contains(&name.as_str()));
         others.map(|name| name.to_string()).collect()
     }
+}
 
-    fn typed<T>(
-        &self,
-        name: &'static str,
-        form: &str,
-        read: impl FnOnce(&str) -> Option<T>,
-    ) -> Result<Option<T>, BadArgument> {
-        let Some(json) = self.json(name) else {
-            return Ok(None);
-        };
-        let wrong = || Reason::Format.of(name, format!("it has to be {form}"));
-        read(json).map(Some).ok_or_else(wrong)
-    }
+fn expected(name: &'static str, form: &str) -> BadArgument {
+    Reason::Format.of(name, format!("it has to be {form}"))
 }
 
 /// Whether a text begins here that has a line break in it. `base64` wraps whatever is longer than a line.
@@ -108,8 +96,8 @@ fn is_wrapped_at(body: &[u8], at: usize) -> bool {
 mod tests {
     use super::*;
 
-    fn fields(body: &str) -> Fields {
-        Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
+    fn fields(body: &str) -> ScalewayBody {
+        ScalewayBody::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
     }
 
     #[test]
@@ -159,7 +147,7 @@ mod tests {
             ("object", "[]"),
             ("object", "\"{}\""),
         ] {
-            let said = Fields::read(format!("{{\"{field}\":{wrong}}}").as_bytes());
+            let said = ScalewayBody::read(format!("{{\"{field}\":{wrong}}}").as_bytes());
             let Ok(said) = said else {
                 // No such text at all.
                 continue;
@@ -191,15 +179,15 @@ mod tests {
             "{} {}",
             "name=hidden",
         ] {
-            let refused = Fields::read(body.as_bytes()).err();
+            let refused = ScalewayBody::read(body.as_bytes()).err();
             let Some(Refusal::Argument(refused)) = refused else {
                 panic!("{body} was taken");
             };
             assert_eq!((refused.argument, refused.reason), ("body", Reason::Format));
             assert!(!refused.help.contains("hidden"), "{}", refused.help);
         }
-        assert!(Fields::read(b"{\"name\":\"\xff\"}").is_err());
-        let Err(Refusal::Argument(wrapped)) = Fields::read(b"{\"data\":\"aGlk\nZGVu\n\"}") else {
+        assert!(ScalewayBody::read(b"{\"name\":\"\xff\"}").is_err());
+        let Err(Refusal::Argument(wrapped)) = ScalewayBody::read(b"{\"data\":\"aGlk\nZGVu\n\"}") else {
             panic!("a line break was taken");
         };
         assert!(wrapped.help.contains("base64 -w 0"), "{}", wrapped.help);

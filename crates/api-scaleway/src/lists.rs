@@ -8,7 +8,7 @@ use super::{
     ephemeral::EphemeralPolicy,
     errors::Refusal,
     place::Place,
-    query::{Page, Query},
+    query::{Page, ScalewayQuery},
     types::SecretType,
 };
 use conclave_service::{
@@ -18,7 +18,7 @@ use conclave_service::{
 use conclave_types::name::{Folder, Uuid};
 use serde::Serialize;
 
-pub(super) async fn secrets(call: Call, query: Query) -> Answered {
+pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> Answered {
     let place = &call.place;
     check_project(place, &query)?;
     let selection = Selection {
@@ -44,7 +44,7 @@ pub(super) async fn secrets(call: Call, query: Query) -> Answered {
 }
 
 /// First the folders of a folder, then its secrets. Two of the SDKs name no project here unless their user does.
-pub(super) async fn browse(call: Call, query: Query) -> Answered {
+pub(super) async fn browse(call: Call, query: ScalewayQuery) -> Answered {
     let place = &call.place;
     names_project(place, &query)?;
     let folder = folder(&query, "prefix")?.unwrap_or_default();
@@ -63,7 +63,7 @@ pub(super) async fn browse(call: Call, query: Query) -> Answered {
     }))
 }
 
-pub(super) async fn tags(call: Call, query: Query) -> Answered {
+pub(super) async fn tags(call: Call, query: ScalewayQuery) -> Answered {
     check_project(&call.place, &query)?;
     let page = query.page()?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -74,7 +74,7 @@ pub(super) async fn tags(call: Call, query: Query) -> Answered {
     }))
 }
 
-pub(super) async fn types(call: Call, query: Query) -> Answered {
+pub(super) async fn types(call: Call, query: ScalewayQuery) -> Answered {
     check_project(&call.place, &query)?;
     call.check_key().await?;
     let types = SecretType::ALL.map(SecretType::as_str);
@@ -183,7 +183,7 @@ impl<'a> From<&'a SelectedSecret> for Known<'a> {
 }
 
 /// Refuses a request that does not say whose secrets it is about.
-fn check_project(place: &Place, query: &Query) -> Result<(), Refusal> {
+fn check_project(place: &Place, query: &ScalewayQuery) -> Result<(), Refusal> {
     if names_project(place, query)? {
         return Ok(());
     }
@@ -192,7 +192,7 @@ fn check_project(place: &Place, query: &Query) -> Result<(), Refusal> {
 }
 
 /// Whether a request names a project or the organization. It has to be that of its key.
-fn names_project(place: &Place, query: &Query) -> Result<bool, Refusal> {
+fn names_project(place: &Place, query: &ScalewayQuery) -> Result<bool, Refusal> {
     let named = |argument: &'static str| {
         let id = query.text(argument).map(str::parse::<Uuid>).transpose();
         id.map_err(|error| Reason::Format.of(argument, error.to_string()))
@@ -207,13 +207,13 @@ fn names_project(place: &Place, query: &Query) -> Result<bool, Refusal> {
 
 const PROJECT: &str = "project_id";
 
-fn folder(query: &Query, argument: &'static str) -> Result<Option<Folder>, BadArgument> {
+fn folder(query: &ScalewayQuery, argument: &'static str) -> Result<Option<Folder>, BadArgument> {
     let folder = query.text(argument).map(Folder::new).transpose();
     folder.map_err(|unsayable| Reason::Format.of(argument, unsayable.to_string()))
 }
 
 /// What lists and folders are asked for in the same words: tags, a type, an order and a page.
-fn selection(query: &Query) -> Result<Selection, BadArgument> {
+fn selection(query: &ScalewayQuery) -> Result<Selection, BadArgument> {
     let Page { skip, limit } = query.page()?;
     let (order, is_descending) = match query.text("order_by") {
         None | Some("name_asc") => (OrderBy::Name, false),
@@ -241,7 +241,7 @@ fn selection(query: &Query) -> Result<Selection, BadArgument> {
 }
 
 /// Clients that want all types say `unknown_type`.
-fn kind(query: &Query) -> Result<Option<Kind>, BadArgument> {
+fn kind(query: &ScalewayQuery) -> Result<Option<Kind>, BadArgument> {
     let Some(wanted) = query.text("type").filter(|wanted| *wanted != "unknown_type") else {
         return Ok(None);
     };
@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     fn asked(query: &str) -> Result<Selection, BadArgument> {
-        selection(&Query::read(query))
+        selection(&ScalewayQuery::read(query))
     }
 
     #[test]

@@ -5,10 +5,11 @@ use super::{
     errors::Refusal,
 };
 use axum::extract::FromRequestParts;
+use conclave_api::query::Query;
 use hyper::http::request::Parts;
 
 /// The parameters of a query, in their order.
-pub(super) struct Query(Vec<(String, String)>);
+pub(super) struct ScalewayQuery(Query);
 
 /// Which part of a list is wanted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,7 +20,7 @@ pub(super) struct Page {
     pub(super) limit: usize,
 }
 
-impl<S: Sync> FromRequestParts<S> for Query {
+impl<S: Sync> FromRequestParts<S> for ScalewayQuery {
     type Rejection = Refusal;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
@@ -27,32 +28,23 @@ impl<S: Sync> FromRequestParts<S> for Query {
     }
 }
 
-impl Query {
+impl ScalewayQuery {
     /// Items of a page, where nobody says how many. Recorded answers of the real service have up to 37 then.
     const PAGE_SIZE: u32 = 50;
     const PAGE_SIZE_MAX: u32 = 100;
 
     pub(super) fn read(query: &str) -> Self {
-        let pairs = form_urlencoded::parse(query.as_bytes());
-        let pairs = pairs.filter(|(_, value)| !value.is_empty());
-        Self(
-            pairs
-                .map(|(name, value)| (name.into_owned(), value.into_owned()))
-                .collect(),
-        )
+        Self(Query::parse(query).without_empty_values())
     }
 
     /// All values of a parameter, which may be there more than once.
-    pub(super) fn texts<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        let of_name = self.0.iter().filter(move |(known, _)| known == name);
-        of_name.map(|(_, value)| value.as_str())
+    pub(super) fn texts(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.0.values(name)
     }
 
     /// The value of a parameter. Of several, the first.
-    pub(super) fn text(&self, name: &str) -> Option<&str> {
-        self.0
-            .iter()
-            .find_map(|(known, value)| (known == name).then_some(value.as_str()))
+    pub(super) fn text(&self, name: &'static str) -> Option<&str> {
+        self.0.first(name)
     }
 
     /// Yes or no, also as Python writes it.
@@ -102,8 +94,9 @@ mod tests {
 
     #[test]
     fn parameters_are_read_as_clients_write_them() {
-        let query =
-            Query::read("tags=a&tags=b+c&ephemeral=True&scheduled_for_deletion=false&name=&path=%2Fa");
+        let query = ScalewayQuery::read(
+            "tags=a&tags=b+c&ephemeral=True&scheduled_for_deletion=false&name=&path=%2Fa",
+        );
         assert_eq!(query.texts("tags").collect::<Vec<_>>(), ["a", "b c"]);
         assert_eq!(query.flag("ephemeral"), Ok(Some(true)));
         assert_eq!(query.flag("scheduled_for_deletion"), Ok(Some(false)));
@@ -116,7 +109,7 @@ mod tests {
 
     #[test]
     fn pages_have_a_number_and_a_size() {
-        let page = |query| Query::read(query).page();
+        let page = |query| ScalewayQuery::read(query).page();
         for (query, skip, limit) in [
             ("", 0, 50),
             ("page=1&page_size=0", 0, 50),

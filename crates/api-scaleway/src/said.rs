@@ -2,7 +2,7 @@
 
 use super::{
     argument::{BadArgument, Reason},
-    body::Fields,
+    body::ScalewayBody,
     ephemeral::EphemeralPolicy,
     errors::Refusal,
     place::Place,
@@ -29,7 +29,7 @@ pub(super) struct NewSecret {
 }
 
 impl NewSecret {
-    pub(super) fn read(fields: &Fields, place: &Place) -> Result<Self, Refusal> {
+    pub(super) fn read(fields: &ScalewayBody, place: &Place) -> Result<Self, Refusal> {
         check_project(fields, place)?;
         let said = Said::read(fields, place)?;
         let name = said
@@ -48,7 +48,7 @@ impl NewSecret {
 }
 
 impl Said {
-    pub(super) fn read(fields: &Fields, place: &Place) -> Result<Self, Refusal> {
+    pub(super) fn read(fields: &ScalewayBody, place: &Place) -> Result<Self, Refusal> {
         // Either of both is checked by itself, so that the right one is named.
         let check_new = |argument, folder: &Folder, name: &str| -> Result<(), Refusal> {
             let checked = place.store.secret(folder.secret(name)?).check_new();
@@ -113,7 +113,7 @@ impl Said {
 }
 
 /// A key makes secrets in its own project alone, which a request has to name all the same.
-fn check_project(fields: &Fields, place: &Place) -> Result<(), Refusal> {
+fn check_project(fields: &ScalewayBody, place: &Place) -> Result<(), Refusal> {
     const PROJECT: &str = "project_id";
     let own = place.project_id;
     let said = fields.text(PROJECT)?;
@@ -139,7 +139,7 @@ fn check_project(fields: &Fields, place: &Place) -> Result<(), Refusal> {
 }
 
 /// What other APIs know of the type. Of what may hold anything they are told none.
-fn kind(fields: &Fields) -> Result<&'static str, BadArgument> {
+fn kind(fields: &ScalewayBody) -> Result<&'static str, BadArgument> {
     let said = fields.text("type")?;
     let known = SecretType::parse(said.as_ref().map_or("", |said| said.as_str()));
     match known {

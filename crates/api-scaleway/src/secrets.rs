@@ -5,7 +5,7 @@ use super::{
     address::OfSecret,
     answers::{self, Secret},
     argument::Reason,
-    body::Fields,
+    body::ScalewayBody,
     caller::Call,
     ephemeral::RESTORABLE_MS,
     errors::Refusal,
@@ -14,7 +14,7 @@ use super::{
 use conclave_service::operations::{Change, Configuration, Configure, OperationError, SecretFacts, Seen};
 use conclave_types::name::{Folder, FullName};
 
-pub(super) async fn create(call: Call, fields: Fields) -> Answered {
+pub(super) async fn create(call: Call, fields: ScalewayBody) -> Answered {
     let NewSecret { name, configuration } = NewSecret::read(&fields, &call.place)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     match operations
@@ -30,7 +30,7 @@ pub(super) async fn show(call: Call, secret: OfSecret) -> Answered {
     shown(&call, &look(&call, secret).await?)
 }
 
-pub(super) async fn change(call: Call, secret: OfSecret, fields: Fields) -> Answered {
+pub(super) async fn change(call: Call, secret: OfSecret, fields: ScalewayBody) -> Answered {
     let said = Said::read(&fields, &call.place)?;
     let configure = |present: &SecretFacts| said.apply(&call.place, present);
     match configured(&call, secret, &configure).await {
@@ -78,7 +78,7 @@ pub(super) async fn unprotect(call: Call, secret: OfSecret) -> Answered {
 }
 
 /// Adds a product to the secret's `used_by`. No product runs here, so that grants nothing.
-pub(super) async fn add_owner(call: Call, secret: OfSecret, fields: Fields) -> Answered {
+pub(super) async fn add_owner(call: Call, secret: OfSecret, fields: ScalewayBody) -> Answered {
     let product = product(&fields)?;
     let add = |present: &SecretFacts| {
         let mut wanted = Configuration::of(present);
@@ -101,7 +101,7 @@ const OWNERS_MAX: usize = 16;
 const PRODUCT_BYTES_MAX: usize = 64;
 
 /// The product that a request names. Any identifier is accepted, because the SDKs' list of products grows.
-fn product(fields: &Fields) -> Result<Option<String>, Refusal> {
+fn product(fields: &ScalewayBody) -> Result<Option<String>, Refusal> {
     const PRODUCT: &str = "product";
     let product = fields
         .text(PRODUCT)?

@@ -1,7 +1,7 @@
 //! What a request is about, as its path says it: refusals name it.
 
 use super::address;
-use conclave_api::routes::About;
+use conclave_api::{query::Query, routes::About};
 use conclave_cluster::model::Action;
 
 /// How refusals name it.
@@ -42,13 +42,9 @@ impl Subject<'_> {
 
     /// What the query names, where the path does not; nothing where neither does.
     fn named(&self) -> String {
-        let query = self.0.uri.query().unwrap_or_default();
-        let find = |name| {
-            let mut pairs = form_urlencoded::parse(query.as_bytes());
-            pairs.find_map(|(key, value)| (key == name).then(|| value.into_owned()))
-        };
-        let path = find("secret_path").unwrap_or_default();
-        match find("secret_name") {
+        let query = Query::parse(self.0.uri.query().unwrap_or_default());
+        let path = query.first("secret_path").unwrap_or_default();
+        match query.first("secret_name") {
             Some(name) => format!("{}/{name}", path.trim_end_matches('/')),
             None => String::new(),
         }

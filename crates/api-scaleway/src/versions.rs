@@ -5,12 +5,12 @@ use super::{
     address::{OfSecret, OfVersion},
     answers::{self, Version},
     argument::{BadArgument, Reason},
-    body::Fields,
+    body::ScalewayBody,
     caller::Call,
     ephemeral::{EphemeralProperties, RESTORABLE_MS},
     errors::Refusal,
     payload,
-    query::Query,
+    query::ScalewayQuery,
     types::SecretType,
 };
 use conclave_cluster::{
@@ -32,7 +32,7 @@ struct Listed<'a> {
 }
 
 /// The newest first. Those whose data is gone for good are shown to whoever asks for them.
-pub(super) async fn list(call: Call, secret: OfSecret, query: Query) -> Answered {
+pub(super) async fn list(call: Call, secret: OfSecret, query: ScalewayQuery) -> Answered {
     let page = query.page()?;
     let statuses = statuses(&query)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -55,7 +55,7 @@ pub(super) async fn list(call: Call, secret: OfSecret, query: Query) -> Answered
 }
 
 /// The new version is the one that every API's readers get.
-pub(super) async fn create(call: Call, secret: OfSecret, fields: Fields) -> Answered {
+pub(super) async fn create(call: Call, secret: OfSecret, fields: ScalewayBody) -> Answered {
     let said = Said::read(&fields)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let rules = Rules {
@@ -90,7 +90,7 @@ pub(super) async fn show(call: Call, version: OfVersion) -> Answered {
 }
 
 /// What is not said stays as it is; of the end, all is said or nothing.
-pub(super) async fn change(call: Call, version: OfVersion, fields: Fields) -> Answered {
+pub(super) async fn change(call: Call, version: OfVersion, fields: ScalewayBody) -> Answered {
     let description = fields.text("description")?;
     let properties = fields.object("ephemeral_properties")?;
     let properties = properties.map(|properties| EphemeralProperties::read(&properties));
@@ -182,7 +182,7 @@ fn is_deleted(version: &VersionFacts) -> bool {
 const DELETED: &str = "deleted";
 
 /// Those that a list is to show; none where all are.
-fn statuses(query: &Query) -> Result<Vec<&str>, BadArgument> {
+fn statuses(query: &ScalewayQuery) -> Result<Vec<&str>, BadArgument> {
     const STATUS: &str = "status";
     const KNOWN: [&str; 4] = ["enabled", "disabled", "scheduled_for_deletion", DELETED];
     let asked = query.texts(STATUS).filter(|status| *status != "unknown_status");
@@ -201,7 +201,7 @@ struct Said {
 }
 
 impl Said {
-    fn read(fields: &Fields) -> Result<Self, Refusal> {
+    fn read(fields: &ScalewayBody) -> Result<Self, Refusal> {
         let description = fields.text("description")?;
         let disables_previous = fields.flag("disable_previous")?.unwrap_or_default();
         let crc32 = fields.number(payload::DATA_CRC32)?;
@@ -223,7 +223,7 @@ impl Said {
 }
 
 /// The service's own quickstart calls it `your-data`, and users copy that.
-fn missing_data(fields: &Fields) -> BadArgument {
+fn missing_data(fields: &ScalewayBody) -> BadArgument {
     let others = fields.others(&[
         "description",
         "disable_previous",

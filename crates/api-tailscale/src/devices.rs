@@ -1,12 +1,7 @@
 //! The machines that joined.
 
-use super::{
-    Answered,
-    caller::Call,
-    errors::Refusal,
-    fields::{Fields, Query},
-};
-use conclave_api::{Answer, state_time};
+use super::{Answered, caller::Call, errors::Refusal, fields::TailscaleBody};
+use conclave_api::{Answer, query::Query, state_time};
 use conclave_proto::tailnet_rights::{Access, Scope};
 use conclave_service::devices::{Device, KnownDevice};
 use conclave_types::name::Tags;
@@ -92,7 +87,7 @@ pub(super) async fn delete(call: Call) -> Answered {
 }
 
 /// Lets a machine do what is granted to it, or no longer.
-pub(super) async fn authorize(call: Call, body: Fields) -> Answered {
+pub(super) async fn authorize(call: Call, body: TailscaleBody) -> Answered {
     call.require(Scope::Devices, Access::Write).await?;
     if !body.has("authorized") {
         return Err(Refusal::invalid("authorized", "is required: true or false"));
@@ -106,7 +101,7 @@ pub(super) async fn authorize(call: Call, body: Fields) -> Answered {
 }
 
 /// Replaces a machine's tags.
-pub(super) async fn set_tags(call: Call, body: Fields) -> Answered {
+pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> Answered {
     call.require(Scope::Devices, Access::Write).await?;
     if !body.has("tags") {
         return Err(Refusal::invalid(

@@ -2,30 +2,30 @@
 //! ignored, as upstream does.
 
 use super::errors::Refusal;
-use axum::extract::{FromRequest, FromRequestParts, Request};
-use conclave_api::Edge;
+use axum::extract::{FromRequest, Request};
+use conclave_api::{Edge, fields::Fields, query::Query};
 use conclave_proto::tailnet_rights::Scopes;
 use conclave_server::Arrival;
 use conclave_types::{
     name::{Tag, Tags},
-    object::{Object, text_of},
+    object::Object,
 };
-use hyper::http::request::Parts;
-use std::{convert::Infallible, sync::Arc};
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The fields of an object. A handler's last argument.
-pub(super) struct Fields(Object);
+pub(super) struct TailscaleBody(Fields);
 
 /// So many bytes a body has at most.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-impl FromRequest<Arc<Edge>> for Fields {
+impl FromRequest<Arc<Edge>> for TailscaleBody {
     type Rejection = Refusal;
 
     async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
         let body = read_body(edge, Arrival::of(request.extensions())).await?;
-        Ok(Self(Object::parse(&body)?))
+        Ok(Self(Object::parse(&body)?.into()))
     }
 }
 
@@ -36,50 +36,32 @@ pub(super) async fn read_body(edge: &Edge, arrival: &Arrival) -> Result<Zeroizin
     Ok(read.await?)
 }
 
-impl Fields {
-    /// The JSON text of a field.
-    fn json(&self, name: &str) -> Option<&str> {
-        self.0.field(name).filter(|value| *value != "null")
-    }
-
+impl TailscaleBody {
     /// Whether a field is there, whatever it says.
     pub(super) fn has(&self, name: &str) -> bool {
-        self.0.field(name).is_some()
+        self.0.has(name)
     }
 
     /// An object in a field.
     pub(super) fn object(&self, name: &'static str) -> Result<Option<Self>, Refusal> {
-        if self.json(name).is_none() {
-            return Ok(None);
-        }
-        let object = self.0.object_in(name);
-        let object = object.ok_or_else(|| Refusal::invalid(name, "has to be an object"))?;
-        Ok(Some(Self(object)))
+        let wrong = |_| Refusal::invalid(name, "has to be an object");
+        let object = self.0.object(name).map_err(wrong)?;
+        Ok(object.map(|object| Self(object.into())))
     }
 
     /// Yes or no; nothing said is no.
     pub(super) fn flag(&self, name: &'static str) -> Result<bool, Refusal> {
-        match self.json(name) {
-            None | Some("false") => Ok(false),
-            Some("true") => Ok(true),
-            Some(_) => Err(Refusal::invalid(name, "has to be true or false")),
-        }
+        self.or_default(name, "has to be true or false")
     }
 
     /// A text; nothing said is an empty one.
     pub(super) fn text(&self, name: &'static str) -> Result<String, Refusal> {
-        let Some(json) = self.json(name) else {
-            return Ok(String::new());
-        };
-        let text = text_of(json).ok_or_else(|| Refusal::invalid(name, "has to be a text"))?;
-        Ok(text.to_string())
+        self.or_default(name, "has to be a text")
     }
 
     /// A whole number of seconds; nothing said is 0.
     pub(super) fn seconds(&self, name: &'static str) -> Result<u64, Refusal> {
-        let wrong = || Refusal::invalid(name, "has to be a whole number of seconds, and not negative");
-        let json = self.json(name).unwrap_or("0");
-        json.parse().map_err(|_| wrong())
+        self.or_default(name, "has to be a whole number of seconds, and not negative")
     }
 
     /// Tags; nothing said is none.
@@ -99,39 +81,28 @@ impl Fields {
     }
 
     fn texts(&self, name: &'static str) -> Result<Vec<String>, Refusal> {
-        let json = self.json(name).unwrap_or("[]");
-        serde_json::from_str(json).map_err(|_| Refusal::invalid(name, "has to be a list of texts"))
+        self.or_default(name, "has to be a list of texts")
+    }
+
+    fn or_default<T: DeserializeOwned + Default>(
+        &self,
+        name: &'static str,
+        help: &str,
+    ) -> Result<T, Refusal> {
+        let value = self
+            .0
+            .parse::<T>(name)
+            .map_err(|_| Refusal::invalid(name, help))?;
+        Ok(value.unwrap_or_default())
     }
 }
 
-/// A request's query.
-pub(super) struct Query(Vec<(String, String)>);
-
-impl<S: Sync> FromRequestParts<S> for Query {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let query = parts.uri.query().unwrap_or_default();
-        Ok(Self(
-            form_urlencoded::parse(query.as_bytes()).into_owned().collect(),
-        ))
-    }
-}
-
-impl Query {
-    /// What it says, in its order.
-    pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
-    }
-
-    /// Yes or no; nothing said is no.
-    pub(super) fn flag(&self, name: &'static str) -> Result<bool, Refusal> {
-        let mut said = self.0.iter().filter(|(known, _)| known == name);
-        match said.next().map(|(_, value)| value.as_str()) {
-            None | Some("false") => Ok(false),
-            Some("true") => Ok(true),
-            Some(_) => Err(Refusal::invalid(name, "has to be true or false")),
-        }
+/// A boolean query parameter, false by default.
+pub(super) fn query_flag(query: &Query, name: &'static str) -> Result<bool, Refusal> {
+    match query.first(name) {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(_) => Err(Refusal::invalid(name, "has to be true or false")),
     }
 }
 
@@ -139,8 +110,8 @@ impl Query {
 mod tests {
     use super::*;
 
-    fn fields(text: &str) -> Fields {
-        Fields(Object::parse(text.as_bytes()).expect("an object"))
+    fn fields(text: &str) -> TailscaleBody {
+        TailscaleBody(Object::parse(text.as_bytes()).expect("an object").into())
     }
 
     #[test]

@@ -4,10 +4,10 @@ use super::{
     Answered,
     caller::Call,
     errors::Refusal,
-    fields::{Fields, Query},
+    fields::{TailscaleBody, query_flag},
     shown_key::{KeyType, Listed, shown},
 };
-use conclave_api::Answer;
+use conclave_api::{Answer, query::Query};
 use conclave_proto::tailnet_rights::{Access, EnrolsMachines, Scope, TailnetRights};
 use conclave_service::{
     leases::{Allowed, ApiKey, Granted, KnownKey, Lease},
@@ -23,7 +23,7 @@ use std::{ops::ControlFlow, time::Duration};
 
 /// The caller's keys that live, as far as his scopes show them; with `all=true` everybody's, and OAuth clients as well.
 pub(super) async fn list(call: Call, query: Query) -> Answered {
-    let all = query.flag("all")?;
+    let all = query_flag(&query, "all")?;
     let seen = KeyType::ALL.map(|kind| call.may(kind.scope(), Access::Read));
     if !seen.contains(&true) {
         call.require(Scope::AuthKeys, Access::Read).await?;
@@ -52,7 +52,7 @@ pub(super) async fn list(call: Call, query: Query) -> Answered {
 }
 
 /// Makes a key that enrols machines, or an OAuth client. Those that people call with are made by `conclave keys create-api`.
-pub(super) async fn create(call: Call, body: Fields) -> Answered {
+pub(super) async fn create(call: Call, body: TailscaleBody) -> Answered {
     let key_type = body.text("keyType")?;
     match key_type.as_str() {
         "" | "auth" => {
@@ -79,7 +79,7 @@ pub(super) async fn create(call: Call, body: Fields) -> Answered {
     }
 }
 
-async fn create_auth_key(call: &Call, body: &Fields) -> Answered {
+async fn create_auth_key(call: &Call, body: &TailscaleBody) -> Answered {
     let missing = || Refusal::invalid("capabilities.devices", "is required; `{}` is enough");
     let devices = match body.object("capabilities")? {
         Some(capabilities) => capabilities.object("devices")?,
@@ -119,7 +119,7 @@ pub(super) async fn show(call: Call) -> Answered {
 }
 
 /// Changes an OAuth client.
-pub(super) async fn change(call: Call, body: Fields) -> Answered {
+pub(super) async fn change(call: Call, body: TailscaleBody) -> Answered {
     if !["", "client"].contains(&body.text("keyType")?.as_str()) {
         return Err(Refusal::invalid(
             "keyType",
@@ -169,7 +169,7 @@ async fn find(call: &Call, access: Access) -> Result<KnownKey, Refusal> {
     Ok(key)
 }
 
-async fn said_of_client(call: &Call, body: &Fields) -> Result<(String, TailnetRights), Refusal> {
+async fn said_of_client(call: &Call, body: &TailscaleBody) -> Result<(String, TailnetRights), Refusal> {
     let rights = TailnetRights {
         scopes: body.scopes("scopes")?,
         tags: body.tags("tags")?,
@@ -189,14 +189,14 @@ async fn said_of_client(call: &Call, body: &Fields) -> Result<(String, TailnetRi
     Ok((description, rights))
 }
 
-fn description(body: &Fields) -> Result<String, Refusal> {
+fn description(body: &TailscaleBody) -> Result<String, Refusal> {
     let description = body.text("description")?;
     let checked = ApiKey::check_description(&description);
     checked.map_err(|error| Refusal::invalid("description", error.to_string()))?;
     Ok(description)
 }
 
-fn lifetime(body: &Fields) -> Result<Duration, Refusal> {
+fn lifetime(body: &TailscaleBody) -> Result<Duration, Refusal> {
     let longest = ApiKey::TAILNET_LIFETIME_MAX;
     match body.seconds("expirySeconds")? {
         0 => Ok(longest),

@@ -1,5 +1,5 @@
 //! What all HTTP APIs share: the router state ([`Edge`]), the middleware around each route, authentication of a request,
-//! the limit on failed attempts, and request and response bodies.
+//! the limit on failed attempts, and queries, request bodies and responses.
 //!
 //! May depend on `conclave-server`, `conclave-service` and the crates below them. It knows no particular API.
 
@@ -10,9 +10,11 @@ pub mod body;
 mod edge;
 pub mod entering;
 mod exposition;
+pub mod fields;
 pub mod guesses;
 pub mod keyed;
 pub mod nested;
+pub mod query;
 pub mod retry;
 pub mod routes;
 pub mod state_time;
