@@ -9,28 +9,30 @@ use conclave_api::Edge;
 use conclave_cluster::command::Precondition;
 use conclave_identity::{By, Judge, Judgement, Unjudged};
 use conclave_service::{
-    mounts::{Engine, Found},
+    mounts::{Engine, KvMountPath, MountUnchanged},
     operations::{Caller, OperationError},
 };
 use conclave_types::name::{FullName, SecretName, StoreName, StorePath};
 use futures::future::BoxFuture;
-use std::{io, sync::Arc};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The store that a URI leads to.
 #[derive(Clone)]
 pub(super) struct Place {
     pub(super) store: StorePath,
-    led: Led,
-    /// What has to hold for that.
-    by: Vec<Precondition>,
+    /// The mounts that the call's URIs resolved to. Empty for `yaml://`, which has none.
+    mounts: Vec<ResolvedMount>,
     /// What has to lie there, where somebody decided about just that.
     decided: Vec<Precondition>,
 }
 
-/// The mounts that URIs of one call lead to. Empty for `yaml://`, which has none.
-#[derive(Clone, Default)]
-struct Led(Vec<(String, StorePath)>);
+/// A URI's mount, and the preconditions under which it is unchanged.
+#[derive(Clone)]
+struct ResolvedMount {
+    path: Arc<KvMountPath>,
+    by: Vec<Precondition>,
+}
 
 /// The store of `yaml://`.
 const YAML: &str = "yaml";
@@ -43,8 +45,7 @@ impl Place {
                     store: StoreName::new(YAML).expect("it is short and plain"),
                     ..StorePath::setec()
                 },
-                led: Led::default(),
-                by: Vec::new(),
+                mounts: Vec::new(),
                 decided: Vec::new(),
             });
         }
@@ -58,11 +59,10 @@ impl Place {
         }
         let foreign =
             || UriCode::TenantMountMismatch.because("the URI's mount is none of this cluster's stores");
-        let (store, by) = led.ok_or_else(foreign)?;
+        let (store, mount) = led.ok_or_else(foreign)?;
         Ok(Self {
-            led: Led(vec![(path, store.clone())]),
             store,
-            by,
+            mounts: vec![mount],
             decided: Vec::new(),
         })
     }
@@ -88,26 +88,24 @@ impl Place {
     /// The same, as long as the other place is where it is as well.
     pub(super) fn beside(mut self, other: &Self) -> Self {
         self.decided.extend_from_slice(&other.decided);
-        self.led.0.extend_from_slice(&other.led.0);
-        self.by.extend_from_slice(&other.by);
+        self.mounts.extend_from_slice(&other.mounts);
         self
     }
 
     /// A caller whose call is done only as long as its URIs lead here.
-    pub(super) fn bind(&self, edge: &Arc<Edge>, caller: Caller) -> Caller {
-        if self.led.0.is_empty() && self.decided.is_empty() {
-            return caller;
+    pub(super) fn bind(&self, edge: &Arc<Edge>, mut caller: Caller) -> Caller {
+        // Checked first, so that a client is told to retry if both the secret and the mount have changed.
+        if !self.decided.is_empty() {
+            let judge = SecretsUnchanged {
+                edge: edge.clone(),
+                decided: self.decided.clone(),
+            };
+            caller.basis = caller.basis.and(Arc::new(judge), self.decided.clone());
         }
-        let judge = Leading {
-            edge: edge.clone(),
-            led: self.led.clone(),
-            decided: self.decided.clone(),
-        };
-        let by = [&self.by[..], &self.decided].concat();
-        Caller {
-            basis: caller.basis.clone().and(Arc::new(judge), by),
-            ..caller
+        for mount in &self.mounts {
+            caller = MountUnchanged::require(&edge.mounts, mount.path.clone(), mount.by.clone(), caller);
         }
+        caller
     }
 }
 
@@ -120,64 +118,38 @@ pub(super) fn name_in_store(uri: &SecretUri) -> String {
     }
 }
 
-/// The versioned store at a mount path, and the preconditions under which it stays there.
-async fn find_store(edge: &Edge, path: &str) -> Result<Option<(StorePath, Vec<Precondition>)>, Refusal> {
+/// The KV version 2 store at a mount path of the root namespace.
+async fn find_store(edge: &Edge, path: &str) -> Result<Option<(StorePath, ResolvedMount)>, Refusal> {
     let found = edge.mounts.find("", path, edge.deadline()).await?;
-    Ok(found.and_then(|found| Some((store_at(&found, path)?, found.by))))
+    Ok(found.and_then(|found| {
+        let mounted = found.kv_mount();
+        let mounted = mounted.filter(|mounted| mounted.path == path && mounted.mount.engine == Engine::KvV2);
+        let (store, path) = (mounted?.store(), Arc::new(KvMountPath::of(&found)));
+        Some((store, ResolvedMount { path, by: found.by }))
+    }))
 }
 
-fn store_at(found: &Found<'_>, path: &str) -> Option<StorePath> {
-    let mounted = found.mounted.as_ref();
-    let mounted = mounted.filter(|mounted| mounted.path == path && mounted.mount.engine == Engine::KvV2);
-    mounted.map(|mounted| mounted.store())
-}
-
-/// Whether the URIs of a call still lead where they did.
-struct Leading {
+/// Checks that each name still refers to the secret that was authorized. If one does not, the client must retry.
+struct SecretsUnchanged {
     edge: Arc<Edge>,
-    led: Led,
     decided: Vec<Precondition>,
 }
 
-impl Leading {
-    /// `None`: one of them does not.
-    async fn look(&self, by: By, deadline: Instant) -> Result<Option<Vec<Precondition>>, OperationError> {
-        self.edge.cluster.read_barrier(deadline).await?;
-        let mut conditions = Vec::new();
-        for (path, store) in &self.led.0 {
-            let found = self.edge.mounts.look("", path, by, deadline).await?;
-            let found = found.filter(|found| store_at(found, path).as_ref() == Some(store));
-            let Some(found) = found else { return Ok(None) };
-            conditions.extend(found.by);
-        }
-        conditions.extend_from_slice(&self.decided);
-        Ok(Some(conditions))
-    }
-
-    /// Whether what was decided about still lies there. Of another secret nothing was decided: whoever asks again is told.
-    fn is_as_decided(&self) -> io::Result<bool> {
-        let view = self.edge.cluster.view();
-        for condition in &self.decided {
-            if let Precondition::StillThere { place, secret } = condition
-                && view.place(place)?.and_then(|place| place.secret) != *secret
-            {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-}
-
-impl Judge for Leading {
-    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl Judge for SecretsUnchanged {
+    fn judge(&self, _: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
         Box::pin(async move {
-            let led = self.look(by, deadline).await?;
-            if !self.is_as_decided()? {
-                return Err(Unjudged::Changed);
+            self.edge.cluster.read_barrier(deadline).await?;
+            let view = self.edge.cluster.view();
+            for condition in &self.decided {
+                if let Precondition::StillThere { place, secret } = condition
+                    && view.place(place)?.and_then(|place| place.secret) != *secret
+                {
+                    return Err(Unjudged::Changed);
+                }
             }
             Ok(Judgement {
-                is_allowed: led.is_some(),
-                by: led.unwrap_or_default(),
+                is_allowed: true,
+                by: self.decided.clone(),
             })
         })
     }

@@ -8,22 +8,20 @@ use super::{
 use conclave_api::{Edge, base64_value};
 use conclave_catalog::metadata::SecretMetadata;
 use conclave_cluster::model::{SecretSettings, Version};
-use conclave_identity::{By, Judge, Judgement, Unjudged};
+use conclave_identity::By;
 use conclave_proto::messages::{
     AboutSecret, ErrorCode, ImportSecret, ImportVersion, SecretImported, StateThere,
 };
 use conclave_service::{
-    mounts::{Engine, Found},
+    mounts::{KvMountPath, MountUnchanged},
     operations::{Caller, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, OperationError},
 };
 use conclave_types::{
     grants::Grants,
     name::{SecretName, StorePath},
 };
-use futures::future::BoxFuture;
 use serde_json::value::RawValue;
 use std::{collections::BTreeMap, sync::Arc};
-use tokio::time::Instant;
 
 pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, Failure> {
     let request: ImportSecret<&RawValue> = call.message()?;
@@ -79,61 +77,30 @@ async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePa
     // `find` confirms only that a path has no mount. Another node may just have replaced the one that is known here.
     if found
         .as_ref()
-        .is_some_and(|found| found.mounted.is_some() && store_at(found).is_none())
+        .is_some_and(|found| found.mounted.is_some() && found.kv_mount().is_none())
     {
         let barrier = edge.cluster.read_barrier(deadline).await;
         barrier.map_err(OperationError::from)?;
         found = edge.mounts.look("", &path, By::Namespaces, deadline).await?;
     }
-    let led = found.and_then(|found| Some((store_at(&found)?, found.by)));
-    let Some((store, by)) = led else {
+    let led = found.and_then(|found| Some((found.kv_mount()?.store(), found)));
+    let Some((store, found)) = led else {
         let message = format!("no key/value store is mounted at {path:?}");
         return Err(Failure::new(ErrorCode::NotFound, message));
     };
     let rights = caller.rights();
-    let judge = Leading {
-        edge: edge.clone(),
-        path,
-        store: store.clone(),
-    };
     let caller = Caller {
         grants: match rights.is_administrator() {
             true => Arc::new(Grants::all()),
             false => caller.grants.clone(),
         },
-        basis: caller.basis.clone().and(Arc::new(judge), by),
         ..caller.clone()
     };
-    Ok((store, caller))
-}
-
-fn store_at(found: &Found<'_>) -> Option<StorePath> {
-    let mounted = found.mounted.as_ref();
-    let is_there = |engine| matches!(engine, Engine::KvV1 | Engine::KvV2);
-    let mounted = mounted.filter(|mounted| mounted.path == found.path && is_there(mounted.mount.engine));
-    mounted.map(|mounted| mounted.store())
-}
-
-/// Whether a path still leads to the same store.
-struct Leading {
-    edge: Arc<Edge>,
-    path: String,
-    store: StorePath,
-}
-
-impl Judge for Leading {
-    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
-        Box::pin(async move {
-            let barrier = self.edge.cluster.read_barrier(deadline).await;
-            barrier.map_err(OperationError::from)?;
-            let found = self.edge.mounts.look("", &self.path, by, deadline).await?;
-            let found = found.filter(|found| store_at(found).as_ref() == Some(&self.store));
-            Ok(Judgement {
-                is_allowed: found.is_some(),
-                by: found.map_or_else(Vec::new, |found| found.by),
-            })
-        })
-    }
+    let resolved = Arc::new(KvMountPath::of(&found));
+    Ok((
+        store,
+        MountUnchanged::require(&edge.mounts, resolved, found.by, caller),
+    ))
 }
 
 fn number(version: u32) -> Result<Version, Failure> {

@@ -8,7 +8,7 @@ use super::{
     address,
     errors::Refusal,
     known,
-    place::{self, Place},
+    place::{self, Led, Place},
 };
 use axum::extract::FromRequestParts;
 use conclave_api::{
@@ -29,7 +29,7 @@ use conclave_service::{
 };
 use conclave_types::{
     grants::{Principal, PrincipalKind},
-    name::{Folder, NamespacePath, StoreName, StorePath, Uuid},
+    name::{Folder, NamespacePath, StoreName, Uuid},
 };
 use futures::future::BoxFuture;
 use hyper::{HeaderMap, Method, header::HeaderValue, http::request::Parts};
@@ -106,8 +106,8 @@ impl Call {
         let (key, rights) = identify(edge, parts, deadline).await?;
         known::note(&parts.extensions, edge, &key);
         let (region, mounted_at) = region(edge, parts)?;
-        let led = place::led(edge, &rights, &mounted_at, By::Namespaces, false, deadline).await?;
-        let led = led.ok_or(Denied::Unknown)?;
+        let led = place::led(edge, &rights, &mounted_at, deadline).await?;
+        let mut led = led.ok_or(Denied::Unknown)?;
         let is_included = rights.includes_mount(&mounted_at);
         let identity = Identity {
             principal: named(&key),
@@ -124,23 +124,14 @@ impl Call {
             key: key.id,
         };
         caller.basis = Basis::new(Arc::new(holder.clone()), holder.living());
-        let mut leading = Leading {
-            edge: edge.clone(),
-            rights,
-            mounted_at,
-            store: led.store,
-        };
-        let may_make = is_included && leading.rights.permission >= Permission::Write && makes_a_secret(parts);
-        let mut led_by = led.by;
-        if let Some(namespace) = led.free.filter(|_| may_make) {
-            let (rights, region) = (&leading.rights, &leading.mounted_at);
-            let maker = leading.caller(caller.clone(), led_by);
-            let led = place::make_store(edge, &maker, rights, region, &namespace, deadline).await?;
-            let led = led.ok_or(Denied::Unknown)?;
+        let may_make = is_included && rights.permission >= Permission::Write && makes_a_secret(parts);
+        if let Some(namespace) = led.free.take().filter(|_| may_make) {
+            let maker = led.bind(edge, caller.clone());
+            let made = place::make_store(edge, &maker, &rights, &mounted_at, &namespace, deadline).await?;
+            led = made.ok_or(Denied::Unknown)?;
             caller.grants = rights.grants(&led.store).into();
-            (leading.store, led_by) = (led.store, led.by);
         }
-        Ok(Self::at(region, leading, caller, led_by))
+        Ok(Self::at(edge, rights.project, region, led, caller))
     }
 
     async fn let_into_default_project(
@@ -159,28 +150,21 @@ impl Call {
             only_mounts: None,
         };
         let deadline = edge.deadline();
-        let led = place::led(edge, &rights, &mounted_at, By::Namespaces, false, deadline).await?;
+        let led = place::led(edge, &rights, &mounted_at, deadline).await?;
         let led = led.ok_or(Denied::Unknown)?;
-        let leading = Leading {
-            edge: edge.clone(),
-            rights,
-            mounted_at,
-            store: led.store,
-        };
-        Ok(Self::at(region, leading, caller, led.by))
+        Ok(Self::at(edge, project, region, led, caller))
     }
 
-    fn at(region: Arc<str>, leading: Leading, caller: Caller, led_by: Vec<Precondition>) -> Self {
-        let edge = leading.edge.clone();
+    fn at(edge: &Arc<Edge>, project_id: Uuid, region: Arc<str>, led: Led, caller: Caller) -> Self {
         Self {
+            edge: edge.clone(),
+            caller: led.bind(edge, caller),
             place: Place {
-                project_id: leading.rights.project,
+                project_id,
                 region,
-                store: leading.store.clone(),
+                store: led.store,
                 organization_id: edge.scaleway.default_project,
             },
-            caller: leading.caller(caller, led_by),
-            edge,
         }
     }
 }
@@ -301,38 +285,6 @@ impl Judge for Holder {
             Ok(Judgement {
                 is_allowed: key.is_some(),
                 by: self.living(),
-            })
-        })
-    }
-}
-
-/// Where a call's region leads: the call is done only while it does.
-#[derive(Clone)]
-struct Leading {
-    edge: Arc<Edge>,
-    rights: ProjectRights,
-    mounted_at: StoreName,
-    store: StorePath,
-}
-
-impl Leading {
-    fn caller(&self, caller: Caller, led_by: Vec<Precondition>) -> Caller {
-        Caller {
-            basis: caller.basis.clone().and(Arc::new(self.clone()), led_by),
-            ..caller
-        }
-    }
-}
-
-impl Judge for Leading {
-    /// Whoever judges the key has just asked the other nodes.
-    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
-        Box::pin(async move {
-            let led = place::led(&self.edge, &self.rights, &self.mounted_at, by, true, deadline).await?;
-            let led = led.filter(|led| led.store == self.store);
-            Ok(Judgement {
-                is_allowed: led.is_some(),
-                by: led.map_or_else(Vec::new, |led| led.by),
             })
         })
     }

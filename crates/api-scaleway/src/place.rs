@@ -3,10 +3,9 @@
 
 use conclave_api::Edge;
 use conclave_cluster::command::Precondition;
-use conclave_identity::By;
 use conclave_service::{
     leases::ProjectRights,
-    mounts::{Engine, Mount, Namespace},
+    mounts::{Engine, KvMountPath, Mount, MountUnchanged, Namespace},
     operations::{Caller, OperationError},
 };
 use conclave_types::{
@@ -32,9 +31,20 @@ pub(super) struct Place {
 /// What a region of a project leads to, and what has to hold for that.
 pub(super) struct Led {
     pub(super) store: StorePath,
-    pub(super) by: Vec<Precondition>,
+    /// `None` for setec's store, which needs no mount.
+    mount: Option<(Arc<KvMountPath>, Vec<Precondition>)>,
     /// Where a store can be mounted, if there is none yet.
     pub(super) free: Option<Namespace>,
+}
+
+impl Led {
+    /// A caller whose request succeeds only while the region resolves to this store.
+    pub(super) fn bind(&self, edge: &Edge, caller: Caller) -> Caller {
+        match &self.mount {
+            Some((path, by)) => MountUnchanged::require(&edge.mounts, path.clone(), by.clone(), caller),
+            None => caller,
+        }
+    }
 }
 
 impl Place {
@@ -50,51 +60,40 @@ impl Place {
     }
 }
 
-/// What is mounted for a region in a key's namespace. `None`: the namespace is no more. `is_current`: this node has just
-/// asked the others; else it does so before it says that there is nothing.
+/// What is mounted for a region in a key's namespace. `None`: the namespace is no more.
 pub(super) async fn led(
     edge: &Edge,
     rights: &ProjectRights,
     region: &StoreName,
-    by: By,
-    is_current: bool,
     deadline: Instant,
 ) -> Result<Option<Led>, OperationError> {
     let setec = StorePath::setec();
     if rights.namespace == setec.namespace && *region == setec.store {
         return Ok(Some(Led {
             store: setec,
-            by: Vec::new(),
+            mount: None,
             free: None,
         }));
     }
     let (within, path) = (rights.namespace.as_str(), mount_path(region));
-    let found = if is_current {
-        edge.mounts.look(within, &path, by, deadline).await?
-    } else {
-        edge.mounts.find(within, &path, deadline).await?
+    let Some(found) = edge.mounts.find(within, &path, deadline).await? else {
+        return Ok(None);
     };
-    let Some(found) = found else { return Ok(None) };
-    let mounted = found.mounted.filter(|mounted| {
-        let is_store = matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2);
-        is_store && mounted.path == path && mounted.namespace.path == rights.namespace
-    });
-    Ok(Some(match mounted {
-        Some(mounted) => Led {
-            store: mounted.store(),
-            by: found.by,
-            free: None,
-        },
-        None => Led {
+    let mounted = found.kv_mount();
+    let mounted = mounted.filter(|mounted| mounted.namespace.path == rights.namespace);
+    let (store, free) = match mounted {
+        Some(mounted) => (mounted.store(), None),
+        None => {
             // No mount's store is called so: nothing ever lies there.
-            store: StorePath {
+            let store = StorePath {
                 namespace: found.namespace.home.clone(),
                 store: region.clone(),
-            },
-            by: found.by,
-            free: Some(found.namespace),
-        },
-    }))
+            };
+            (store, Some(found.namespace.clone()))
+        }
+    };
+    let mount = Some((Arc::new(KvMountPath::of(&found)), found.by));
+    Ok(Some(Led { store, mount, free }))
 }
 
 /// Mounts a region's store for the first secret in it, and answers what the region leads to then.
@@ -127,7 +126,7 @@ pub(super) async fn make_store(
         Err(refused @ OperationError::Invalid(_)) => Some(refused),
         Err(error) => return Err(error),
     };
-    let led = led(edge, rights, region, By::Namespaces, false, deadline).await?;
+    let led = led(edge, rights, region, deadline).await?;
     let is_still_free = led.as_ref().is_some_and(|led| led.free.is_some());
     match refused.filter(|_| is_still_free) {
         Some(refused) => Err(refused),

@@ -1,7 +1,7 @@
 //! What a request's path leads to.
 
 use super::{
-    Mount, Mounted, Mounts, Namespace,
+    Engine, Mount, Mounted, Mounts, Namespace,
     namespace::Kept,
     table::{Away, SECRET, Table},
 };
@@ -24,6 +24,15 @@ pub struct Found<'a> {
     pub mounted: Option<Arc<Mounted>>,
     /// That it is all still there: for the commands of whoever asked.
     pub by: Vec<Precondition>,
+}
+
+impl Found<'_> {
+    /// The KV mount whose mount path is exactly the path that was looked up.
+    pub fn kv_mount(&self) -> Option<&Mounted> {
+        let mounted = self.mounted.as_deref()?;
+        let is_kv = matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2);
+        (is_kv && mounted.path == self.path).then_some(mounted)
+    }
 }
 
 impl Mounts {

@@ -6,6 +6,7 @@
 //! | `mount`     | what a path leads to                                              |
 //! | `table`     | all that lies in one namespace, as it was at one index            |
 //! | `find`      | what a request's path leads to                                    |
+//! | `unchanged` | the check that it still resolves to the same mount                |
 //! | `grants`    | the mounts that grants name                                       |
 //! | `ids`       | which namespace an id belongs to                                  |
 //! | `change`    | mounting, changing, moving and taking away                        |
@@ -32,6 +33,7 @@ mod offline;
 mod removed;
 pub mod sweep;
 mod table;
+mod unchanged;
 mod uuid;
 mod vouching;
 
@@ -41,6 +43,7 @@ pub use namespace::{Metadata, Namespace};
 pub use offline::stored_namespaces;
 pub use removed::{RESTORABLE, Restorable};
 pub use sweep::sweep;
+pub use unchanged::{KvMountPath, MountUnchanged, ResolvedPath};
 pub use uuid::random as random_uuid;
 pub use vouching::RoleCertificates;
 

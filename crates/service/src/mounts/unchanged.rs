@@ -1,0 +1,167 @@
+//! The check that a request's path still resolves to the mount that it was routed to.
+//!
+//! Another node can disable, move or replace a mount while a request is in flight. So each command carries the
+//! preconditions that [`Mounts::find`] returned. They also fail after unrelated changes in the namespace, and
+//! [`MountUnchanged`] then decides whether the request may continue.
+
+use super::{Found, Mounted, Mounts};
+use crate::operations::{Caller, OperationError};
+use conclave_cluster::{apply::FETCH, command::Precondition};
+use conclave_identity::{By, Judge, Judgement, Unjudged};
+use conclave_types::name::{NamespacePath, StorePath};
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// A path, and what it resolved to when a request began.
+pub trait ResolvedPath: Send + Sync {
+    /// The path of the namespace, and the path within it.
+    fn path(&self) -> (&NamespacePath, &str);
+
+    /// Whether the request may treat `found` as what it was routed to.
+    fn is_same(&self, found: &Found<'_>) -> bool;
+
+    /// Called when the path resolves to something else. `None` denies the request.
+    fn error_on_change(&self) -> Option<OperationError> {
+        None
+    }
+}
+
+/// Allows a request for as long as its path resolves to the same mount.
+pub struct MountUnchanged {
+    mounts: Arc<Mounts>,
+    resolved: Arc<dyn ResolvedPath>,
+}
+
+impl MountUnchanged {
+    /// Adds the check to a caller. `by` are the preconditions under which the path was resolved.
+    pub fn require(
+        mounts: &Arc<Mounts>,
+        resolved: Arc<dyn ResolvedPath>,
+        by: Vec<Precondition>,
+        mut caller: Caller,
+    ) -> Caller {
+        let mounts = mounts.clone();
+        caller.basis = caller.basis.and(Arc::new(Self { mounts, resolved }), by);
+        caller
+    }
+}
+
+impl Judge for MountUnchanged {
+    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+        Box::pin(async move {
+            self.mounts.cluster.read_barrier(deadline).await?;
+            let preconditions = self.mounts.recheck(&*self.resolved, by, deadline).await?;
+            Ok(Judgement {
+                is_allowed: preconditions.is_some(),
+                by: preconditions.unwrap_or_default(),
+            })
+        })
+    }
+}
+
+impl Mounts {
+    /// Resolves a path again in the state that this node has applied, and returns the preconditions under which it stays
+    /// the same. `None`: it has changed.
+    pub async fn recheck(
+        &self,
+        resolved: &dyn ResolvedPath,
+        by: By,
+        deadline: Instant,
+    ) -> Result<Option<Vec<Precondition>>, OperationError> {
+        let (namespace, path) = resolved.path();
+        let found = self.look(namespace.as_str(), path, by, deadline).await?;
+        let Some(found) = found.filter(|found| resolved.is_same(found)) else {
+            return resolved.error_on_change().map_or(Ok(None), Err);
+        };
+        // Older state machine versions do not know these preconditions, and no mount can change under them.
+        let are_known = self.cluster.view().meta().rules_version >= FETCH;
+        Ok(Some(if are_known { found.by } else { Vec::new() }))
+    }
+}
+
+/// A mount path, and the KV store that is mounted exactly there, if any.
+///
+/// An upgrade from KV version 1 to 2 keeps the store, and is no change. There is no downgrade.
+pub struct KvMountPath {
+    namespace: NamespacePath,
+    /// Distinguishes a namespace from a later one at the same path.
+    home: NamespacePath,
+    path: String,
+    store: Option<StorePath>,
+}
+
+impl KvMountPath {
+    /// Records what a mount path resolved to.
+    pub fn of(found: &Found<'_>) -> Self {
+        Self {
+            namespace: found.namespace.path.clone(),
+            home: found.namespace.home.clone(),
+            path: found.path.to_owned(),
+            store: found.kv_mount().map(Mounted::store),
+        }
+    }
+}
+
+impl ResolvedPath for KvMountPath {
+    fn path(&self) -> (&NamespacePath, &str) {
+        (&self.namespace, &self.path)
+    }
+
+    fn is_same(&self, found: &Found<'_>) -> bool {
+        found.namespace.home == self.home && found.kv_mount().map(Mounted::store) == self.store
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mounts::{Engine, Mount, Namespace};
+
+    const PATH: &str = "team/kv/";
+
+    fn found(home: &str, mount: Option<(&str, Engine, &str)>) -> Found<'static> {
+        let namespace = Namespace {
+            home: NamespacePath::new(home).unwrap(),
+            ..Namespace::root()
+        };
+        let mounted = mount.map(|(path, engine, accessor)| Mounted {
+            namespace: namespace.clone(),
+            path: path.to_owned(),
+            mount: Arc::new(Mount {
+                accessor: accessor.to_owned(),
+                ..Mount::new(engine)
+            }),
+        });
+        Found {
+            namespace,
+            above: Vec::new(),
+            path: PATH,
+            mounted: mounted.map(Arc::new),
+            by: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_store_stays_the_same_only_at_its_path_and_through_an_upgrade() {
+        let resolved = KvMountPath::of(&found("a", Some((PATH, Engine::KvV1, "kv_1"))));
+        for (home, mount, is_same) in [
+            ("a", Some((PATH, Engine::KvV1, "kv_1")), true),
+            ("a", Some((PATH, Engine::KvV2, "kv_1")), true),
+            ("a", Some((PATH, Engine::KvV1, "kv_2")), false),
+            ("a", Some(("team/", Engine::KvV1, "kv_1")), false),
+            ("b", Some((PATH, Engine::KvV1, "kv_1")), false),
+            ("a", None, false),
+        ] {
+            assert_eq!(resolved.is_same(&found(home, mount)), is_same, "{home}: {mount:?}");
+        }
+    }
+
+    #[test]
+    fn a_path_without_a_store_changes_with_a_new_store_or_namespace() {
+        let resolved = KvMountPath::of(&found("a", None));
+        assert!(resolved.is_same(&found("a", None)));
+        assert!(!resolved.is_same(&found("b", None)));
+        assert!(!resolved.is_same(&found("a", Some((PATH, Engine::KvV2, "kv_1")))));
+    }
+}
