@@ -1,7 +1,7 @@
 //! Who calls: whoever the identity provider's token says it is. In a cluster for development that asks for none, whoever
 //! comes without one is who the connection says. A key of Tailscale's API is as good as a token.
 
-use super::{decide::Foreseen, errors::Refusal};
+use super::{errors::Refusal, foreseen::Foreseen};
 use axum::extract::FromRequestParts;
 use conclave_api::{Edge, admission, keyed};
 use conclave_cluster::model::Action;

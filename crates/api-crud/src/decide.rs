@@ -1,7 +1,9 @@
 //! Whether a call may do something: first by its token's scope, then by the policy decision point, or where there is none by
 //! the caller's grants. What was decided goes into the record of what is done, or that it was not.
 
-use super::{caller::Call, errors::Refusal, place::Place, purpose::Purpose, uri::SecretUri};
+use super::{
+    caller::Call, errors::Refusal, foreseen::Foreseen, place::Place, purpose::Purpose, uri::SecretUri,
+};
 use conclave_audit::Subject;
 use conclave_cluster::command::Precondition;
 use conclave_identity::{
@@ -17,15 +19,6 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::crud::decide";
-
-/// What was decided about one thing that a call is to do.
-pub(super) struct Foreseen {
-    purpose: Purpose,
-    resource: SecretUri,
-    /// About what: that still has to lie there.
-    standing: Precondition,
-    verdict: Result<Verdict, Undecided>,
-}
 
 /// A call that may do one thing to one secret.
 pub(super) struct Allowed {

@@ -7,6 +7,7 @@
 //! | `place`       | where URIs lead                                                            |
 //! | `purpose`     | what can be asked, and what it needs                                       |
 //! | `decide`      | whether a call may do it                                                   |
+//! | `foreseen`    | a decision that a bulk request obtained in advance                         |
 //! | `fields`      | what a request says                                                        |
 //! | `secrets`     | writing, reading, rotating and deleting values                             |
 //! | `metadata`    | what is said of secrets, their versions and owners                         |
@@ -26,6 +27,7 @@ mod decide;
 mod development;
 mod errors;
 mod fields;
+mod foreseen;
 mod lists;
 mod metadata;
 mod place;

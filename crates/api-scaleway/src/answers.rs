@@ -3,10 +3,11 @@
 
 use super::{
     ephemeral::{EphemeralPolicy, EphemeralProperties},
+    moment::time,
     place::Place,
     types::SecretType,
 };
-use conclave_api::{Answer, state_time::timestamp};
+use conclave_api::Answer;
 use conclave_cluster::model::{SecretId, SecretSettings, VersionState};
 use conclave_service::operations::{Removal, SecretFacts, Seen, VersionFacts};
 use conclave_types::name::{Folder, SecretName, Uuid};
@@ -168,11 +169,6 @@ pub(super) fn done() -> Answer {
 /// A secret's id, as it is written here.
 pub(super) const fn uuid(SecretId(bytes): SecretId) -> Uuid {
     Uuid::from_bytes(bytes)
-}
-
-/// A state time in milliseconds, as in RFC 3339, in microseconds.
-pub(super) fn time(time_ms: u64) -> String {
-    format!("{:.6}", timestamp(time_ms))
 }
 
 #[cfg(test)]

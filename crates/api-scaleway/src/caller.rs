@@ -5,17 +5,12 @@
 //! configured grants decide.
 
 use super::{
-    address,
-    errors::Refusal,
-    known,
+    errors::{Denied, NotLetIn, Refusal},
+    known, path_segments,
     place::{self, Led, Place},
 };
 use axum::extract::FromRequestParts;
-use conclave_api::{
-    Edge,
-    admission::{self, NotAdmitted},
-    guesses, keyed,
-};
+use conclave_api::{Edge, admission, guesses, keyed};
 use conclave_cluster::{
     command::Precondition,
     model::{Action, LeaseId},
@@ -42,38 +37,6 @@ pub(super) struct Call {
     pub(super) edge: Arc<Edge>,
     pub(super) caller: Caller,
     pub(super) place: Place,
-}
-
-/// Why a call was not let in.
-#[derive(Debug, Clone, thiserror::Error)]
-pub(super) enum NotLetIn {
-    /// Nobody can be recognised.
-    #[error(transparent)]
-    Denied(#[from] Denied),
-    /// The request's path names a region that is not configured.
-    #[error("there is no such region here")]
-    UnknownRegion,
-    /// The caller is over its limits, or the node is.
-    #[error(transparent)]
-    NotAdmitted(#[from] NotAdmitted),
-    /// This node cannot say now who calls: it is sealed, or no majority answers.
-    #[error(transparent)]
-    Operation(#[from] OperationError),
-}
-
-/// Why nobody can be recognised by what was presented.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Denied {
-    #[error("no secret key was presented: the header X-Auth-Token is missing or empty")]
-    Missing,
-    #[error("what was presented is no secret key: one is a UUID")]
-    Malformed,
-    #[error("a JSON web token was presented; only secret keys of API keys are known here")]
-    WebToken,
-    #[error("there is no API key with this secret key, or no longer")]
-    Unknown,
-    #[error("the API key has expired")]
-    Expired,
 }
 
 const HEADER: &str = "x-auth-token";
@@ -235,7 +198,7 @@ fn presented(headers: &HeaderMap) -> Result<Zeroizing<String>, Denied> {
 }
 
 fn region(edge: &Edge, parts: &Parts) -> Result<(Arc<str>, StoreName), NotLetIn> {
-    let region = address::decoded(parts, address::REGIONS);
+    let region = path_segments::decoded(parts, path_segments::REGIONS);
     let (region, mounted_at) = edge.scaleway.region(&region).ok_or(NotLetIn::UnknownRegion)?;
     Ok((region.into(), mounted_at.clone()))
 }

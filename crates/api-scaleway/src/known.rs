@@ -1,10 +1,7 @@
 //! Whoever is refused is looked up once more. A node that is behind takes a deleted key for a living one: its holder is to
 //! hear there too that nobody knows him, and not that he may not, or should have asked otherwise.
 
-use super::{
-    caller::{Denied, NotLetIn},
-    errors::Refusal,
-};
+use super::errors::{Denied, NotLetIn, Refusal};
 use axum::{
     extract::Request,
     middleware::Next,

@@ -6,6 +6,7 @@
 //! | `known`      | whether the key still lives of whoever is refused                           |
 //! | `place`      | where a project's secrets of a region lie, and how their names are said     |
 //! | `address`    | which secret or version a path names                                        |
+//! | `path_segments` | reads the segments of a path                                             |
 //! | `revision`   | how a path names a version                                                  |
 //! | `body`       | what a request's body says                                                  |
 //! | `query`      | what its query says                                                         |
@@ -41,6 +42,7 @@ mod known;
 mod lists;
 mod metadata;
 mod moment;
+mod path_segments;
 mod payload;
 mod pem;
 mod place;

@@ -2,11 +2,12 @@
 
 use super::{
     Answered,
-    answers::{self, Known, Secret, time, uuid},
+    answers::{self, Known, Secret, uuid},
     argument::{BadArgument, Reason},
     caller::Call,
     ephemeral::EphemeralPolicy,
     errors::Refusal,
+    moment::time,
     place::Place,
     query::{Page, ScalewayQuery},
     types::SecretType,

@@ -1,6 +1,6 @@
 //! A moment that a caller names, answered as it came.
 
-use super::answers;
+use conclave_api::state_time::timestamp;
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use serde::Serialize;
 
@@ -11,6 +11,11 @@ pub(super) struct Moment {
     text: String,
     /// Since 1970, in milliseconds.
     pub(super) time_ms: u64,
+}
+
+/// A state time in milliseconds, as in RFC 3339, in microseconds.
+pub(super) fn time(time_ms: u64) -> String {
+    format!("{:.6}", timestamp(time_ms))
 }
 
 impl From<Moment> for String {
@@ -38,7 +43,7 @@ impl Moment {
 
     /// A state time in milliseconds.
     pub(super) fn at(time_ms: u64) -> Self {
-        let text = answers::time(time_ms);
+        let text = time(time_ms);
         Self { text, time_ms }
     }
 

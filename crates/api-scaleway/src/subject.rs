@@ -1,6 +1,6 @@
 //! What a request is about, as its path says it: refusals name it.
 
-use super::address;
+use super::path_segments;
 use conclave_api::{query::Query, routes::About};
 use conclave_cluster::model::Action;
 
@@ -37,7 +37,7 @@ impl Subject<'_> {
 
     /// What stands in the path after a word.
     fn after(&self, word: &str) -> Option<&str> {
-        address::part(self.0.uri.path(), word)
+        path_segments::part(self.0.uri.path(), word)
     }
 
     /// What the query names, where the path does not; nothing where neither does.

@@ -2,7 +2,7 @@
 //! within which limits, the body; then rights and all else in the operation.
 
 use super::{
-    errors::Failure,
+    errors::{Failure, WrongForm},
     requests::{Malformed, Request},
 };
 use axum::extract::{self, FromRequest};
@@ -49,10 +49,6 @@ impl Call {
         Request::parse_list(&self.body)
     }
 }
-
-/// What is wrong with a call's form, by status.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct WrongForm(pub(super) StatusCode, pub(super) &'static str);
 
 pub(super) fn check_form(method: &Method, headers: &HeaderMap) -> Result<(), WrongForm> {
     if method != Method::POST {

@@ -3,7 +3,7 @@
 //! for all else, as the document has it, with the reason in plain words and `Retry-After` where trying
 //! again may help.
 
-use super::{call::WrongForm, requests::Malformed};
+use super::requests::Malformed;
 use axum::response::{IntoResponse, Response};
 use conclave_api::{Answer, admission::NotAdmitted, retry};
 use conclave_server::BodyError;
@@ -11,6 +11,10 @@ use conclave_service::operations::OperationError;
 use hyper::StatusCode;
 
 const LOG_TARGET: &str = "conclave::api::setec::errors";
+
+/// What is wrong with a call's form, by status.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WrongForm(pub(super) StatusCode, pub(super) &'static str);
 
 /// Why a call was not done.
 pub(super) enum Failure {

@@ -4,6 +4,7 @@ use super::{Exposition, Guesses};
 use conclave_cluster::node::Cluster;
 use conclave_config::{LimitsSection, ScalewaySection};
 use conclave_identity::{CrudSettings, Identifier, Revocations};
+use conclave_process::telemetry::in_current_span;
 use conclave_seal::{KeyFiles, Sealer};
 use conclave_server::{ApiAuthorities, Slots};
 use conclave_service::{
@@ -15,7 +16,7 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::{task::spawn_blocking, time::Instant};
 
 /// One node's edge.
 pub struct Edge {
@@ -85,6 +86,14 @@ impl NotReloaded {
 }
 
 impl Edge {
+    /// All metrics in Prometheus's text format. `None`: looking them up panicked.
+    pub async fn metrics(self: &Arc<Self>) -> Option<String> {
+        let edge = self.clone();
+        let render = move || edge.exposition.render(&edge.cluster, &edge.sealer, &edge.streams);
+        // It asks the databases and the file system.
+        spawn_blocking(in_current_span(render)).await.ok()
+    }
+
     /// When the answer to a request is due whose body has been read: a slow sender does not use up
     /// the time that the answer has.
     pub fn deadline(&self) -> Instant {

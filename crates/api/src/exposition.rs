@@ -1,11 +1,12 @@
 //! What a scrape gets. How something stands is looked up when it is asked for; only what happens is counted
 //! as it happens, so that metrics cost requests next to nothing.
 
-use super::Edge;
 use conclave_audit::AuditRoom;
+use conclave_cluster::node::Cluster;
 use conclave_process::telemetry;
+use conclave_seal::Sealer;
 use conclave_server::Tls;
-use conclave_service::metric_definitions as metrics;
+use conclave_service::{metric_definitions as metrics, stream::Streams};
 use metrics_exporter_prometheus::PrometheusHandle;
 use std::{sync::Arc, time::Duration};
 use tokio::time::interval;
@@ -48,13 +49,8 @@ impl Exposition {
         }
     }
 
-    fn look_up(&self, edge: &Edge) {
-        let Edge {
-            cluster,
-            sealer,
-            streams,
-            ..
-        } = edge;
+    /// Updates the gauges and renders all metrics. It blocks.
+    pub(super) fn render(&self, cluster: &Cluster, sealer: &Sealer, streams: &Streams) -> String {
         metrics::show_node(&cluster.status().borrow());
         let data_key_made_ms = sealer.data_key_made_ms();
         metrics::show_seal(&sealer.status().borrow(), data_key_made_ms);
@@ -67,19 +63,6 @@ impl Exposition {
         }
         cluster.show_metrics();
         self.process.collect();
-    }
-}
-
-impl Edge {
-    /// All metrics in Prometheus's text format. `None`: looking them up panicked.
-    pub async fn metrics(self: &Arc<Self>) -> Option<String> {
-        let edge = self.clone();
-        // It asks the databases and the file system.
-        tokio::task::spawn_blocking(move || {
-            edge.exposition.look_up(&edge);
-            edge.exposition.prometheus.render()
-        })
-        .await
-        .ok()
+        self.prometheus.render()
     }
 }

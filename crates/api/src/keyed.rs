@@ -5,7 +5,7 @@
 
 use super::{
     Edge,
-    admission::{self, NotAdmitted},
+    identified::{self, NotAdmitted},
 };
 use axum::http::request::Parts;
 use conclave_audit::Subject;
@@ -43,7 +43,7 @@ pub async fn admit(
 ) -> Result<Caller, NotAdmitted> {
     let Some(holder) = find(edge, parts, presented).await? else {
         // It is logged and counted there.
-        let _ = admission::admit_as(edge, parts, Err(Unidentified::TokenUnknown), api, action);
+        let _ = identified::admit_as(edge, parts, Err(Unidentified::TokenUnknown), api, action);
         return Err(NotAdmitted::UnknownKey);
     };
     let principal = holder.principal();
@@ -60,10 +60,10 @@ pub async fn admit(
     let named = principal.clone();
     let caller = Caller {
         basis: holder.basis().granting(move || grants.of_tagged(&named, &tags)),
-        ..admission::admit_as(edge, parts, Ok(identity), api, action)?
+        ..identified::admit_as(edge, parts, Ok(identity), api, action)?
     };
     if is_caller {
-        return admission::resolve_mounts(edge, caller).await;
+        return identified::resolve_mounts(edge, caller).await;
     }
     let subject = Subject::Other("an API that a key without the scope secrets does not open");
     let denied = edge

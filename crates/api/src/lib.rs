@@ -12,6 +12,7 @@ pub mod entering;
 mod exposition;
 pub mod fields;
 pub mod guesses;
+mod identified;
 pub mod keyed;
 pub mod nested;
 pub mod query;

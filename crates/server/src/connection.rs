@@ -3,7 +3,7 @@
 
 use super::{
     activity::Activity,
-    listener::ListenerLimits,
+    listener_limits::ListenerLimits,
     requests::Requests,
     tls::{InUse, Tls},
     wakes::Wakes,

@@ -5,6 +5,7 @@
 //! | `tls`           | the API's certificates, replaced as a whole on reload              |
 //! | `api_authorities` | by what clients know the nodes                                  |
 //! | `listener`      | accepts connections by TLS and serves HTTP/1.1 and HTTP/2          |
+//! | `listener_limits` | its limits and timeouts                                          |
 //! | `source_limits` | how many connections one address may have                          |
 //! | `connection`    | one connection from its first byte to its last                     |
 //! | `wakes`         | what wakes it, and whether it is looked at once more for that      |
@@ -28,6 +29,7 @@ mod entrance;
 mod fuzz;
 mod large_answers;
 mod listener;
+mod listener_limits;
 mod requests;
 mod slots;
 mod source_limits;
@@ -38,7 +40,8 @@ pub use api_authorities::ApiAuthorities;
 pub use arrival::{Arrival, Asked, BodyError};
 pub use entrance::Entrance;
 pub use large_answers::NoRoom;
-pub use listener::{Listener, ListenerLimits};
+pub use listener::Listener;
+pub use listener_limits::ListenerLimits;
 pub use requests::Outage;
 pub use slots::Slots;
 pub use tls::{InUse, Tls, check as check_api_certificates};

@@ -3,12 +3,12 @@
 use super::{
     connection,
     entrance::Entrance,
+    listener_limits::ListenerLimits,
     requests::Requests,
     source_limits::{SourceFull, SourceLimits},
     tls::Tls,
 };
 use axum::Router;
-use conclave_config::LimitsSection;
 use conclave_raft::transport::strangers::Reports;
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -21,37 +21,11 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 const LOG_TARGET: &str = "conclave::server::listener";
 
-/// Limits of connections.
-#[derive(Clone, Copy, Debug)]
-pub struct ListenerLimits {
-    pub connections: usize,
-    pub connections_per_source: usize,
-    pub header_bytes: usize,
-    pub handshake_timeout: Duration,
-    pub header_timeout: Duration,
-    pub send_timeout: Duration,
-    pub shutdown_grace: Duration,
-}
-
 /// A bound listener that doesn't accept yet.
 pub struct Listener {
     socket: TcpListener,
     tls: Arc<Tls>,
     limits: ListenerLimits,
-}
-
-impl From<&LimitsSection> for ListenerLimits {
-    fn from(limits: &LimitsSection) -> Self {
-        Self {
-            connections: limits.connections,
-            connections_per_source: limits.connections_per_source,
-            header_bytes: limits.header_bytes,
-            handshake_timeout: Duration::from_millis(limits.handshake_timeout_ms),
-            header_timeout: Duration::from_millis(limits.header_timeout_ms),
-            send_timeout: Duration::from_millis(limits.send_timeout_ms),
-            shutdown_grace: Duration::from_millis(limits.shutdown_grace_ms),
-        }
-    }
 }
 
 impl Listener {

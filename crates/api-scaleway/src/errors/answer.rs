@@ -1,17 +1,13 @@
 //! Each refusal's status and body.
 
 use super::{
-    Refusal,
+    Denied, NotLetIn, Refusal,
     forms::{
         denied, expired, internal, invalid, invalid_by, no_such_method, not_found, taken, too_many,
         transient, unknown_caller, unmet,
     },
 };
-use crate::{
-    argument::Reason,
-    caller::{Denied, NotLetIn},
-    subject::Subject,
-};
+use crate::{argument::Reason, subject::Subject};
 use conclave_api::{Answer, admission::NotAdmitted, retry};
 use conclave_service::operations::OperationError;
 use hyper::StatusCode;

@@ -1,7 +1,7 @@
 //! The forms of errors, as Scaleway's SDKs parse them: all have a `message` and a `type`, and the fields that belong to
 //! their type.
 
-use crate::{answers::time, argument::BadArgument};
+use crate::{argument::BadArgument, moment::time};
 use conclave_api::Answer;
 use hyper::StatusCode;
 use serde_json::{Value, json};

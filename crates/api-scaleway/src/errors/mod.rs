@@ -5,12 +5,12 @@ mod forms;
 
 use super::{
     argument::{BadArgument, Reason},
-    caller::NotLetIn,
     subject::Subject,
 };
 use axum::response::{IntoResponse, Response};
 use conclave_api::{
     Answer,
+    admission::NotAdmitted,
     routes::{About, Refuse, tell_later},
 };
 use conclave_server::BodyError;
@@ -73,6 +73,38 @@ impl Refuse for Refusal {
     fn answer(&self, about: &About) -> Answer {
         answer::of(self, &Subject(about))
     }
+}
+
+/// Why a call was not let in.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum NotLetIn {
+    /// Nobody can be recognised.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// The request's path names a region that is not configured.
+    #[error("there is no such region here")]
+    UnknownRegion,
+    /// The caller is over its limits, or the node is.
+    #[error(transparent)]
+    NotAdmitted(#[from] NotAdmitted),
+    /// This node cannot say now who calls: it is sealed, or no majority answers.
+    #[error(transparent)]
+    Operation(#[from] OperationError),
+}
+
+/// Why nobody can be recognised by what was presented.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Denied {
+    #[error("no secret key was presented: the header X-Auth-Token is missing or empty")]
+    Missing,
+    #[error("what was presented is no secret key: one is a UUID")]
+    Malformed,
+    #[error("a JSON web token was presented; only secret keys of API keys are known here")]
+    WebToken,
+    #[error("there is no API key with this secret key, or no longer")]
+    Unknown,
+    #[error("the API key has expired")]
+    Expired,
 }
 
 impl From<BadArgument> for Refusal {

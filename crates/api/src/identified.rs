@@ -1,0 +1,138 @@
+//! The steps of admission that follow identification, whatever the credential was: the caller's limits, its slot, and
+//! the mounts that its grants name.
+
+use super::Edge;
+use axum::http::request::Parts;
+use conclave_audit::action_word;
+use conclave_cluster::model::Action;
+use conclave_identity::{Basis, Identity, Unidentified, source_of};
+use conclave_raft::transport::strangers::ReportsByKind;
+use conclave_server::Arrival;
+use conclave_service::operations::{Caller, Dialect, OperationError};
+use conclave_types::grants::{Grants, Principal, PrincipalKind};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// Filters of the log know these lines by this name.
+const LOG_TARGET: &str = "conclave::server::call";
+
+/// Why a call was refused before its body was read. The messages are what the caller hears.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum NotAdmitted {
+    /// Logged and counted already, with its reason.
+    #[error("access denied: the caller could not be identified; show a certificate of the clients' CA")]
+    Unidentified,
+    /// The same of a machine that joined, and shows the certificate that it got.
+    #[error(
+        "access denied: this machine is not known here, or no longer: it was deleted, or waits for its approval; to come \
+         back it has to join again"
+    )]
+    UnknownDevice,
+    /// Nobody has the key of Tailscale's API that was presented, or nobody any more.
+    #[error("access denied: there is no such key, or no longer")]
+    UnknownKey,
+    /// It opens that API only.
+    #[error(
+        "access denied: the key that was presented lacks the scope `secrets`, and opens Tailscale's API only"
+    )]
+    KeyWithoutSecrets,
+    /// The caller is over its own limits.
+    #[error(transparent)]
+    Limited(OperationError),
+    /// All slots are taken.
+    #[error("too many requests are being worked on")]
+    Busy,
+}
+
+/// Binds the caller's `mount` rules to the stores at their paths. The read barrier makes every mount change that was
+/// acknowledged before the request count. A caller without such a rule pays nothing.
+pub async fn resolve_mounts(edge: &Edge, mut caller: Caller) -> Result<Caller, NotAdmitted> {
+    if caller.grants.mount_paths().next().is_none() {
+        return Ok(caller);
+    }
+    let deadline = edge.deadline();
+    let resolving = async {
+        edge.sealer.keyring_by(deadline).await?;
+        edge.cluster.read_barrier(deadline).await?;
+        edge.mounts.resolve_grants(&caller.grants, deadline).await
+    };
+    // Boxed, because few callers get here.
+    let resolved = Box::pin(resolving).await.map_err(NotAdmitted::Limited)?;
+    caller.grants = resolved;
+    Ok(caller)
+}
+
+/// Admits whoever calls from an address, who has not said yet who he is: to log in, or to be looked for. Others who call from
+/// there count with him. What he may do, the dialect decides.
+pub fn admit_anybody(
+    edge: &Edge,
+    parts: &Parts,
+    api: Dialect,
+    action: Action,
+) -> Result<Caller, NotAdmitted> {
+    let source = source_of(Arrival::of(&parts.extensions).connection.remote.ip());
+    let principal = Principal::new(PrincipalKind::Address, source.to_string());
+    let identity = Identity {
+        principal: principal.expect("addresses are short and plain"),
+        device: None,
+        grants: Arc::new(Grants::all()),
+    };
+    admit_as(edge, parts, Ok(identity), api, action)
+}
+
+/// Admits whoever a credential says it is that the dialect found in the request. The connection's own identity then
+/// counts for nothing: rights of two are never united.
+pub fn admit_as(
+    edge: &Edge,
+    parts: &Parts,
+    identified: Result<Identity, Unidentified>,
+    api: Dialect,
+    action: Action,
+) -> Result<Caller, NotAdmitted> {
+    admit_on_account(edge, parts, identified, None, api, action)
+}
+
+/// The same of somebody who has several credentials: their requests count together, with this name.
+pub fn admit_on_account(
+    edge: &Edge,
+    parts: &Parts,
+    identified: Result<Identity, Unidentified>,
+    account: Option<Principal>,
+    api: Dialect,
+    action: Action,
+) -> Result<Caller, NotAdmitted> {
+    let arrival = Arrival::of(&parts.extensions);
+    arrival.count_as(action_word(action));
+    let identity = identified.map_err(|reason| {
+        conclave_service::metric_definitions::count_unidentified(&reason);
+        report_unidentified(arrival, &reason);
+        NotAdmitted::Unidentified
+    })?;
+    let caller = Caller {
+        principal: identity.principal,
+        account,
+        device: identity.device,
+        grants: identity.grants,
+        basis: Basis::default(),
+        decision: None,
+        asked: None,
+        remote: arrival.connection.remote,
+        api,
+        request_id: arrival.request_id.clone(),
+    };
+    let permit = edge.operations.admit(&caller, action);
+    let permit = permit.map_err(NotAdmitted::Limited)?;
+    let slot = edge.slots.take(&caller, permit);
+    arrival.keep(slot.ok_or(NotAdmitted::Busy)?);
+    Ok(caller)
+}
+
+fn report_unidentified(arrival: &Arrival, reason: &Unidentified) {
+    static REPORTS: ReportsByKind = ReportsByKind::new();
+    let (remote, request_id) = (&arrival.connection.remote, &arrival.request_id);
+    let what = "refused a caller that could not be identified";
+    match REPORTS.count(reason.kind(), Instant::now()) {
+        Some(refused) => tracing::warn!(target: LOG_TARGET, %remote, %request_id, %reason, refused, "{what}"),
+        None => tracing::debug!(target: LOG_TARGET, %remote, %request_id, %reason, "{what}"),
+    }
+}
