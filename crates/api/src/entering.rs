@@ -121,7 +121,7 @@ impl From<Routes> for Router<Arc<Edge>> {
 
 impl Entering {
     /// Has a request answered by this, if it may come in.
-    pub fn enter<F>(self, request: Request, answer: impl FnOnce(Request) -> F) -> Answering<F> {
+    pub(super) fn enter<F>(self, request: Request, answer: impl FnOnce(Request) -> F) -> Answering<F> {
         let arrival = Arrival::of(request.extensions()).clone();
         arrival.asks(self.asked);
         let answer = match arrival.enter(self.by_any_name) {

@@ -60,7 +60,7 @@ pub struct InUse {
     clients: Clients,
     verifier: Arc<ClientVerifier>,
     /// Cancelled once another state is in use.
-    pub replaced: CancellationToken,
+    pub(super) replaced: CancellationToken,
 }
 
 impl Tls {
