@@ -28,16 +28,18 @@ use conclave_cluster::{
     model::{Sealed, SecretId, Token, ValueDigest, Version},
     state::StateView,
 };
-use conclave_raft::node::Role;
+use conclave_jobs::{JobRunner, JobSchedule};
+use futures::stream;
 use std::{io, sync::Weak, time::Duration};
 use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::seal::reseal";
 
-/// Between two looks whether there is anything to do, and after a pass that failed.
-const PAUSE: Duration = Duration::from_secs(10);
-/// After so long a node that neither leads nor was asked begins as well.
-const OTHERS_WAIT: Duration = Duration::from_secs(120);
+/// The interval also follows a pass that failed. The node that was asked to re-seal skips the takeover delay.
+const JOB: JobSchedule = JobSchedule {
+    interval: Duration::from_secs(10),
+    takeover_delay: Duration::from_secs(120),
+};
 /// Until a write that was sealed under the old term is in the log or never will be: apply refuses a
 /// proposal that is older than its window, and a node that has applied the new keyring has read it
 /// within seconds.
@@ -53,19 +55,20 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Re-seals whenever the keyring has a new term, until the sealer is dropped.
 pub async fn run(sealer: Weak<Sealer>) {
+    let Some(notice) = sealer.upgrade().map(|sealer| sealer.reseal_asked.clone()) else {
+        return;
+    };
+    let requests = stream::unfold(notice, |notice| async move {
+        notice.notified().await;
+        Some(((), notice))
+    });
+    let mut runner = JobRunner::new(sealer, JOB).triggered_by(requests);
+    runner.run_next_in(Duration::ZERO);
     let mut asked = false;
     let mut schedule: Option<Schedule> = None;
-    let mut pause = Duration::ZERO;
-    loop {
-        let Some(notice) = sealer.upgrade().map(|sealer| sealer.reseal_asked.clone()) else {
-            return;
-        };
-        tokio::select! {
-            () = notice.notified() => asked = true,
-            () = tokio::time::sleep(pause) => {}
-        }
-        pause = PAUSE;
-        let Some(sealer) = sealer.upgrade() else { return };
+    while let Some(run) = runner.next_run().await {
+        asked |= run.was_triggered;
+        let sealer = &run.owner;
         let Ok(keyring) = sealer.keyring() else { continue };
         let replaces_digests = sealer.cluster.rules_in_force() >= FETCH;
         let (newest, now) = (Newest::of(&keyring, replaces_digests), Instant::now());
@@ -79,25 +82,24 @@ pub async fn run(sealer: Weak<Sealer>) {
             other => {
                 if other.as_ref().is_some_and(|before| before.newest.term == term) {
                     // The rules were raised: digests are to be replaced that could not be before.
-                    progress(&sealer, term, |progress| progress.finished = false);
+                    progress(sealer, term, |progress| progress.finished = false);
                 }
                 other.insert(Schedule::new(newest, now))
             }
         };
-        let leads = sealer.cluster.status().borrow().raft.role == Role::Leader;
         match schedule.due() {
             None => {
                 asked = false;
                 continue;
             }
-            Some(_) if !(leads || asked || schedule.noticed + OTHERS_WAIT <= now) => continue,
+            Some(_) if !(asked || run.is_due(schedule.noticed)) => continue,
             Some(at) if at > now => {
-                pause = PAUSE.min(at - now);
+                runner.run_next_in(JOB.interval.min(at - now));
                 continue;
             }
             Some(_) => {}
         }
-        let found = pass(&sealer, &keyring, newest).await;
+        let found = pass(sealer, &keyring, newest).await;
         if let Err(error) = &found {
             tracing::warn!(target: LOG_TARGET, %error, "re-sealing was interrupted and goes on later");
         }
@@ -105,12 +107,12 @@ pub async fn run(sealer: Weak<Sealer>) {
         schedule.passed(found.ok(), Instant::now());
         let is_finished = schedule.is_finished();
         if is_finished != was_finished {
-            progress(&sealer, term, |progress| progress.finished = is_finished);
+            progress(sealer, term, |progress| progress.finished = is_finished);
         }
         if is_finished && !was_finished {
             tracing::info!(target: LOG_TARGET, key_term = term, "everything is sealed under the newest key term");
         }
-        pause = Duration::ZERO;
+        runner.run_next_in(Duration::ZERO);
     }
 }
 
@@ -187,8 +189,12 @@ impl Schedule {
     /// A pass ended now, with what it found; `None`: it was interrupted.
     fn passed(&mut self, found: Option<Found>, now: Instant) {
         self.phase = match (found, &self.phase) {
-            (None, Phase::Working { .. }) => Phase::Working { from: now + PAUSE },
-            (None, _) => Phase::LastLook { at: now + PAUSE },
+            (None, Phase::Working { .. }) => Phase::Working {
+                from: now + JOB.interval,
+            },
+            (None, _) => Phase::LastLook {
+                at: now + JOB.interval,
+            },
             (
                 Some(Found {
                     resealed: 0, left: 0, ..
@@ -202,7 +208,9 @@ impl Schedule {
                 _,
             ) => Phase::Done,
             (Some(Found { left: 0, .. }), _) => Phase::Working { from: now },
-            (Some(_), _) => Phase::Working { from: now + PAUSE },
+            (Some(_), _) => Phase::Working {
+                from: now + JOB.interval,
+            },
         };
     }
 }
@@ -480,9 +488,9 @@ mod tests {
         // An interruption delays that look and does not replace it.
         now += STRAGGLERS;
         schedule.passed(None, now);
-        assert_eq!(schedule.due(), Some(now + PAUSE));
+        assert_eq!(schedule.due(), Some(now + JOB.interval));
         // A straggler begins it all anew.
-        now += PAUSE;
+        now += JOB.interval;
         schedule.passed(Some(Found { resealed: 1, ..CLEAN }), now);
         assert_eq!((schedule.due(), schedule.is_finished()), (Some(now), false));
         schedule.passed(Some(CLEAN), now);
@@ -496,14 +504,14 @@ mod tests {
         let now = Instant::now();
         let mut schedule = Schedule::new(NEWEST, now);
         schedule.passed(Some(Found { left: 1, ..CLEAN }), now);
-        assert_eq!(schedule.due(), Some(now + PAUSE));
-        schedule.passed(None, now + PAUSE);
-        assert_eq!(schedule.due(), Some(now + 2 * PAUSE));
+        assert_eq!(schedule.due(), Some(now + JOB.interval));
+        schedule.passed(None, now + JOB.interval);
+        assert_eq!(schedule.due(), Some(now + 2 * JOB.interval));
         let unopenable = Found {
             unopenable: 1,
             ..CLEAN
         };
-        schedule.passed(Some(unopenable), now + 2 * PAUSE);
+        schedule.passed(Some(unopenable), now + 2 * JOB.interval);
         assert!(schedule.is_finished(), "no pass will ever open it");
     }
 

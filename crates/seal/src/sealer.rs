@@ -22,6 +22,8 @@ use conclave_cluster::{
     model::Version,
     node::{Cluster, ProposeError},
 };
+use conclave_jobs::JobOwner;
+use conclave_raft::node::Role;
 use futures::future::BoxFuture;
 use std::{
     sync::{
@@ -125,6 +127,16 @@ pub struct Sealer {
     pub(super) in_hand: Arc<InHand>,
     /// Who keeps in memory what the keys opened.
     pub(super) keepers: Mutex<Vec<Weak<dyn KeepsOpened>>>,
+}
+
+impl JobOwner for Sealer {
+    fn is_unsealed(&self) -> bool {
+        self.keyring().is_ok()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.cluster.status().borrow().raft.role == Role::Leader
+    }
 }
 
 /// The keys that a node holds.

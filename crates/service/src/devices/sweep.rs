@@ -5,8 +5,9 @@
 use super::{Device, Devices, authority::keep_node_keys};
 use crate::operations::{
     Caller, OperationError,
-    sweep::{BREATH, PATIENCE, PAUSE, patience},
+    sweep::{BREATH, CLEAN_UP, PATIENCE},
 };
+use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
 use conclave_types::grants::Grants;
 use std::{
     sync::{Arc, Weak},
@@ -16,10 +17,23 @@ use tokio::time::{Instant, sleep};
 
 const LOG_TARGET: &str = "conclave::devices::sweep";
 
-/// Between two looks who called.
-const CONTACTS_PAUSE: Duration = Duration::from_secs(15);
+/// Each run renews the devices that called this node. Ended devices are removed only at the clean-up interval.
+const JOB: JobSchedule = JobSchedule {
+    interval: Duration::from_secs(15),
+    ..CLEAN_UP
+};
 /// Devices that are removed in one command.
 const AT_ONCE: usize = 64;
+
+impl JobOwner for Devices {
+    fn is_unsealed(&self) -> bool {
+        self.sealer.is_unsealed()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.sealer.is_leader()
+    }
+}
 
 /// Does so while this node has keys, until the last handle is dropped.
 pub async fn sweep(devices: Weak<Devices>, cluster_name: String, node_name: String) {
@@ -35,14 +49,11 @@ pub async fn sweep(devices: Weak<Devices>, cluster_name: String, node_name: Stri
 
 async fn keep_up(devices: Weak<Devices>, caller: &Caller) {
     let mut swept = Instant::now();
-    loop {
-        sleep(CONTACTS_PAUSE).await;
-        let Some(devices) = devices.upgrade() else { return };
-        if devices.sealer.keyring().is_err() {
-            continue;
-        }
+    let mut runner = JobRunner::new(devices, JOB);
+    while let Some(run) = runner.next_run().await {
+        let devices = &run.owner;
         devices.renew_called(caller, Instant::now() + PATIENCE).await;
-        if swept.elapsed() < PAUSE + patience(&devices.cluster) {
+        if !run.is_due(swept + CLEAN_UP.interval) {
             continue;
         }
         swept = Instant::now();

@@ -7,13 +7,14 @@ use super::{
 };
 use crate::operations::{
     Caller, OperationError,
-    sweep::{BREATH, PATIENCE, PAUSE, patience},
+    sweep::{BREATH, CLEAN_UP, PATIENCE},
 };
 use conclave_catalog::registry::{Draft, Planned};
 use conclave_cluster::{
     command::{Expected, Operation},
     model::{Action, Place, SecretSettings, Token},
 };
+use conclave_jobs::{JobOwner, JobRunner};
 use conclave_types::{
     grants::Grants,
     name::{NamespacePath, StorePath},
@@ -35,20 +36,25 @@ const SWEPT: &str = "what was stored in a removed mount or namespace";
 /// Where a namespace keeps records of which there are many, beside those of its mounts.
 const OF_NAMESPACES: [&str; 1] = ["identity"];
 
+impl JobOwner for Mounts {
+    fn is_unsealed(&self) -> bool {
+        self.sealer.is_unsealed()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.sealer.is_leader()
+    }
+}
+
 /// Destroys what is due while this node has keys, until the last handle is dropped.
 pub async fn sweep(mounts: Weak<Mounts>, cluster_name: String, node_name: String) {
     let caller = Caller {
         grants: Arc::new(Grants::all()),
         ..Caller::node_itself(&cluster_name, &node_name)
     };
-    loop {
-        sleep(PAUSE).await;
-        let Some(mounts) = mounts.upgrade() else { return };
-        if mounts.sealer.keyring().is_err() {
-            continue;
-        }
-        let restorable = RESTORABLE + patience(&mounts.cluster);
-        if let Err(error) = mounts.destroy_due(&caller, restorable).await {
+    let mut runner = JobRunner::new(mounts, CLEAN_UP);
+    while let Some(run) = runner.next_run().await {
+        if let Err(error) = run.owner.destroy_due(&caller, RESTORABLE + run.delay).await {
             tracing::warn!(target: LOG_TARGET, %error, "what was stored in removed mounts is destroyed later");
         }
     }

@@ -12,6 +12,7 @@ use conclave_cluster::{
     node::Cluster,
     state::StateView,
 };
+use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
 use conclave_raft::node::Role;
 use conclave_types::name::FullName;
 use std::{io, sync::Weak, time::Duration};
@@ -30,8 +31,11 @@ pub const BREATH: Duration = Duration::from_millis(100);
 const GLANCE: Duration = Duration::from_millis(10);
 /// How long one command may take.
 pub const PATIENCE: Duration = Duration::from_secs(10);
-/// So much longer others than the leader wait: it may be without keys for as long as it leads.
-const OTHERS_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
+/// The timing of clean-up jobs. Nothing in them is urgent, so other nodes leave them to the leader for a day.
+pub(crate) const CLEAN_UP: JobSchedule = JobSchedule {
+    interval: PAUSE,
+    takeover_delay: Duration::from_secs(24 * 60 * 60),
+};
 /// Secrets that are looked at together, and those that are destroyed without a pause.
 const LOOKED_AT: usize = 512;
 const AT_ONCE: usize = 32;
@@ -40,24 +44,24 @@ const OVERDUE: &str = "it could no longer be restored";
 
 /// How much longer than others this node waits until it destroys what is due.
 pub fn patience(cluster: &Cluster) -> Duration {
-    match cluster.status().borrow().raft.role {
-        Role::Leader => Duration::ZERO,
-        _ => OTHERS_WAIT,
+    CLEAN_UP.delay(cluster.status().borrow().raft.role == Role::Leader)
+}
+
+impl JobOwner for Operations {
+    fn is_unsealed(&self) -> bool {
+        self.sealer.is_unsealed()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.sealer.is_leader()
     }
 }
 
 /// Destroys what is due while this node has keys, until the last handle is dropped.
 pub async fn sweep(operations: Weak<Operations>) {
-    loop {
-        sleep(PAUSE).await;
-        let Some(operations) = operations.upgrade() else {
-            return;
-        };
-        if operations.sealer.keyring().is_err() {
-            continue;
-        }
-        let patience = patience(&operations.cluster);
-        if let Err(error) = operations.destroy_overdue(patience).await {
+    let mut runner = JobRunner::new(operations, CLEAN_UP);
+    while let Some(run) = runner.next_run().await {
+        if let Err(error) = run.owner.destroy_overdue(run.delay).await {
             tracing::warn!(target: LOG_TARGET, %error, "what can no longer be restored is destroyed later");
         }
     }

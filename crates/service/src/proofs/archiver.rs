@@ -17,15 +17,12 @@ use conclave_cluster::{
 };
 use conclave_config::Config;
 use conclave_identity::Caller;
+use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
 use conclave_proto::bundle::{Hash, ProvenRecord};
-use conclave_raft::node::Role;
 use conclave_seal::{Keyring, Sealer};
+use futures::stream;
 use std::{io, sync::Arc, time::Duration};
-use tokio::{
-    runtime::Handle,
-    task::spawn_blocking,
-    time::{Instant, sleep},
-};
+use tokio::{runtime::Handle, task::spawn_blocking, time::Instant};
 
 const LOG_TARGET: &str = "conclave::proofs::archiver";
 
@@ -36,8 +33,8 @@ pub struct Archiver {
     archive: Archive,
     node_name: String,
     itself: Caller,
-    /// After so long without progress another node than the leader goes on.
-    patience: Duration,
+    /// The takeover delay counts from the last progress of any node.
+    schedule: JobSchedule,
 }
 
 /// The audit as this node has it.
@@ -52,47 +49,63 @@ const RESTING_RECORDS: usize = 16;
 /// How long the cluster may take for one step.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+impl JobOwner for Archiver {
+    fn is_unsealed(&self) -> bool {
+        self.sealer.is_unsealed()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.sealer.is_leader()
+    }
+}
+
 impl Archiver {
     /// The archiver of the node that is configured so, if it has an archive.
     pub fn new(cluster: Cluster, sealer: Arc<Sealer>, config: &Config) -> Option<Arc<Self>> {
         let folder = config.audit.archive.clone()?;
+        let two_checkpoints = 2 * Duration::from_millis(config.audit.checkpoint_every_ms);
         Some(Arc::new(Self {
             cluster,
             sealer,
             archive: Archive::new(folder, false),
             node_name: config.node_name.clone(),
             itself: Caller::node_itself(&config.cluster_name, &config.node_name),
-            patience: 2 * Duration::from_millis(config.audit.checkpoint_every_ms),
+            schedule: JobSchedule {
+                interval: two_checkpoints,
+                takeover_delay: two_checkpoints,
+            },
         }))
     }
 
     /// Archives for as long as the node runs.
     pub async fn run(self: Arc<Self>) {
         let mut kept = self.cluster.roots_kept();
+        kept.mark_unchanged();
+        let checkpoints = stream::unfold(kept, |mut kept| async move {
+            kept.changed().await.ok()?;
+            Some(((), kept))
+        });
+        let mut runner = JobRunner::new(Arc::downgrade(&self), self.schedule).triggered_by(checkpoints);
+        runner.run_next_in(Duration::ZERO);
         // How much is archived, and since when that has been all although there was more.
         let mut waiting: Option<(u64, Instant)> = None;
-        loop {
-            kept.mark_unchanged();
-            // A sealed node cannot read what it would archive.
-            if let Ok(keyring) = self.sealer.keyring() {
-                match self.unarchived_after(&keyring) {
-                    Ok(Some(archived)) => {
-                        let since = waiting.filter(|(before, _)| *before == archived);
-                        let since = since.map_or_else(Instant::now, |(_, since)| since);
-                        waiting = Some((archived, since));
-                        if self.leads() || since.elapsed() >= self.patience {
-                            self.archive(keyring).await;
-                        }
-                    }
-                    Ok(None) => waiting = None,
-                    Err(error) => {
-                        tracing::error!(target: LOG_TARGET, %error, "it cannot be read how much of the audit is archived")
+        while let Some(run) = runner.next_run().await {
+            let Ok(keyring) = self.sealer.keyring() else {
+                continue;
+            };
+            match self.unarchived_after(&keyring) {
+                Ok(Some(archived)) => {
+                    let since = waiting.filter(|(before, _)| *before == archived);
+                    let since = since.map_or_else(Instant::now, |(_, since)| since);
+                    waiting = Some((archived, since));
+                    if run.is_due(since) {
+                        self.archive(keyring).await;
                     }
                 }
-            }
-            tokio::select! {
-                changed = kept.changed() => if changed.is_err() { return },
-                () = sleep(self.patience) => {}
+                Ok(None) => waiting = None,
+                Err(error) => {
+                    tracing::error!(target: LOG_TARGET, %error, "it cannot be read how much of the audit is archived")
+                }
             }
         }
     }
@@ -130,10 +143,6 @@ impl Archiver {
             left.len() <= RESTING_RECORDS
                 && left.iter().all(|(_, record)| is_own(record) && is_young(record)),
         )
-    }
-
-    fn leads(&self) -> bool {
-        self.cluster.status().borrow().raft.role == Role::Leader
     }
 
     /// Archives all that is signed.
