@@ -6,8 +6,8 @@ use super::Edge;
 use conclave_cluster::model::LeaseId;
 use conclave_identity::source_of;
 use conclave_service::operations::OperationError;
+use conclave_types::limiter_map::LimiterMap;
 use std::{
-    collections::HashMap,
     net::IpAddr,
     sync::{Mutex, PoisonError},
     time::Duration,
@@ -51,7 +51,7 @@ fn is_valid_locally(edge: &Edge, lease: LeaseId) -> Result<bool, OperationError>
 /// Counts misses by [source](source_of).
 pub struct Guesses {
     per_s: f64,
-    sources: Mutex<HashMap<IpAddr, Missed>>,
+    sources: Mutex<LimiterMap<IpAddr, Missed>>,
 }
 
 /// What is not forgiven yet.
@@ -70,7 +70,7 @@ impl Guesses {
     pub fn new(per_s: u32) -> Self {
         Self {
             per_s: f64::from(per_s.max(1)),
-            sources: Mutex::default(),
+            sources: Mutex::new(LimiterMap::new(Self::REMEMBERED)),
         }
     }
 
@@ -89,7 +89,7 @@ impl Guesses {
 
     fn allow_at(&self, from: IpAddr, now: Instant) -> Result<(), OperationError> {
         let sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
-        let missed = sources.get(&source_of(from));
+        let missed = sources.peek(&source_of(from));
         let excess =
             missed.map_or(0.0, |missed| self.left_of(missed, now)) + 1.0 - self.per_s * Self::AT_ONCE_S;
         if excess > 0.0 {
@@ -102,16 +102,8 @@ impl Guesses {
     fn count_at(&self, from: IpAddr, now: Instant) {
         let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         let source = source_of(from);
-        if sources.len() >= Self::REMEMBERED && !sources.contains_key(&source) {
-            sources.retain(|_, missed| self.left_of(missed, now) > 0.0);
-            let longest = sources.iter().min_by_key(|(_, missed)| missed.as_of);
-            if sources.len() >= Self::REMEMBERED
-                && let Some(longest) = longest.map(|(source, _)| *source)
-            {
-                sources.remove(&longest);
-            }
-        }
-        let missed = sources.entry(source).or_insert(Missed {
+        sources.make_room(&source, |missed| self.left_of(missed, now) <= 0.0);
+        let missed = sources.get_or_evict(source, || Missed {
             keys: 0.0,
             as_of: now,
         });

@@ -6,6 +6,7 @@ pub mod cache;
 pub mod credential;
 pub mod go_json;
 pub mod grants;
+pub mod limiter_map;
 pub mod name;
 pub mod object;
 pub mod plaintext;

@@ -4,9 +4,8 @@
 
 use super::{ApiKey, Kept, Leases, key_trace::KeyTrace};
 use crate::operations::OperationError;
-use conclave_types::name::NamespacePath;
+use conclave_types::{limiter_map::LimiterMap, name::NamespacePath};
 use std::{
-    collections::HashMap,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -26,8 +25,14 @@ struct Left {
 }
 
 /// What each client got lately, by its id.
-#[derive(Default)]
-pub(super) struct Shares(Mutex<HashMap<String, Taken>>);
+pub(super) struct Shares(Mutex<LimiterMap<String, Taken>>);
+
+impl Default for Shares {
+    fn default() -> Self {
+        // Without spare capacity, each new client removes the shares that have expired.
+        Self(Mutex::new(LimiterMap::new(0)))
+    }
+}
 
 struct Taken {
     tokens: usize,
@@ -45,15 +50,12 @@ impl Shares {
 
     fn take_at(&self, client: &str, most: usize, anew: Duration, now: Instant) -> Result<(), OperationError> {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if !shares.contains_key(client) {
-            // Of those that are gone nothing stays.
-            shares.retain(|_, taken| now < taken.since + anew);
-        }
+        shares.make_room(client, |taken| now >= taken.since + anew);
         let new = || Taken {
             tokens: 0,
             since: now,
         };
-        let taken = shares.entry(client.to_owned()).or_insert_with(new);
+        let taken = shares.get_or_grow(client, new);
         if now >= taken.since + anew {
             *taken = new();
         }

@@ -1,9 +1,8 @@
 //! How many audit records one caller may bring about in a day, on this node. The audit has a limit of bytes for all:
 //! without this one, a single client that is allowed anything could push everybody's records over it.
 
-use conclave_types::grants::Principal;
+use conclave_types::{grants::Principal, limiter_map::LimiterMap};
 use std::{
-    collections::BTreeMap,
     num::NonZeroU32,
     sync::{Mutex, PoisonError},
     time::Duration,
@@ -16,7 +15,7 @@ pub(super) struct DailyRecords {
     per_day: f64,
     /// So many may come at once. So any 24 hours have at most these and those of a day.
     at_once: f64,
-    callers: Mutex<BTreeMap<Principal, Spent>>,
+    callers: Mutex<LimiterMap<Principal, Spent>>,
 }
 
 /// What is not back yet of what a caller may bring about.
@@ -36,7 +35,7 @@ impl DailyRecords {
         Self {
             per_day,
             at_once: (per_day / 10.0).max(1.0),
-            callers: Mutex::default(),
+            callers: Mutex::new(LimiterMap::new(Self::REMEMBERED)),
         }
     }
 
@@ -58,15 +57,11 @@ impl DailyRecords {
             };
             return Ok(());
         }
-        if callers.len() >= Self::REMEMBERED {
-            callers.retain(|_, spent| self.left_of(spent, now) > 0.0);
-        }
-        if callers.len() < Self::REMEMBERED {
-            let spent = Spent {
+        if callers.make_room(caller, |spent| self.left_of(spent, now) <= 0.0) {
+            callers.get_or_grow(caller, || Spent {
                 records: 1.0,
                 as_of: now,
-            };
-            callers.insert(caller.clone(), spent);
+            });
         }
         Ok(())
     }

@@ -1,9 +1,8 @@
 //! Limits of one caller: what it may have in flight, and how much it may ask per second.
 
 use super::OperationError;
-use conclave_types::grants::Principal;
+use conclave_types::{grants::Principal, limiter_map::LimiterMap};
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -41,7 +40,7 @@ impl Default for OperationLimits {
 pub struct Admission {
     in_flight: usize,
     per_second: f64,
-    principals: Mutex<BTreeMap<Principal, Allowance>>,
+    principals: Mutex<LimiterMap<Principal, Allowance>>,
 }
 
 /// One request of a principal in flight, until dropped.
@@ -66,7 +65,7 @@ impl Admission {
         Arc::new(Self {
             in_flight: limits.in_flight_per_principal.max(1),
             per_second: f64::from(limits.requests_per_second_per_principal.max(1)),
-            principals: Mutex::default(),
+            principals: Mutex::new(LimiterMap::new(Self::REMEMBERED)),
         })
     }
 
@@ -76,18 +75,16 @@ impl Admission {
             .principals
             .lock()
             .unwrap_or_else(|poisoned| poisoned.into_inner());
-        if principals.len() >= Self::REMEMBERED && !principals.contains_key(principal) {
-            // A full bucket is what a newcomer gets as well.
-            principals.retain(|_, allowance| {
-                allowance.in_flight > 0 || now.duration_since(allowance.filled) < Duration::from_secs(1)
-            });
-        }
-        let fresh = Allowance {
+        // The bucket is full again after one second.
+        principals.make_room(principal, |allowance| {
+            allowance.in_flight == 0 && now.duration_since(allowance.filled) >= Duration::from_secs(1)
+        });
+        // A permit needs its entry until it is dropped, so nothing is evicted.
+        let allowance = principals.get_or_grow(principal, || Allowance {
             in_flight: 0,
             tokens: self.per_second,
             filled: now,
-        };
-        let allowance = principals.entry(principal.clone()).or_insert(fresh);
+        });
         let elapsed = now.saturating_duration_since(allowance.filled).as_secs_f64();
         allowance.tokens = (allowance.tokens + elapsed * self.per_second).min(self.per_second);
         allowance.filled = now;
@@ -168,6 +165,16 @@ mod tests {
             5,
             "a rest saves up one second's worth"
         );
+    }
+
+    #[test]
+    fn many_other_principals_do_not_reset_a_limit() {
+        let (admission, now) = (admission(10, 1), Instant::now());
+        assert!(admission.admit(&principal("a"), now).is_ok());
+        for number in 0..Admission::REMEMBERED + 10 {
+            assert!(admission.admit(&principal(&number.to_string()), now).is_ok());
+        }
+        assert!(admission.admit(&principal("a"), now).is_err());
     }
 
     #[test]
