@@ -35,6 +35,7 @@ use crate::{
     node::{Answer, Leadership, ProposeError},
 };
 use bytes::Bytes;
+use conclave_backoff::Backoff;
 use conclave_raft::{codec, node::RaftStatus, runtime::Runtime};
 use futures::future::{BoxFuture, join_all};
 use std::{sync::Arc, time::Duration};
@@ -53,8 +54,9 @@ pub(crate) const COMMAND_OVERHEAD_BYTES: usize = 64;
 /// Room for most commands, so that encoding them seldom grows the buffer.
 const MOST_COMMANDS_BYTES: usize = 1024;
 
-/// First and longest pause between two tries.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+/// The pauses between two tries.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a proposal waits for another leader after one said that it has no space: a leader below
 /// its reserve hands over.
@@ -213,7 +215,7 @@ impl Proposer {
                 Tried::Unknown => pursuit.perhaps_entered = true,
             }
             metrics::counter!(metric_definitions::PROPOSAL_RETRIES).increment(1);
-            let pause = pursuit.next_pause();
+            let pause = pursuit.backoff.pause();
             tokio::select! {
                 biased;
                 _ = leadership.changed() => leadership.mark_changed(),
@@ -239,7 +241,7 @@ struct Pursuit {
     /// Why the last try was refused, where it says more than "no leader".
     refusal: Option<ProposeError>,
     no_space_since: Option<Instant>,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Pursuit {
@@ -249,7 +251,7 @@ impl Pursuit {
             perhaps_entered: false,
             refusal: None,
             no_space_since: None,
-            pause: PAUSES.0,
+            backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
         }
     }
 
@@ -263,12 +265,6 @@ impl Pursuit {
         } else {
             self.refusal.clone().unwrap_or(otherwise)
         }
-    }
-
-    fn next_pause(&mut self) -> Duration {
-        let pause = self.pause;
-        self.pause = (pause * 2).min(PAUSES.1);
-        pause
     }
 }
 

@@ -9,6 +9,7 @@ use super::{
     recover::Recover,
 };
 use clap::{Args, Subcommand};
+use conclave_backoff::Backoff;
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{
     AddMember, ClusterMembers, MemberChanged, MemberEntry, MemberId, Status, TransferLeadership, Verification,
@@ -372,11 +373,11 @@ async fn watch<T>(
     if !progress.is_shown() {
         return Ok(work.await?);
     }
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).growing_by_percent(50);
     loop {
         tokio::select! {
             result = &mut work => return Ok(result?),
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(backoff.pause()) => {}
         }
         tokio::select! {
             result = &mut work => return Ok(result?),
@@ -385,7 +386,6 @@ async fn watch<T>(
                 progress.say(line);
             }
         }
-        pause = (pause * 3 / 2).min(LONGEST_PAUSE);
     }
 }
 

@@ -8,6 +8,7 @@ use super::{
     progress::Progress,
 };
 use clap::{Args, Subcommand};
+use conclave_backoff::Backoff;
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{Rekey, SealStatus};
 use conclave_seal::KeyFile;
@@ -320,7 +321,7 @@ async fn wait_until_resealed(
     format: Format,
 ) -> Result<SealStatus, Failure> {
     let progress = Progress::start(format, "sealing again".into());
-    let mut interval = FIRST_LOOK_INTERVAL;
+    let mut backoff = Backoff::new(FIRST_LOOK_INTERVAL, LONGEST_LOOK_INTERVAL);
     loop {
         let mut nodes = Vec::new();
         for position in 0..client.addresses().len() {
@@ -338,8 +339,7 @@ async fn wait_until_resealed(
         if let Some(status) = resealed(rotated, nodes) {
             return Ok(status);
         }
-        tokio::time::sleep(interval).await;
-        interval = (interval * 2).min(LONGEST_LOOK_INTERVAL);
+        tokio::time::sleep(backoff.pause()).await;
     }
 }
 

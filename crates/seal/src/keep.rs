@@ -17,6 +17,7 @@ use super::{
     sealer::{Held, SealError, Sealer},
     stored_keyring::{self, Found},
 };
+use conclave_backoff::Backoff;
 use conclave_cluster::{
     command::{Outcome, Refusal},
     node::Change,
@@ -53,7 +54,7 @@ pub async fn keep_unsealed(sealer: Weak<Sealer>, mut changes: broadcast::Receive
 
 async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>) {
     let mut lost_since = None;
-    let mut pause_after_error = PAUSE;
+    let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
     loop {
         let Some(sealer) = sealer.upgrade() else { return };
         let standing = sealer.unseal().await;
@@ -61,7 +62,7 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
             lost_since = None;
         }
         if standing != Standing::Hindered {
-            pause_after_error = PAUSE;
+            backoff.reset();
         }
         let pause = match standing {
             Standing::Settled => None,
@@ -76,11 +77,7 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
                     }
                 })
             }
-            Standing::Hindered => {
-                let pause = pause_after_error;
-                pause_after_error = PAUSE_MAX.min(2 * pause);
-                Some(pause)
-            }
+            Standing::Hindered => Some(backoff.pause()),
         };
         // Other writes do not make readable what is not; that is tried again after a pause.
         let keyring_secret = sealer.read_place().map(|place| place.secret());
