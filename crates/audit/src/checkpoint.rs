@@ -257,8 +257,7 @@ impl CheckpointKey {
 
 /// The first name of a cluster's log of records, which its streams keep.
 pub fn log_name(keyring: &Keyring) -> String {
-    let id: String = keyring.id().iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("conclave/{id}")
+    format!("conclave/{}", hex::encode(keyring.id()))
 }
 
 /// The name of a node's key in a log with this name.

@@ -392,7 +392,7 @@ mod tests {
     #[test]
     fn the_commitment_is_fixed() {
         let made = commitment([7; SALT_BYTES], br#"{"format":1}"#);
-        let written: String = made.iter().map(|byte| format!("{byte:02x}")).collect();
+        let written = hex::encode(made);
         assert_eq!(
             written,
             "70725e33cf3bcad3e9cb6cb311df79e1930b4944cf4912633f69e1ffd698ebeb"

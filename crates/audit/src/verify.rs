@@ -16,8 +16,7 @@ use conclave_cluster::{
     model::{AuditRecord, Place},
 };
 use conclave_proto::bundle::{Beginning, End, FORMAT, Preimage, ProvenRecord};
-use conclave_types::name::FullName;
-use jiff::Timestamp;
+use conclave_types::{name::FullName, time::timestamp};
 use std::{
     cmp::Ordering,
     collections::{BTreeSet, HashSet},
@@ -553,9 +552,7 @@ fn broken_continuation(beginning: &Beginning, now: &Checkpoint, previous: &Check
 
 /// A time in milliseconds since 1970, for people.
 pub fn written(time_ms: u64) -> String {
-    let time = i64::try_from(time_ms).ok();
-    let time = time.and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok());
-    time.map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
+    timestamp(time_ms).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
 }
 
 fn missing(positions: &RangeInclusive<u64>) -> String {

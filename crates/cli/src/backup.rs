@@ -250,7 +250,7 @@ fn print(
         cluster_name: &header.cluster_name,
         entry: header.position.index,
         time_ms: header.time_ms,
-        digest: header.digest.iter().map(|byte| format!("{byte:02x}")).collect(),
+        digest: hex::encode(header.digest),
         rows: contents.pairs,
         bytes: contents.bytes,
         audit_records: checkpoint.roots.size,

@@ -63,7 +63,7 @@ pub fn report(
     format: Format,
 ) -> Result<(), Failure> {
     let cluster_id = founded.cluster_id.to_string();
-    let digest: String = founded.digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    let digest = hex::encode(founded.digest);
     let set_aside = founded.set_aside.as_ref().map(|path| path.display().to_string());
     let printed = json!({
         "cluster_id": cluster_id, "entry": founded.entry, "time_ms": founded.time_ms, "digest": digest,

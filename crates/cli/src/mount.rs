@@ -7,7 +7,7 @@ use super::{
 };
 use clap::{Args, Subcommand};
 use conclave_proto::messages::RemovedMount;
-use jiff::Timestamp;
+use conclave_types::time::timestamp;
 
 /// Brings back what was mounted in Vault's API and disabled.
 #[derive(Args, Debug)]
@@ -66,7 +66,5 @@ fn row(mount: &RemovedMount) -> [String; 5] {
 }
 
 fn time(time_ms: u64) -> String {
-    let time = i64::try_from(time_ms).ok();
-    let time = time.and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok());
-    time.map_or_else(|| time_ms.to_string(), |time| format!("{time:.0}"))
+    timestamp(time_ms).map_or_else(|| time_ms.to_string(), |time| format!("{time:.0}"))
 }

@@ -14,6 +14,7 @@ use conclave_files as files;
 use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, PkiError, Validity};
 use conclave_proto::messages::{KnownCertificate, RevokeCertificate, RotateAuthority};
 use conclave_raft::transport::certificates::Fingerprint;
+use conclave_types::time::timestamp;
 use jiff::Timestamp;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde_json::json;
@@ -253,7 +254,7 @@ fn merge(one: &mut KnownCertificate, other: &KnownCertificate) {
 }
 
 fn row(certificate: KnownCertificate) -> [String; 7] {
-    let time = |time_ms: Option<u64>| time_ms.and_then(time_at);
+    let time = |time_ms: Option<u64>| time_ms.and_then(timestamp);
     let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let second = |time: Timestamp| format!("{time:.0}");
     let revoked = time(certificate.revoked_ms).map(second);
@@ -270,11 +271,6 @@ fn row(certificate: KnownCertificate) -> [String; 7] {
         or_none(certificate.shown_from),
         certificate.open_connections.to_string(),
     ]
-}
-
-fn time_at(time_ms: u64) -> Option<Timestamp> {
-    let time_ms = i64::try_from(time_ms).ok()?;
-    Timestamp::from_millisecond(time_ms).ok()
 }
 
 fn day(time: Timestamp) -> String {
@@ -324,7 +320,7 @@ impl Pki {
                 let request = RotateAuthority { after_leak };
                 let rotated = connection.client()?.rotate_authority(&request).await?;
                 format.print(&rotated, || {
-                    let until = rotated.earlier_until_ms.and_then(time_at);
+                    let until = rotated.earlier_until_ms.and_then(timestamp);
                     let earlier = match until {
                         Some(until) => format!("certificates of earlier ones count until {until:.0}"),
                         None => "no certificate counts that another one signed".to_owned(),

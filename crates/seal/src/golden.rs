@@ -22,11 +22,10 @@ pub(super) fn golden(name: &str) -> Vec<u8> {
 /// The same of another file.
 pub(super) fn line_of(file: &str, name: &str) -> Vec<u8> {
     let mut lines = file.lines();
-    let hex = lines
+    let digits = lines
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
         .expect("the line is there");
-    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
-    (0..hex.len()).step_by(2).map(byte).collect()
+    hex::decode(digits).expect("hexadecimal")
 }
 
 /// A golden ciphertext with what lies beside it.

@@ -118,7 +118,7 @@ impl KeyFile {
         let hash = Sha256::new_with_prefix(b"conclave seal key id 1\0")
             .chain_update(key.as_bytes())
             .finalize();
-        let id = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        let id = hex::encode(&hash[..8]);
         Self { key, id }
     }
 }

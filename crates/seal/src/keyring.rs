@@ -720,7 +720,7 @@ mod tests {
         let keyring = Keyring::decode(&golden("keyring")).unwrap();
         let hash = keyring.audit_hash(b"s.abc");
         assert_eq!(hash, keyring.audit_hash_of_lease(keyring.lease_id(b"s.abc")));
-        let written: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+        let written = hex::encode(hash);
         assert_eq!(
             written,
             "50dee94bf97d00ab689fc90cc8c7818c9636e3cbc3503e1a94fd8b69706fdb03"

@@ -328,7 +328,7 @@ impl Sealer {
             tracing::warn!(target: LOG_TARGET, %warning, "the stored keyring does not open");
         }
         let told = keys.as_ref().ok().map(|Held { keyring, .. }| {
-            let id: String = keyring.id().iter().map(|byte| format!("{byte:02x}")).collect();
+            let id = hex::encode(keyring.id());
             (id, keyring.key_term())
         });
         // The keys first: whoever hears "unsealed" uses them at once.

@@ -11,3 +11,4 @@ pub mod name;
 pub mod object;
 pub mod plaintext;
 pub mod random;
+pub mod time;

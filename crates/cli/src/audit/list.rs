@@ -9,7 +9,6 @@ use crate::{
 use clap::Args;
 use conclave_identity::Decision;
 use conclave_proto::messages::{AuditEntry, AuditListRequest};
-use jiff::Timestamp;
 
 /// Lists records, the newest first, as a table or (--json) one JSON object a line. With --json, and
 /// more records than --limit, the last line is {"next": …}, for --cursor.
@@ -94,11 +93,8 @@ pub(super) const HEADINGS: [&str; 9] = [
 
 pub(super) fn row(record: &AuditEntry) -> [String; 9] {
     let known = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
-    let time = i64::try_from(record.time_ms)
-        .ok()
-        .and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok());
     [
-        time.map_or_else(|| record.time_ms.to_string(), |time| format!("{time:.3}")),
+        conclave_audit::written(record.time_ms),
         known(&record.principal),
         match (&record.device, &record.remote) {
             (Some(device), Some(remote)) => format!("{remote} ({device})"),

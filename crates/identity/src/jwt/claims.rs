@@ -1,5 +1,6 @@
 //! What a JWT says.
 
+use conclave_types::name::matches_glob;
 use serde_json::{Map, Number, Value};
 
 /// The claims of a JWT: an object.
@@ -98,25 +99,6 @@ impl Comparison {
 
 fn is_same(one: &Number, other: &Number) -> bool {
     one == other || one.as_f64().is_some_and(|number| Some(number) == other.as_f64())
-}
-
-/// Whether a text is what a glob stands for, in which each star is any characters, or none.
-pub fn matches_glob(glob: &str, text: &str) -> bool {
-    let Some((first, rest)) = glob.split_once('*') else {
-        return glob == text;
-    };
-    let Some(mut text) = text.strip_prefix(first) else {
-        return false;
-    };
-    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    // Each part at its first place leaves the most for those behind it.
-    for part in middle.split('*') {
-        match text.find(part) {
-            Some(at) => text = &text[at + part.len()..],
-            None => return false,
-        }
-    }
-    text.ends_with(last)
 }
 
 #[cfg(test)]

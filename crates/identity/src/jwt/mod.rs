@@ -30,9 +30,10 @@ mod token;
 
 pub use algorithm::{Algorithm, UnknownAlgorithm};
 pub use calls::{Answered, Calls, ProviderError, Site, SiteError};
-pub use claims::{Claims, Comparison, each, matches_glob};
+pub use claims::{Claims, Comparison, each};
 pub use code_flow::{Attempt, Client, DeviceLogin, FlowError, Tokens};
 pub use conclave_outbound::is_loopback as is_of_this_machine;
+pub use conclave_types::name::matches_glob;
 pub use expected::{ClaimsError, Expected, Leeways};
 pub use key::{KeyError, PublicKey};
 pub use published::{Endpoints, Keys, Providers, Published, VerifyError};

@@ -75,10 +75,7 @@ pub fn sharing_of(id: &str) -> Option<Sharing> {
 
 fn id(key: &Key, sharing: Sharing) -> String {
     let hash = Sha256::new_with_prefix(b"conclave shared seal key id 1\0").chain_update(key.as_bytes());
-    let hash: String = hash.finalize()[..8]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let hash = hex::encode(&hash.finalize()[..8]);
     format!("shared-{}-of-{}-{hash}", sharing.threshold(), sharing.shares())
 }
 

@@ -5,6 +5,7 @@ use conclave_audit::{AuditEntry, action_word};
 use conclave_cluster::model::{Action, OutcomeKind, Version};
 use conclave_proto::events::{AuditEvent, ChangeEvent, ClosingEvent, ClosingReason, CloudEvent, PrunedEvent};
 use conclave_seal::Keyring;
+use conclave_types::time::saturating_timestamp;
 use jiff::Timestamp;
 use serde::Serialize;
 use std::{ops::RangeInclusive, time::Duration};
@@ -30,7 +31,7 @@ pub(super) fn of_record(Numbered { log, leaf, number }: Numbered<'_>, entry: &Au
         number.to_string(),
         format!("{log}/audit"),
         format!("dev.conclave.audit.{}", action_word(entry.action)),
-        time(entry.time_ms),
+        saturating_timestamp(entry.time_ms),
         AuditEvent { leaf, record },
     );
     event.subject = event.data.record.secret.clone();
@@ -47,7 +48,7 @@ pub(super) fn of_record_for_vault(
         number.to_string(),
         format!("{log}/audit"),
         format!("dev.conclave.audit.{}", action_word(entry.action)),
-        time(entry.time_ms),
+        saturating_timestamp(entry.time_ms),
         vault_entries::of_record(keyring, entry),
     );
     numbered(number, &event)
@@ -68,7 +69,7 @@ pub(super) fn of_change(Numbered { log, number, .. }: Numbered<'_>, entry: &Audi
         number.to_string(),
         format!("{log}/events"),
         format!("dev.conclave.secret.{became}"),
-        time(entry.time_ms),
+        saturating_timestamp(entry.time_ms),
         ChangeEvent {
             secret: secret.clone(),
             store: record.store_path().and_then(|store| store.told()),
@@ -148,11 +149,4 @@ fn numbered(number: u64, event: &impl Serialize) -> String {
 /// On one line, as a server-sent event needs it.
 fn json(event: &impl Serialize) -> String {
     serde_json::to_string(event).expect("our events always have a JSON form")
-}
-
-/// As people read it.
-pub(super) fn time(time_ms: u64) -> Timestamp {
-    let time = i64::try_from(time_ms).ok();
-    time.and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok())
-        .unwrap_or(Timestamp::MAX)
 }

@@ -1,11 +1,10 @@
 //! An audit record as Vault's audit devices write it: what was asked for, and what became of it. The fields are those of
 //! OpenBao's `AuditRequestEntry` and `AuditResponseEntry`. What no record says is left out.
 
-use super::event::time;
 use conclave_audit::{AuditEntry, PlainRecord};
 use conclave_cluster::model::{Action, LeaseId, OutcomeKind};
 use conclave_seal::Keyring;
-use conclave_types::name::StorePath;
+use conclave_types::{name::StorePath, time::saturating_timestamp};
 use serde::Serialize;
 use std::{borrow::Cow, net::SocketAddr};
 
@@ -15,8 +14,7 @@ pub fn hashed(keyring: &Keyring, text: &str) -> String {
 }
 
 fn written(hash: [u8; 32]) -> String {
-    let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("hmac-sha256:{hash}")
+    format!("hmac-sha256:{}", hex::encode(hash))
 }
 
 /// One line.
@@ -117,7 +115,7 @@ const DENIED: [&str; 2] = [
 /// or is not to be believed, with the reason.
 pub(super) fn of_record<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entry<'e>> {
     let line = |kind| Entry {
-        time: time(entry.time_ms).to_string(),
+        time: saturating_timestamp(entry.time_ms).to_string(),
         kind,
         auth: None,
         request: None,

@@ -143,10 +143,7 @@ impl GrantsTable {
     fn digest(&self) -> String {
         let canonical =
             serde_json_canonicalizer::to_vec(self).expect("a table of strings always has a canonical form");
-        Sha256::digest(canonical)
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect()
+        hex::encode(Sha256::digest(canonical))
     }
 }
 

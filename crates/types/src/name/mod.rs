@@ -18,6 +18,6 @@ pub use folder::{Folder, Unsayable};
 pub use format_character::is_format_character;
 pub use full_name::{FullName, NameError, NamespacePath, SecretName, StoreName, StorePath};
 pub use look_alike::misleading_character;
-pub use pattern::Pattern;
+pub use pattern::{Pattern, matches_glob};
 pub use tag::{NoTag, Tag, Tags, TooManyTags};
 pub use uuid::{NoUuid, Uuid};

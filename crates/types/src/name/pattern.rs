@@ -24,21 +24,26 @@ impl Pattern {
 
     /// Whether it matches the whole name.
     pub fn matches(&self, name: &str) -> bool {
-        let mut pieces = self.0.split('*');
-        let first = pieces.next().expect("split yields at least one piece");
-        let Some(mut rest) = name.strip_prefix(first) else {
-            return false;
-        };
-        let Some(last) = pieces.next_back() else {
-            return rest.is_empty();
-        };
-        // Between two stars the leftmost occurrence is as good as any: it leaves the most behind it.
-        for piece in pieces {
-            let Some(at) = rest.find(piece) else { return false };
-            rest = &rest[at + piece.len()..];
-        }
-        rest.ends_with(last)
+        matches_glob(&self.0, name)
     }
+}
+
+/// Whether `glob` matches all of `text`. Each `*` matches any run of characters, including an empty one.
+pub fn matches_glob(glob: &str, text: &str) -> bool {
+    let mut pieces = glob.split('*');
+    let first = pieces.next().expect("split yields at least one piece");
+    let Some(mut rest) = text.strip_prefix(first) else {
+        return false;
+    };
+    let Some(last) = pieces.next_back() else {
+        return rest.is_empty();
+    };
+    // Between two stars the leftmost occurrence is as good as any: it leaves the most behind it.
+    for piece in pieces {
+        let Some(at) = rest.find(piece) else { return false };
+        rest = &rest[at + piece.len()..];
+    }
+    rest.ends_with(last)
 }
 
 impl fmt::Debug for Pattern {

@@ -365,7 +365,7 @@ impl<'a> Told<'a> {
     /// By which it is known again.
     pub(super) fn fingerprint(&self) -> String {
         let hash = Sha256::digest(&*plaintext::json(self));
-        hash[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&hash[..16])
     }
 }
 

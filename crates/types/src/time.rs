@@ -1,0 +1,27 @@
+//! Converts the cluster's times, which are milliseconds since 1970, to calendar times.
+
+use jiff::Timestamp;
+
+/// Returns `None` for a time beyond the year 9999.
+pub fn timestamp(time_ms: u64) -> Option<Timestamp> {
+    Timestamp::from_millisecond(i64::try_from(time_ms).ok()?).ok()
+}
+
+/// Returns the latest possible timestamp for a time beyond the year 9999.
+pub fn saturating_timestamp(time_ms: u64) -> Timestamp {
+    timestamp(time_ms).unwrap_or(Timestamp::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_times_within_the_calendar_are_converted() {
+        assert_eq!(saturating_timestamp(1_500).to_string(), "1970-01-01T00:00:01.5Z");
+        for beyond_ms in [1 << 60, u64::MAX] {
+            assert_eq!(timestamp(beyond_ms), None);
+            assert_eq!(saturating_timestamp(beyond_ms), Timestamp::MAX);
+        }
+    }
+}
