@@ -21,7 +21,7 @@
 //! The log itself signs first, as C2SP wants it, with a key that follows from the keyring, and then each node with a
 //! key of its own. Only the nodes' keys tell one unsealed node from a majority.
 
-use super::log::{Continued, Log};
+use super::log::{Continued, Log, log_name};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use conclave_cluster::audit::{HASH_BYTES, KeptRoots};
 use conclave_seal::{Key, Keyring};
@@ -253,11 +253,6 @@ impl CheckpointKey {
         let signature: ed25519_dalek::Signature = self.key.sign(&checkpoint.text());
         Signature::new(self.name.clone(), id, signature.to_vec()).expect("a key's name is valid")
     }
-}
-
-/// The first name of a cluster's log of records, which its streams keep.
-pub fn log_name(keyring: &Keyring) -> String {
-    format!("conclave/{}", hex::encode(keyring.id()))
 }
 
 /// The name of a node's key in a log with this name.

@@ -7,10 +7,27 @@
 
 use conclave_cluster::{
     command::{Expected, Named, Operation},
-    model::{AuditRecord, Place, Token, Version},
+    model::{AuditKey, AuditRecord, Place, Token, Version},
 };
 use conclave_raft::identity::RaftId;
 use sha2::{Digest, Sha256};
+
+/// Why what a record says of its caller does not belong to it.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Doubt {
+    #[error("its caller asked for something else: {0}")]
+    OtherAction(String),
+    #[error("its caller asked for something else, or at another node")]
+    OtherRequest,
+    #[error("it is another caller's")]
+    OtherCaller,
+    #[error("it is about another secret")]
+    OtherSecret,
+    #[error("its caller asked at {0}, and another node had it recorded")]
+    OtherNode(String),
+    #[error("what it says of its caller was recorded before, in {}-{}-{}", .0.index, .0.position, .0.step)]
+    Repeated(AuditKey),
+}
 
 /// What a command does, who proposes it, and for whom.
 #[derive(Clone, Copy)]

@@ -4,7 +4,7 @@
 //! node's certificate sees everybody's records in the log, and can have a command of his own recorded with the sealed
 //! part of another. Such a record is shown with a doubt, and never left out: something did happen.
 
-use super::plain_record::PlainRecord;
+use super::{claim::Doubt, plain_record::PlainRecord};
 use conclave_cluster::{
     model::{AuditKey, AuditRecord, Token},
     state::StateView,
@@ -17,23 +17,6 @@ use std::{
     io, mem,
     sync::{Arc, Mutex, PoisonError},
 };
-
-/// Why what a record says of its caller does not belong to it.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Doubt {
-    #[error("its caller asked for something else: {0}")]
-    OtherAction(String),
-    #[error("its caller asked for something else, or at another node")]
-    OtherRequest,
-    #[error("it is another caller's")]
-    OtherCaller,
-    #[error("it is about another secret")]
-    OtherSecret,
-    #[error("its caller asked at {0}, and another node had it recorded")]
-    OtherNode(String),
-    #[error("what it says of its caller was recorded before, in {}-{}-{}", .0.index, .0.position, .0.step)]
-    Repeated(AuditKey),
-}
 
 /// The commitments of records that were read lately, each with the first record that had it. Clones share them.
 #[derive(Clone, Default)]

@@ -12,6 +12,7 @@
 //! | `shared_records` | records that stand for many requests                                       |
 //! | `shared_looks`   | the same for equal looks at metadata                                       |
 //! | `anonymous_budget` | one budget for the entries of all unauthenticated callers                |
+//! | `entry`          | one entry, decrypted and checked                                           |
 //! | `query`          | reading the audit                                                          |
 //! | `words`          | actions and outcomes in words                                              |
 //! | `checkpoint`     | the signed roots of the audit's tree                                       |
@@ -37,6 +38,7 @@ mod bundle_file;
 mod checkpoint;
 mod claim;
 mod doubts;
+mod entry;
 pub mod entry_id;
 mod export;
 mod growing_tree;
@@ -58,14 +60,16 @@ pub use access::{Access, AccessFilter, RECOVERABLY};
 pub use anonymous_budget::AnonymousBudget;
 pub use archive::{ARCHIVED, Archive, ArchiveError, ArchiveSource, Archived, SignedCheckpoint};
 pub use bundle_file::{BundleWriter, root_by_records, verify_bundles};
-pub use checkpoint::{Checkpoint, CheckpointError, CheckpointKey, log_name};
-pub use doubts::{Commitments, Doubt};
+pub use checkpoint::{Checkpoint, CheckpointError, CheckpointKey};
+pub use claim::Doubt;
+pub use doubts::Commitments;
+pub use entry::AuditEntry;
 pub use export::{AuditExport, ExportPage};
-pub use log::{Continued, Log};
+pub use log::{Continued, Log, log_name};
 pub use mirror::{Mirror, MirrorError, Mirrored};
 pub use node_key::{NodeKey, SignError};
 pub use plain_record::{KeptSubject, NewRecord, PlainRecord, Subject};
-pub use query::{AuditEntry, AuditPage, AuditQuery};
+pub use query::{AuditPage, AuditQuery};
 pub use room::AuditRoom;
 pub use shared_looks::{SharedLook, SharedLooks};
 pub use shared_records::{SharedRecord, SharedRecords, Verdict};

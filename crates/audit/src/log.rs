@@ -5,7 +5,6 @@
 //! in their place. So its log has a name of its own, and each of its checkpoints says which logs it goes on from, and
 //! after how many records: whoever kept a checkpoint of one of those can prove that this one begins with it.
 
-use super::checkpoint::log_name;
 use conclave_cluster::state::StateView;
 use conclave_seal::Keyring;
 use std::io;
@@ -54,4 +53,9 @@ impl Log {
         log.continues.drain(..excess);
         Ok(log)
     }
+}
+
+/// The first name of a cluster's log of records, which its streams keep.
+pub fn log_name(keyring: &Keyring) -> String {
+    format!("conclave/{}", hex::encode(keyring.id()))
 }

@@ -1,6 +1,6 @@
 //! What an attempt to unseal came to, and what it leaves of keys that are held.
 
-use super::{reason::SealedReason, sealer::Held};
+use super::{held::Held, reason::SealedReason};
 
 /// What an attempt to unseal came to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,8 +1,9 @@
 //! What people do to a node with their shares: open it, show that enough of them agree to something, and replace the seal key.
 
 use super::{
+    error::SealError,
     reason::SealedReason,
-    sealer::{SealError, Sealer},
+    sealer::Sealer,
     shares::{
         DealtKey, Gathering, NewKey, NewRekey, NewRootToken, Next, Rekey, Rekeyed, Rekeying, Share,
         ShareError, ShareLock, Sharing, Verified,

@@ -8,7 +8,10 @@
 //! none can stand in another's place; where a stored value decides rights, and for the keyring, also
 //! to the revision that its write results in, so that an old one cannot be put back.
 
-use super::{key::Key, xchacha};
+use super::{
+    key::Key,
+    xchacha::{self, CannotOpen},
+};
 use conclave_cluster::model::{Sealed, SecretId, Token, ValueId};
 use conclave_types::random::random_bytes;
 use zeroize::Zeroizing;
@@ -58,11 +61,6 @@ pub struct LeaseBinding {
     /// The store that it belongs to.
     pub store: Token,
 }
-
-/// It could not be opened: another key, other bytes, or another binding.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the ciphertext does not open under its key and binding")]
-pub struct CannotOpen;
 
 /// A keyring's random id.
 pub type KeyringId = [u8; 16];

@@ -2,11 +2,12 @@
 //! key in shares, one of them asks for it. Either way it is stored on the precondition that there never was one.
 
 use super::{
+    error::SealError,
     keyring::Keyring,
     opening::unreadable,
     pgp_key::Given,
     reason::SealedReason,
-    sealer::{SealError, Sealer},
+    sealer::Sealer,
     shares::{Dealing, Share, ShareError, ShareLock},
     stored_keyring::{self, Found, KeyringPlace},
 };

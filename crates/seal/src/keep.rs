@@ -12,9 +12,11 @@
 
 use super::{
     attempt::{Failure, Standing},
+    error::SealError,
+    held::Held,
     provider::SealProvider,
     reason::SealedReason,
-    sealer::{Held, SealError, Sealer},
+    sealer::Sealer,
     stored_keyring::{self, Found},
 };
 use conclave_backoff::Backoff;

@@ -6,8 +6,9 @@
 //! checkpoints. What a leaked one reveals is in `docs/decisions/cryptography.md`.
 
 use super::{
-    cipher::{self, Binding, Bound, CannotOpen, KeyringId, Kind, LeaseBinding},
+    cipher::{self, Binding, Bound, KeyringId, Kind, LeaseBinding},
     key::Key,
+    xchacha::CannotOpen,
 };
 use conclave_cluster::model::{Place, Sealed, SecretId, Token, ValueDigest};
 use conclave_raft::codec;

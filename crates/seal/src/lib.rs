@@ -9,10 +9,12 @@
 mod attempt;
 mod by_shares;
 mod cipher;
+mod error;
 mod first_keyring;
 mod forgetting;
 #[cfg(test)]
 mod fuzz;
+mod held;
 mod keep;
 mod key;
 mod key_file;
@@ -37,6 +39,7 @@ mod golden;
 
 pub use by_shares::SharedSeal;
 pub use cipher::{Binding, Kind};
+pub use error::SealError;
 pub use forgetting::KeepsOpened;
 pub use key::{Key, mac_once};
 pub use key_file::{KeyFile, KeyFileError};
@@ -46,7 +49,7 @@ pub use offline::{LockedKeyring, describe_seal_key};
 pub use pgp_key::{Encrypted, Given, PgpKey, PgpKeyError};
 pub use provider::{ProviderError, SealProvider, SealSource};
 pub use reason::SealedReason;
-pub use sealer::{ResealProgress, SealError, SealOptions, SealStatus, Sealer};
+pub use sealer::{ResealProgress, SealOptions, SealStatus, Sealer};
 pub use shares::{
     Dealing, Gathering, HeldByPeople, NewRekey, NewRootToken, Rekeyed, Rekeying, Replacing, Share,
     ShareError, Sharing, Verified,

@@ -2,10 +2,11 @@
 
 use super::{
     attempt::Failure,
+    held::Held,
     keyring::Keyring,
     provider::SealProvider,
     reason::SealedReason,
-    sealer::{Held, Sealer},
+    sealer::Sealer,
     stored_keyring::{Found, KeyringPlace, StoredKeyring},
 };
 use std::{

@@ -1,12 +1,14 @@
 //! Writing the keyring anew: with more keys, or under another seal key.
 
 use super::{
+    error::SealError,
+    held::Held,
     key::Key,
     keyring::Keyring,
     provider::SealProvider,
     reason::SealedReason,
     reseal,
-    sealer::{Held, SealError, Sealer},
+    sealer::Sealer,
     shares::{DealtKey, ShareLock},
     stored_keyring::{self, Found, StoredKeyring},
 };

@@ -10,18 +10,16 @@
 use super::{
     attempt::{Attempted, Standing},
     forgetting::{self, KeepsOpened},
+    held::Held,
     keep,
     keyring::Keyring,
     provider::{SealProvider, SealSource},
     reason::SealedReason,
     reseal,
-    shares::{InHand, ShareLock},
+    shares::InHand,
     stored_keyring::Found,
 };
-use conclave_cluster::{
-    model::Version,
-    node::{Cluster, ProposeError},
-};
+use conclave_cluster::node::Cluster;
 use conclave_jobs::JobOwner;
 use conclave_raft::node::Role;
 use futures::future::BoxFuture;
@@ -81,32 +79,6 @@ pub struct ResealProgress {
     pub finished: bool,
 }
 
-/// Why an operation on the seal failed.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum SealError {
-    /// The node is sealed.
-    #[error("the node is sealed: {0}")]
-    Sealed(#[from] SealedReason),
-    /// Keys that leaked are replaced only together with the shares, which may have leaked with them.
-    #[error(
-        "shares open this cluster, and who has the present ones could open the new keys too: replace both at once, by a \
-         rekey with `after_leak`"
-    )]
-    NeedsNewShares,
-    /// Another node replaced the seal key first.
-    #[error("another node replaced the seal key meanwhile")]
-    KeyReplaced,
-    /// Other nodes changed the keyring meanwhile, too often.
-    #[error("the keyring was changed by another node at the same time; try again")]
-    Contended,
-    /// No majority answered, or a limit refused.
-    #[error("{0}")]
-    Propose(#[from] ProposeError),
-    /// The cluster refused, or local damage.
-    #[error("{0}")]
-    Damaged(String),
-}
-
 /// Holds this node's keys.
 pub struct Sealer {
     pub(super) cluster: Cluster,
@@ -137,20 +109,6 @@ impl JobOwner for Sealer {
     fn is_leader(&self) -> bool {
         self.cluster.status().borrow().raft.role == Role::Leader
     }
-}
-
-/// The keys that a node holds.
-#[derive(Clone)]
-pub(super) struct Held {
-    pub(super) keyring: Arc<Keyring>,
-    /// The version of the stored keyring that was opened.
-    pub(super) number: Version,
-    /// The seal key that it was wrapped under.
-    pub(super) seal_key_id: String,
-    /// State time in milliseconds when its newest data key was made.
-    pub(super) data_key_made_ms: u64,
-    /// How shares open it, if they do.
-    pub(super) lock: Option<ShareLock>,
 }
 
 impl Sealer {

@@ -1,9 +1,9 @@
 //! One key under another: XChaCha20-Poly1305, with the nonce in front, bound to what it is for.
 
 use super::{
-    cipher::{CannotOpen, fresh_nonce},
+    cipher::fresh_nonce,
     key::Key,
-    xchacha,
+    xchacha::{self, CannotOpen},
 };
 
 /// Wraps `key` under `outer`.

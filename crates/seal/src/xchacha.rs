@@ -3,7 +3,7 @@
 //! Of a short plaintext ring takes a third of the time that the crate `chacha20poly1305` does where a program is built for
 //! all processors. It wipes no keys, so that is done here.
 
-use super::{cipher::CannotOpen, key::Key};
+use super::key::Key;
 use chacha20::{
     cipher::{consts::U10, generic_array::GenericArray},
     hchacha,
@@ -60,6 +60,11 @@ fn under<T>(key: &Key, nonce: &[u8; 24], work: impl FnOnce(&LessSafeKey, Nonce) 
 fn keyed_with(key: &[u8; 32]) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).expect("the key has 32 bytes"))
 }
+
+/// It could not be opened: another key, other bytes, or another binding.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the ciphertext does not open under its key and binding")]
+pub struct CannotOpen;
 
 #[cfg(test)]
 mod tests {

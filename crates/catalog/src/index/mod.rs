@@ -40,8 +40,9 @@ mod versions;
 
 pub use below::Depth;
 pub use held::HeldVersions;
+pub use paths::OrderBy;
 pub use selected::{Level, Selected, SelectedSecret};
-pub use selection::{Kind, OrderBy, Part, Selection};
+pub use selection::{Kind, Part, Selection};
 
 use below::Below;
 use conclave_cluster::node::Cluster;

@@ -3,11 +3,22 @@
 
 use super::{
     entry::Entry,
-    selection::OrderBy,
     sorted::{ByFolder, ByLast, ByMade, ByUpdated, Order, Sorted},
 };
 use conclave_types::name::Folder;
 use std::{collections::BTreeMap, sync::Arc};
+
+/// What a list is ordered by. Where that is equal, by name and then by folder.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum OrderBy {
+    /// By name without its folder.
+    #[default]
+    Name,
+    /// By the time when it was made.
+    Made,
+    /// By the time of its last change, new versions aside.
+    Updated,
+}
 
 /// Those of one [shelf](super::shelf).
 pub struct Paths {

@@ -6,7 +6,7 @@
 
 use super::{
     entry::Entry,
-    paths::{Entries, Mark, Paths, compare},
+    paths::{Entries, Mark, OrderBy, Paths, compare},
     sorted::Sorted,
 };
 use conclave_types::{
@@ -56,18 +56,6 @@ pub struct Part {
     pub skip: usize,
     /// So many are on it at most.
     pub limit: usize,
-}
-
-/// What a list is ordered by. Where that is equal, by name and then by folder.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum OrderBy {
-    /// By name without its folder.
-    #[default]
-    Name,
-    /// By the time when it was made.
-    Made,
-    /// By the time of its last change, new versions aside.
-    Updated,
 }
 
 /// What a caller sees of a store's names.

@@ -1,13 +1,14 @@
 //! What a machine reads in its own certificate: who it is, and when it has to ask for the next.
 
-use super::{HOW_TO_JOIN, renewal::written_time};
+use super::HOW_TO_JOIN;
 use crate::Failure;
+use conclave_audit::written;
 use conclave_client::ClientError;
 use conclave_identity::ClientCertificate;
 use conclave_raft::transport::certificates::Fingerprint;
 use conclave_types::grants::PrincipalKind;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// A machine's certificate.
@@ -70,6 +71,12 @@ fn due(begins: SystemTime, ends: SystemTime, fingerprint: &Fingerprint) -> Syste
     let chance = f64::from(fingerprint.start()[0]) / f64::from(u8::MAX);
     let life = ends.duration_since(begins).unwrap_or_default();
     begins + life.mul_f64(2.0 / 3.0 + (chance - 0.5) / 15.0)
+}
+
+/// For people.
+pub fn written_time(time: SystemTime) -> String {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    written(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

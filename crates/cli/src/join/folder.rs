@@ -8,7 +8,7 @@
 //! | `device.json` | where the nodes are, and what the machine is called                                 |
 //! | `joining.key`, `renewing.key` | the key pair that a certificate is being asked for, kept over all tries |
 
-use super::{certificate::Certificate, renewal::written_time};
+use super::certificate::{Certificate, written_time};
 use crate::{Failure, new_file::NewFile};
 use conclave_client::Settings;
 use conclave_files::text;

@@ -18,13 +18,12 @@ pub use folder::{DeviceFolder, Joined};
 pub use renewal::{and_renew, calls_as};
 
 use super::{Failure, output::Format};
-use certificate::Certificate;
+use certificate::{Certificate, written_time};
 use clap::Args;
 use conclave_client::{Client, ClientError, Settings};
 use conclave_files::text;
 use conclave_proto::messages::{self, JoinAnswer, MachineCertificate};
 use folder::{Asking, Locked};
-use renewal::written_time;
 use serde_json::json;
 use std::{
     io::Read,

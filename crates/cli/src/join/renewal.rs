@@ -1,20 +1,16 @@
 //! A machine's next certificate: asked for over the present one, with a new key pair, by whichever command finds it due.
 
 use super::{
-    certificate::Certificate,
+    certificate::{Certificate, written_time},
     folder::{Asking, DeviceFolder, Joined},
 };
 use crate::{
     Failure,
     output::{Format, say},
 };
-use conclave_audit::written;
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::Renew;
-use std::{
-    sync::OnceLock,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{sync::OnceLock, time::Duration};
 use tokio::time::{sleep, timeout};
 
 /// The folder whose certificate this command shows.
@@ -120,10 +116,4 @@ pub async fn renew_if_due(folder: &DeviceFolder, patience: Duration) -> Result<O
     locked
         .take_up(Asking::Renewing, &pair, certificate, &joined, authorities)
         .map(Some)
-}
-
-/// For people.
-pub fn written_time(time: SystemTime) -> String {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    written(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

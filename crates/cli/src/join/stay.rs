@@ -1,10 +1,6 @@
 //! `conclave join --stay`: keeps a machine known for as long as it runs.
 
-use super::{
-    HOW_TO_JOIN,
-    folder::DeviceFolder,
-    renewal::{renew_if_due, written_time},
-};
+use super::{HOW_TO_JOIN, certificate::written_time, folder::DeviceFolder, renewal::renew_if_due};
 use crate::{Failure, output::Format};
 use conclave_client::{Client, ClientError};
 use std::time::Duration;

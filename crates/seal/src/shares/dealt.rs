@@ -1,12 +1,9 @@
 //! A seal key that was dealt in shares, and by what it and they are known. All of this stands in clear beside the stored
 //! keyring, and opens nothing.
 
-use super::{Share, Sharing, scheme};
+use super::{Share, Sharing, scheme, share::Digest};
 use crate::Key;
 use sha2::{Digest as _, Sha256};
-
-/// The beginning of a hash of a share.
-pub type Digest = [u8; 8];
 
 /// A key that was dealt, without the key.
 #[derive(Clone, PartialEq, Eq)]

@@ -5,14 +5,11 @@
 //! only, and goes on when another one replaced it. Once the keys that leaked are replaced another one follows from them:
 //! only the seal key opens that.
 
-use super::{
-    DealtKey,
-    dealt::{Digest, sharing_of},
-};
+use super::{DealtKey, dealt::sharing_of, share::Digest};
 use crate::{
     Key, Keyring, ProviderError, SealProvider,
-    cipher::CannotOpen,
     wrapping::{unwrap, wrap},
+    xchacha::CannotOpen,
 };
 use conclave_raft::codec;
 use futures::future::{BoxFuture, FutureExt};

@@ -1,10 +1,13 @@
 //! What one person holds of a seal key: a point of Shamir's scheme, written as Vault writes it.
 
-use super::{ShareError, dealt::Digest};
+use super::ShareError;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use sha2::{Digest as _, Sha256};
 use std::fmt::Write;
 use zeroize::Zeroizing;
+
+/// The beginning of a hash of a share.
+pub type Digest = [u8; 8];
 
 /// A share of a seal key. It is wiped when dropped, and cannot be printed. In a place of its own, so that lists of shares that
 /// grow leave no copies.

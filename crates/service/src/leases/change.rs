@@ -4,12 +4,13 @@
 use super::{
     Kept, Lease, Leases,
     content::{self, Clear},
-    path_index::handle_key,
+    path_index::{Indexed, Subgroup, handle_key},
     random_text::random_text,
 };
 use crate::operations::{Call, Caller, OperationError, outcome};
 use conclave_audit::Subject;
 use conclave_cluster::{
+    apply::CHECKED_RETENTION,
     command::{Done, Grant, Look, Operation, Outcome, Refusal, Step},
     model::{Action, LeaseId, Token},
 };
@@ -139,6 +140,27 @@ impl Leases {
             }
         }
         Err(OperationError::Overloaded)
+    }
+
+    /// Grants a lease as [`Self::grant_as`] does, and indexes it. The handle in `names` is used only during a rolling
+    /// upgrade, because older nodes cannot read indexed leases.
+    pub async fn grant_indexed<T: Indexed>(
+        &self,
+        caller: &Caller,
+        action: Action,
+        (namespace, subgroup): (&NamespacePath, &Subgroup),
+        mut names: Names,
+        new: NewLease<T>,
+        deadline: Instant,
+    ) -> Result<Granted<T>, OperationError> {
+        let keyring = self.sealer.keyring_by(deadline).await?;
+        let store = keyring.lease_store(T::KIND, namespace);
+        let keys = subgroup.keys(&keyring, store);
+        if self.cluster.view().meta().rules_version >= CHECKED_RETENTION {
+            names.handle = self.unused_handle::<T>(&keyring, store, keys)?;
+        }
+        self.grant_as(caller, action, namespace, names, new, deadline)
+            .await
     }
 
     /// The operation that makes a lease, for whoever has it done with others in one command. It is refused as

@@ -1,27 +1,14 @@
 //! What is sealed of a lease: what its dialect says in it, and once more what stands in clear beside it. Whoever has a
 //! node's certificate and no keys could write that; with other words in clear the content does not count.
 
-use super::path_index::handle_key;
+use super::{Kept, path_index::handle_key};
 use conclave_cluster::{
     command::{LeaseView, Operation},
     model::{LeaseId, Sealed, Token},
 };
 use conclave_seal::Keyring;
 use conclave_types::plaintext;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-
-/// What a dialect says in leases of one kind, as JSON. What a later build adds to it has a default.
-pub trait Kept: Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// Leases of different kinds are not taken for one another, whatever is presented.
-    const KIND: &'static str;
-    /// Whether it may be kept opened in memory for the next request: not where it holds values.
-    const IS_REMEMBERED: bool = false;
-    /// Whether handles of this kind can name a position in the [path index](super::Indexed).
-    const IS_INDEXED: bool = false;
-    /// Whether [`Leases::amend`](super::Leases::amend) writes audit entries. False only for bookkeeping that
-    /// unauthenticated callers cause and that grants nothing.
-    const IS_AUDITED: bool = true;
-}
+use serde::{Deserialize, Serialize};
 
 /// What is repeated of what stands in clear.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

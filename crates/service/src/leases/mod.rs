@@ -5,6 +5,7 @@
 //! |---------------|-------------------------------------------------------------------|
 //! | `api_key`     | what is kept of the keys of APIs                                  |
 //! | `anchor`      | what others hang on, and nobody holds                             |
+//! | `kept`        | what each kind of lease declares about its content                |
 //! | `content`     | what is sealed of a lease, and what has to agree with it          |
 //! | `find`        | which lease somebody holds, or names by its handle                |
 //! | `path_index`  | the index of leases by the path that issued them                  |
@@ -34,6 +35,7 @@ mod api_key;
 mod change;
 mod content;
 mod find;
+mod kept;
 mod key_holder;
 mod key_trace;
 pub mod objects;
@@ -55,8 +57,8 @@ pub use api_key::{
     Allowed, ApiKey, OauthClient, ProjectRights, Reminder, TailnetPrefix, UnusableDescription,
 };
 pub use change::{Granted, Names, NewLease};
-pub use content::Kept;
 pub use find::{By, Page};
+pub use kept::Kept;
 pub use key_holder::{AuthKey, KeyHolder, WhyPast};
 pub use key_trace::KnownKey;
 pub use path_index::{Indexed, Subgroup};

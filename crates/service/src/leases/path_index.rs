@@ -14,17 +14,12 @@
 //! the handle alone. Leases issued before state machine version 9 have plain keys, and a scan decrypts each of them.
 
 use super::{
-    Granted, Kept, Leases, Names, NewLease,
+    Kept, Leases,
     random_text::{ALPHABET, random_characters},
 };
-use crate::operations::{Caller, OperationError};
-use conclave_cluster::{
-    apply::CHECKED_RETENTION,
-    model::{Action, Token},
-};
+use crate::operations::OperationError;
+use conclave_cluster::model::Token;
 use conclave_seal::Keyring;
-use conclave_types::name::NamespacePath;
-use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 /// The low bits of a key in which the leases of one subgroup differ.
@@ -141,27 +136,6 @@ fn random_handle(subgroup: KeySpan) -> Zeroizing<String> {
 }
 
 impl Leases {
-    /// Grants a lease as [`Self::grant_as`] does, and indexes it. The handle in `names` is used only during a rolling
-    /// upgrade, because older nodes cannot read indexed leases.
-    pub async fn grant_indexed<T: Indexed>(
-        &self,
-        caller: &Caller,
-        action: Action,
-        (namespace, subgroup): (&NamespacePath, &Subgroup),
-        mut names: Names,
-        new: NewLease<T>,
-        deadline: Instant,
-    ) -> Result<Granted<T>, OperationError> {
-        let keyring = self.sealer.keyring_by(deadline).await?;
-        let store = keyring.lease_store(T::KIND, namespace);
-        let keys = subgroup.keys(&keyring, store);
-        if self.cluster.view().meta().rules_version >= CHECKED_RETENTION {
-            names.handle = self.unused_handle::<T>(&keyring, store, keys)?;
-        }
-        self.grant_as(caller, action, namespace, names, new, deadline)
-            .await
-    }
-
     /// A new handle in a subgroup. Only 32 bits of its key are random, so in a large subgroup a key can be taken.
     pub(super) fn unused_handle<T: Kept>(
         &self,
@@ -185,7 +159,7 @@ impl Leases {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::leases::{Anchor, Token as VaultToken};
+    use crate::leases::{Anchor, Names, Token as VaultToken};
 
     const STORE: Token = Token([8; 16]);
 

@@ -8,10 +8,7 @@
 //!
 //! Rights only grow by rules, so one that cannot be used is left out, and the others hold.
 
-use super::{
-    configured::without_quoted,
-    rules::{GrantError, WrittenGrant},
-};
+use super::{GrantError, WrittenGrant, without_quoted};
 use crate::go_json::{begins_like, is_key};
 use serde::{
     Deserialize, Deserializer,

@@ -4,7 +4,7 @@
 //! that was left behind is seen; the digest tells whether two nodes have the same table. So does one that
 //! would lock everybody out (`lockout`).
 
-use super::{Action, Grants, Principal, WrittenGrant, capability::KEYS, lockout};
+use super::{Action, Grants, Principal, WrittenGrant, capability::KEYS, lockout, without_quoted};
 use crate::name::{Tags, misleading_character};
 use conclave_files::Fault;
 use serde::{Deserialize, Serialize};
@@ -301,16 +301,6 @@ fn parse_error(message: &str) -> String {
         String::new()
     };
     format!("unknown field{named}; a rule has the keys {}", KEYS.join(", "))
-}
-
-/// A parser's message without what it quotes of the text: all from the first to the last quotation
-/// mark.
-pub fn without_quoted(message: &str) -> String {
-    let is_mark = |c: char| matches!(c, '"' | '`' | '\'');
-    match (message.find(is_mark), message.rfind(is_mark)) {
-        (Some(first), Some(last)) => format!("{}…{}", &message[..first], &message[last + 1..]),
-        _ => message.to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -7,34 +7,13 @@
 //! pattern, or the pattern `*`: beside a narrower pattern they would promise a limit that is not there.
 
 use super::{
+    Action,
     capability::{self, UnusableRule},
     scope::{MountPath, RuleScope, names_store},
+    written::{GrantError, LIMIT, WrittenGrant},
 };
 use crate::name::{FullName, NamespacePath, Pattern, StoreName, StorePath};
-use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
-
-/// What a rule can allow.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Action {
-    /// Fetch a value. Does not imply `info`.
-    Get,
-    /// Read metadata, and see a name in a list. Does not imply `get`.
-    Info,
-    /// Add a value.
-    Put,
-    /// Make and activate a version of a chosen number.
-    CreateVersion,
-    /// Choose the active version.
-    Activate,
-    /// Delete a version or a whole secret.
-    Delete,
-    /// Read the audit log.
-    Audit,
-    /// Operate the cluster, the seal and backups; read the full status.
-    Operate,
-}
 
 /// One rule.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -61,82 +40,6 @@ pub enum Reach {
     Below(String),
     /// On some, or none: each is to be asked for.
     Some,
-}
-
-/// Why a rule was refused.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum GrantError {
-    /// Not the form of a rule.
-    #[error("malformed grant: {0}")]
-    Malformed(String),
-    /// An action that is not known. It is not repeated: it may be a secret's name in the wrong place.
-    #[error("unknown action; known are {}", Action::ALL.map(Action::as_str).join(", "))]
-    UnknownAction,
-    /// `audit` or `operate` beside a pattern that would seem to limit it.
-    #[error("audit and operate are about the whole cluster: grant them in a rule without `secret`")]
-    LimitedClusterAction,
-    /// Too many rules, actions or patterns.
-    #[error("a caller has at most {limit} rules, each with at most {limit} actions and patterns", limit = LIMIT)]
-    TooMany,
-}
-
-/// The most rules of a caller, and actions or patterns of a rule.
-const LIMIT: usize = 1000;
-
-/// A rule as it is written.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct WrittenGrant {
-    /// Names of actions.
-    #[serde(default)]
-    pub action: Vec<String>,
-    /// Patterns of names.
-    #[serde(default)]
-    pub secret: Vec<String>,
-    /// A namespace; default: the root.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub namespace: String,
-    /// A store; default: `secret`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store: Option<String>,
-    /// The path of a mount in the namespace, instead of `store`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mount: Option<String>,
-}
-
-impl Action {
-    const ALL: [Self; 8] = [
-        Self::Get,
-        Self::Info,
-        Self::Put,
-        Self::CreateVersion,
-        Self::Activate,
-        Self::Delete,
-        Self::Audit,
-        Self::Operate,
-    ];
-
-    /// As rules write it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Get => "get",
-            Self::Info => "info",
-            Self::Put => "put",
-            Self::CreateVersion => "create-version",
-            Self::Activate => "activate",
-            Self::Delete => "delete",
-            Self::Audit => "audit",
-            Self::Operate => "operate",
-        }
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|action| action.as_str() == text)
-    }
-
-    fn is_about_the_cluster(self) -> bool {
-        matches!(self, Self::Audit | Self::Operate)
-    }
 }
 
 impl Grants {

@@ -1,0 +1,11 @@
+//! Keeps the names of secrets out of error messages.
+
+/// A parser's message without what it quotes of the text: all from the first to the last quotation
+/// mark.
+pub fn without_quoted(message: &str) -> String {
+    let is_mark = |c: char| matches!(c, '"' | '`' | '\'');
+    match (message.find(is_mark), message.rfind(is_mark)) {
+        (Some(first), Some(last)) => format!("{}…{}", &message[..first], &message[last + 1..]),
+        _ => message.to_owned(),
+    }
+}
