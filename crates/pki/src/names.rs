@@ -141,6 +141,23 @@ impl fmt::Display for ClientName {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_types::grants::Principal;
+    use proptest::prelude::*;
+
+    proptest! {
+        /// Grants must be able to name a client by the text that its certificate was issued for.
+        #[test]
+        fn a_principal_that_is_a_client_name_is_written_the_same(
+            kind in "uri|email|dns|cn|CN|tailscale",
+            name in "[a-zA-Z:/@. ]{0,12}|(?s:.{0,12})",
+        ) {
+            let text = format!("{kind}:{name}");
+            if let (Ok(principal), Some(client)) = (text.parse::<Principal>(), ClientName::parse(&text)) {
+                prop_assert_eq!(client.to_string(), principal.to_string());
+                prop_assert_eq!(client.to_string(), text);
+            }
+        }
+    }
 
     #[test]
     fn a_machine_is_named_in_one_way_alone() {

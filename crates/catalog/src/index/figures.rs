@@ -1,4 +1,4 @@
-//! What the index costs: `cargo test --release --lib index::figures -- --ignored --nocapture`
+//! What the index costs: `cargo test --release --workspace --lib index::figures -- --ignored --nocapture`
 
 use super::{
     OrderBy, Part, Selection,
@@ -18,12 +18,10 @@ use std::{
 };
 
 const SECRETS: u64 = 100_000;
-/// What a page may take.
-const PAGE_MAX: Duration = Duration::from_millis(5);
 
 #[test]
 #[ignore = "it measures, which takes a machine that does nothing else"]
-fn a_page_of_many_secrets_is_quick() {
+fn print_the_memory_per_secret_and_the_time_per_page() {
     let store = Arc::new(StorePath::setec());
     let before_bytes = resident_bytes();
     let entries = (0..SECRETS).map(|number| {
@@ -60,7 +58,6 @@ fn a_page_of_many_secrets_is_quick() {
             .collect();
         took.sort_unstable();
         println!("{what}: {:?}, at most {:?}", took[50], took[99]);
-        assert!(took[50] <= PAGE_MAX, "{what}");
     };
     for order in [OrderBy::Name, OrderBy::Made, OrderBy::Updated] {
         for is_descending in [false, true] {

@@ -200,7 +200,8 @@ mod tests {
     /// An internal kind that is missing from the table would be revoked as a credential.
     #[test]
     fn every_kind_of_lease_in_the_source_is_classified() {
-        let mut directories = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
+        let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+        let mut directories = vec![crates.to_owned()];
         let mut found = 0;
         while let Some(directory) = directories.pop() {
             for path in fs::read_dir(directory)

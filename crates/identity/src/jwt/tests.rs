@@ -7,6 +7,7 @@ use super::{
 };
 use serde_json::{Value, json};
 use std::{
+    cell::Cell,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -179,9 +180,12 @@ async fn published_keys_are_held_and_asked_for_again_at_a_bounded_rate() {
     let storm = (0..40).map(|_| asked(&providers, &keys, &forger));
     let storm = futures::future::join_all(storm);
     let honest = async {
-        let begun = Instant::now();
         assert!(asked(&providers, &keys, &by_new).await.is_ok());
-        assert!(begun.elapsed() < Duration::from_millis(500));
+        assert_eq!(
+            provider.asked(),
+            before,
+            "it waited for no request to the provider"
+        );
     };
     let (refused, ()) = futures::join!(storm, honest);
     assert!(refused.iter().all(Result::is_err));
@@ -249,18 +253,22 @@ async fn a_provider_that_hangs_delays_nobody_else() {
     let signer = Signer::new("a");
     let living = Set::of(&[&signer]).published().await;
     let (providers, jwt) = (Providers::default(), signer.sign(&json!({})));
-    let (hanging, living) = (jwks_at(&hanging), jwks_at(&living));
-    let begun = Instant::now();
-    let storm = (0..200).map(|_| asked(&providers, &hanging, &jwt));
+    let (hanging_keys, living_keys) = (jwks_at(&hanging), jwks_at(&living));
+    let still_waiting = Cell::new(200);
+    let storm = (0..still_waiting.get()).map(|_| async {
+        let refused = asked(&providers, &hanging_keys, &jwt).await;
+        still_waiting.set(still_waiting.get() - 1);
+        refused
+    });
     let storm = futures::future::join_all(storm);
     let other = async {
-        assert!(asked(&providers, &living, &jwt).await.is_ok());
-        assert!(begun.elapsed() < Duration::from_secs(1));
+        assert!(asked(&providers, &living_keys, &jwt).await.is_ok());
+        assert!(still_waiting.get() > 0, "it finished before the others timed out");
     };
     let (refused, ()) = futures::join!(storm, other);
     let is_providers = |refused: &Result<_, _>| matches!(refused, Err(VerifyError::Provider(_)));
     assert!(refused.iter().all(is_providers));
-    assert!(begun.elapsed() < Duration::from_secs(5), "one question for all");
+    assert_eq!(hanging.asked(), 1, "one request for all");
 }
 
 #[tokio::test]

@@ -303,3 +303,22 @@ impl SecretInfo {
             .map(|version| version.version)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If one of the types implements one of the traits, `Marker` is ambiguous and this does not compile.
+    #[test]
+    fn values_cannot_be_printed_serialized_or_cloned() {
+        trait Marker<Which> {
+            fn has_none() {}
+        }
+        impl<T: ?Sized> Marker<()> for T {}
+        impl<T: ?Sized + std::fmt::Debug> Marker<u8> for T {}
+        impl<T: ?Sized + serde::Serialize> Marker<u16> for T {}
+        impl<T: Clone> Marker<u32> for T {}
+        <SecretValue as Marker<_>>::has_none();
+        <Polled as Marker<_>>::has_none();
+    }
+}
