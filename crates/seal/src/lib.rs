@@ -27,6 +27,7 @@ mod provider;
 mod reason;
 mod reseal;
 mod reseal_leases;
+mod reseal_pass;
 mod rewriting;
 mod sealer;
 mod shares;

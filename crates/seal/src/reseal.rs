@@ -19,12 +19,13 @@ use super::{
     cipher::{Binding, Kind},
     keyring::{Keyring, OpenError},
     reseal_leases,
-    sealer::{ResealProgress, Sealer},
+    reseal_pass::{Found, PAGE, check_unsealed, pace, progress, propose},
+    sealer::Sealer,
     stored_keyring::{KEYRING_PLACE, SYSTEM_NAMESPACE},
 };
 use conclave_cluster::{
     apply::{FETCH, WINDOW_MS},
-    command::{Command, Operation, Outcome, Precondition, SealedPart, Step},
+    command::{Operation, Outcome, Precondition, SealedPart, Step},
     model::{Sealed, SecretId, Token, ValueDigest, Version},
     state::StateView,
 };
@@ -46,13 +47,8 @@ const JOB: JobSchedule = JobSchedule {
 const STRAGGLERS: Duration = Duration::from_millis(WINDOW_MS + 10_000);
 /// Bytes of one command; a single larger part goes alone.
 const COMMAND_BYTES: usize = 256 * 1024;
-/// Secrets read at once.
-pub(super) const PAGE: usize = 64;
 /// Commands for one secret in one pass; what is left then waits for the next.
 const TRIES: usize = 64;
-/// How long one command may take.
-const PATIENCE: Duration = Duration::from_secs(10);
-
 /// Re-seals whenever the keyring has a new term, until the sealer is dropped.
 pub async fn run(sealer: Weak<Sealer>) {
     let Some(notice) = sealer.upgrade().map(|sealer| sealer.reseal_asked.clone()) else {
@@ -114,17 +110,6 @@ pub async fn run(sealer: Weak<Sealer>) {
         }
         runner.run_next_in(Duration::ZERO);
     }
-}
-
-/// What a pass found under an older term.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Found {
-    /// Parts that it replaced.
-    pub(super) resealed: u64,
-    /// Parts that it could not replace yet, because the secret kept changing.
-    pub(super) left: u64,
-    /// Parts that do not open: no pass will ever replace them.
-    pub(super) unopenable: u64,
 }
 
 /// What everything is to be under.
@@ -315,26 +300,6 @@ async fn reseal_secret(
     Ok(())
 }
 
-/// Whoever closes a node closes it for what is under way too.
-pub(super) fn check_unsealed(sealer: &Sealer) -> io::Result<()> {
-    sealer.keyring().map(drop).map_err(io::Error::other)
-}
-
-/// Answers once this node has applied it.
-pub(super) async fn propose(sealer: &Sealer, steps: Vec<Step>) -> io::Result<Outcome> {
-    let command = Command {
-        guards: Vec::new(),
-        steps,
-    };
-    let deadline = Instant::now() + PATIENCE;
-    let answer = sealer.cluster.propose(command, deadline).await;
-    let answer = answer.map_err(io::Error::other)?;
-    if !sealer.cluster.wait_applied(answer.index, deadline).await {
-        return Err(io::Error::other("the answer was not applied here in time"));
-    }
-    Ok(answer.outcome)
-}
-
 /// Opens a part and seals it again. The digest must be the value's: a value that was put in another's
 /// place is not carried on.
 fn reseal_part(
@@ -427,28 +392,6 @@ fn kind(part: SealedPart) -> Kind {
         SealedPart::Value(_) => Kind::Value,
         SealedPart::VersionMetadata(_) => Kind::VersionMetadata,
     }
-}
-
-pub(super) fn pace(bytes: usize, bytes_per_s: u64) -> Duration {
-    Duration::from_secs_f64(bytes as f64 / bytes_per_s.max(1) as f64).min(PATIENCE)
-}
-
-/// Shows how far this node is.
-pub(super) fn progress(sealer: &Sealer, key_term: u32, change: impl FnOnce(&mut ResealProgress)) {
-    sealer.status.send_modify(|status| {
-        let fresh = ResealProgress {
-            key_term,
-            secrets_seen: 0,
-            parts_resealed: 0,
-            finished: false,
-        };
-        let mut progress = status
-            .reseal
-            .filter(|progress| progress.key_term == key_term)
-            .unwrap_or(fresh);
-        change(&mut progress);
-        status.reseal = Some(progress);
-    });
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::{
     keyring::Keyring,
-    reseal::{Found, PAGE, check_unsealed, pace, progress, propose},
+    reseal_pass::{Found, PAGE, check_unsealed, pace, progress, propose},
     sealer::Sealer,
 };
 use conclave_cluster::command::{LeaseView, Operation, Outcome, Refusal, Step};

@@ -7,7 +7,7 @@ use super::{
     keyring::Keyring,
     provider::SealProvider,
     reason::SealedReason,
-    reseal,
+    reseal_pass,
     sealer::Sealer,
     shares::{DealtKey, ShareLock},
     stored_keyring::{self, Found, StoredKeyring},
@@ -108,7 +108,7 @@ impl Sealer {
 
     fn reseal_under(&self, keyring: &Keyring) {
         // Whoever looks from now on sees that it is not finished.
-        reseal::progress(self, keyring.key_term(), |progress| progress.finished = false);
+        reseal_pass::progress(self, keyring.key_term(), |progress| progress.finished = false);
         self.reseal_asked.notify_one();
     }
 

@@ -3,8 +3,8 @@
 
 use super::{
     Caller, OperationError, Operations,
+    aim::{Aim, Found},
     known_rules::propose,
-    target::{Aim, Found},
 };
 use conclave_audit::{PlainRecord, Subject, Verdict};
 use conclave_cluster::{

@@ -6,6 +6,7 @@
 //! plaintext before the cluster has recorded the disclosure. A refusal for want of rights is recorded
 //! too; a malformed request is not.
 
+mod aim;
 mod answers;
 mod backup;
 mod call;

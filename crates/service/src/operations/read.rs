@@ -2,8 +2,9 @@
 
 use super::{
     Caller, Fetched, OperationError, Operations, Polled, SecretFacts, SecretInfo, SecretValue, Seen, Target,
+    aim::Aim,
     call::{Applied, Call, Looked, at, outcome, unexpected_answer},
-    target::{Aim, Aiming},
+    target::Aiming,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{

@@ -3,15 +3,19 @@
 //! Rights are judged by the name that a secret has. So where one is asked for by id, its name is looked up first, and the
 //! command is done only if the secret still lies there: after a rename in between it is looked up anew.
 
-use super::{Caller, OperationError, Operations, call::Call, tries::Tries};
+use super::{
+    Caller, OperationError, Operations,
+    aim::{Aim, Found},
+    call::Call,
+    tries::Tries,
+};
 use conclave_audit::Subject;
 use conclave_cluster::{
-    command::{Expected, Look, Operation, Precondition},
-    model::{Action, Place, SecretId, SecretRecord},
-    state::StateView,
+    command::{Expected, Look, Operation},
+    model::{Action, SecretId},
 };
 use conclave_types::name::{FullName, StorePath};
-use std::{borrow::Cow, io};
+use std::borrow::Cow;
 use tokio::time::Instant;
 
 /// Which secret is meant.
@@ -41,23 +45,6 @@ pub(super) struct Aiming<'a> {
     target: Target<'a>,
     deadline: Instant,
     tries: Option<Tries>,
-}
-
-/// A target as it was found.
-pub(super) struct Aim<'a> {
-    pub(super) name: Cow<'a, FullName>,
-    /// Where it was asked for by id.
-    pub(super) found: Option<Found>,
-}
-
-/// A secret that was found by its id.
-#[derive(Clone, Copy)]
-pub(super) struct Found {
-    secret: SecretId,
-    /// Where it lies, or lay when it was deleted.
-    place: Place,
-    revision: u64,
-    is_deleted: bool,
 }
 
 impl<'a> Aiming<'a> {
@@ -99,57 +86,6 @@ impl<'a> Aiming<'a> {
     /// Whether somebody else changed the target meanwhile: nothing was done, and it is to be tried again.
     pub(super) fn missed<T>(answer: &Result<T, OperationError>) -> bool {
         matches!(answer, Err(OperationError::Changing))
-    }
-}
-
-impl Found {
-    /// How commands name it. By its place, if it has one: that their records show.
-    pub(super) fn expected(&self) -> Expected {
-        match self.is_deleted {
-            true => Expected::Id(self.secret),
-            false => Expected::At(self.place),
-        }
-    }
-
-    /// That it is still where it was found.
-    pub(super) fn is_still_there(&self) -> Precondition {
-        let Self { secret, place, .. } = *self;
-        match self.is_deleted {
-            true => Precondition::Unchanged {
-                secret,
-                revision: self.revision,
-            },
-            false => Precondition::StillThere {
-                place,
-                secret: Some(secret),
-            },
-        }
-    }
-
-    /// The same, in a state that this node has applied.
-    pub(super) fn stands(&self, view: &StateView) -> io::Result<bool> {
-        let now = view
-            .secret(&self.secret)?
-            .and_then(|record| Self::new(self.secret, &record));
-        Ok(now.is_some_and(|now| now.place == self.place && now.is_deleted == self.is_deleted))
-    }
-
-    pub(super) fn is_deleted(&self) -> bool {
-        self.is_deleted
-    }
-
-    pub(super) fn secret(&self) -> SecretId {
-        self.secret
-    }
-
-    fn new(secret: SecretId, record: &SecretRecord) -> Option<Self> {
-        let deleted_from = record.deleted.map(|deletion| deletion.place);
-        Some(Self {
-            secret,
-            place: record.place.or(deleted_from)?,
-            revision: record.revision,
-            is_deleted: record.place.is_none(),
-        })
     }
 }
 

@@ -14,8 +14,9 @@ pub(super) use versions::{BY_HAND, detail, words};
 
 use super::{
     Caller, OperationError, Operations, SecretFacts, Seen, Target,
+    aim::Aim,
     call::{Applied, Call},
-    target::{Aim, Aiming},
+    target::Aiming,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{

@@ -10,9 +10,7 @@ pub use transfer::Transfer;
 
 use super::{
     Caller, Follows, New, NewVersion, OperationError, Operations, PutVersion, Rules, Target, Written,
-    call::Call,
-    target::{Aim, Aiming},
-    tries::Tries,
+    aim::Aim, call::Call, target::Aiming, tries::Tries,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
