@@ -16,6 +16,7 @@ use tokio::{
     sync::{Mutex as Turn, Semaphore},
     time::{Instant, sleep_until, timeout_at},
 };
+use tracing::Instrument;
 
 const LOG_TARGET: &str = "conclave::identity::jwt::published";
 
@@ -278,11 +279,12 @@ impl Source {
         let held = self.held().filter(|held| held.read.elapsed() < VALID)?;
         if held.read.elapsed() >= FRESH && self.asking.try_lock().is_ok() {
             let (source, read) = (self.clone(), held.read);
-            tokio::spawn(async move {
+            let refresh = async move {
                 source
                     .read_after(Some(read), Instant::now() + REFRESH_TIMEOUT)
                     .await
-            });
+            };
+            tokio::spawn(refresh.in_current_span());
         }
         Some(held)
     }

@@ -16,6 +16,7 @@ use conclave_seal::Keyring;
 use conclave_types::grants::Action as Right;
 use std::{io, time::Duration};
 use tokio::time::{Instant, timeout_at};
+use tracing::Instrument;
 
 const LOG_TARGET: &str = "conclave::operations::operate";
 
@@ -262,7 +263,7 @@ impl Operations {
         let step = call.step(Operation::Look(Look::Other));
         let (cluster, deadline, shared) = (self.cluster.clone(), call.deadline, self.shared.clone());
         let (caller, action, subject) = (call.caller.clone(), call.action, KeptSubject::from(call.subject));
-        tokio::spawn(async move {
+        let recording = async move {
             let _permit = permit;
             let command = Command {
                 guards: Vec::new(),
@@ -279,7 +280,8 @@ impl Operations {
                     tracing::error!(target: LOG_TARGET, %error, "a look at the status could not be recorded");
                 }
             }
-        });
+        };
+        tokio::spawn(recording.in_current_span());
         Ok(())
     }
 }
