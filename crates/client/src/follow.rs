@@ -10,7 +10,8 @@ use super::{
     transport::{FIRST_PAUSE, LONGEST_PAUSE, asks_to_try_again, origin},
 };
 use bytes::Bytes;
-use conclave_outbound::{self as outbound, Backoff};
+use conclave_backoff::Backoff;
+use conclave_outbound as outbound;
 use conclave_proto::events::{ClosingEvent, ClosingReason, CloudEvent, StreamRequest};
 use futures::stream::{self, BoxStream, StreamExt};
 use reqwest::{Response, StatusCode, Url};

@@ -5,7 +5,8 @@ use super::{
     keyed::told,
     transport::{FIRST_PAUSE, LONGEST_PAUSE, Request, Response},
 };
-use conclave_outbound::Backoff;
+use conclave_backoff::Backoff;
+use conclave_outbound::jittered;
 use reqwest::StatusCode;
 use std::time::Duration;
 use tokio::{
@@ -13,8 +14,10 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// The pauses before each retry of a 500 or 412. There are few, because a corrupt secret always gives 500.
-const ERROR_PAUSES_MS: [u64; 4] = [250, 500, 1000, 2000];
+/// The retries of a 500 or 412. There are few, because a corrupt secret always gives 500.
+const ERROR_RETRIES: usize = 4;
+const FIRST_ERROR_PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_ERROR_PAUSE: Duration = Duration::from_secs(2);
 
 /// Shared by all concurrent requests to one server.
 #[derive(Default)]
@@ -31,13 +34,14 @@ impl SourceRetries {
         client: &Client,
         request: impl Fn() -> Request,
     ) -> Result<Response, ClientError> {
-        let mut pauses_ms = ERROR_PAUSES_MS.into_iter();
+        let backoff = Backoff::new(FIRST_ERROR_PAUSE, LONGEST_ERROR_PAUSE);
+        let mut pauses = backoff.pauses().take(ERROR_RETRIES);
         loop {
             let response = self.send_within_rate_limit(client, &request).await?;
             let is_transient = [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::PRECONDITION_FAILED]
                 .contains(&response.status);
-            match pauses_ms.next().filter(|_| is_transient) {
-                Some(pause_ms) => sleep(Duration::from_millis(pause_ms)).await,
+            match pauses.next().filter(|_| is_transient) {
+                Some(pause) => sleep(pause).await,
                 None => return Ok(response),
             }
         }
@@ -64,7 +68,7 @@ impl SourceRetries {
                 return Ok(response);
             }
             reason = told(&response.body);
-            sleep(backoff.pause()).await;
+            sleep(jittered(backoff.pause())).await;
         }
         Err(ClientError::Unavailable(format!(
             "the server's rate limit admitted no request for {} s ({reason}); if its interval is longer, raise --timeout-s",

@@ -6,7 +6,8 @@ use super::{
     refused_certificate::{self, Refusal},
 };
 use bytes::Bytes;
-use conclave_outbound::{self as outbound, Backoff, chain};
+use conclave_backoff::Backoff;
+use conclave_outbound::{self as outbound, chain, jittered};
 use conclave_proto::messages::{ErrorBody, ErrorCode};
 use reqwest::{
     ClientBuilder, Method, StatusCode, Url,
@@ -159,7 +160,7 @@ impl Client {
         // Why each node did not serve, as it last said itself.
         let mut reasons = BTreeMap::new();
         loop {
-            let mut wait = backoff.pause();
+            let mut wait = jittered(backoff.pause());
             // Those that do not take our certificate: only where no other is left is it hopeless.
             let mut refusals = Vec::new();
             for offset in 0..self.addresses.len() {

@@ -7,7 +7,7 @@
 //! |----------|--------------------------------------------------------|
 //! | `trust`  | which server certificates are accepted                 |
 //! | `errors` | error messages that include the cause                  |
-//! | `retry`  | the pause between attempts, and the `Retry-After` header |
+//! | `retry`  | jitter for pauses, and the `Retry-After` header        |
 //!
 //! May depend on `conclave-files` and `conclave-types`.
 
@@ -16,7 +16,7 @@ mod retry;
 mod trust;
 
 pub use errors::{certificate_problem, chain, describe, format_time, tls_error};
-pub use retry::{Backoff, retry_after};
+pub use retry::{jittered, retry_after};
 pub use trust::ServerTrust;
 
 use reqwest::{ClientBuilder, Response, Url, redirect::Policy};

@@ -5,25 +5,10 @@ use jiff::{Timestamp, fmt::rfc2822};
 use reqwest::header::{HeaderMap, RETRY_AFTER};
 use std::time::Duration;
 
-/// Exponential backoff with jitter.
-pub struct Backoff {
-    next: Duration,
-    longest: Duration,
-}
-
-impl Backoff {
-    pub fn new(first: Duration, longest: Duration) -> Self {
-        Self { next: first, longest }
-    }
-
-    /// The next pause. Up to half of it is removed at random, so that clients that failed together do not retry
-    /// together.
-    pub fn pause(&mut self) -> Duration {
-        let [random] = random_bytes();
-        let pause = self.next.mul_f64(0.5 + f64::from(random) / 512.0);
-        self.next = (self.next * 2).min(self.longest);
-        pause
-    }
+/// Removes up to half of a pause at random, so that clients that failed together do not retry together.
+pub fn jittered(pause: Duration) -> Duration {
+    let [random] = random_bytes();
+    pause.mul_f64(0.5 + f64::from(random) / 512.0)
 }
 
 /// The delay that a response's `Retry-After` header requests, in seconds or as a date. The caller must limit it.
@@ -55,12 +40,10 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_up_to_the_limit_and_vary() {
-        let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(4));
-        for full in [1, 2, 4, 4].map(Duration::from_secs) {
-            assert!((full / 2..=full).contains(&backoff.pause()));
-        }
-        let first = backoff.pause();
-        assert!((0..100).any(|_| backoff.pause() != first));
+    fn jitter_varies_and_leaves_at_least_half() {
+        let full = Duration::from_secs(4);
+        let pauses: Vec<Duration> = (0..100).map(|_| jittered(full)).collect();
+        assert!(pauses.iter().all(|pause| (full / 2..=full).contains(pause)));
+        assert!(pauses.iter().any(|pause| *pause != pauses[0]));
     }
 }

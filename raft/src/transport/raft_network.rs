@@ -274,8 +274,7 @@ impl NetSnapshot<LogTypes> for Network {
 
 impl NetBackoff<LogTypes> for Network {
     fn backoff(&self) -> Option<Backoff> {
-        let lengths =
-            std::iter::successors(Some(FIRST_PAUSE), |length| Some((*length * 2).min(LONGEST_PAUSE)));
+        let lengths = conclave_backoff::Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).pauses();
         // openraft waits by its own clock, which may be slower.
         let pace = Pace::here();
         Some(Backoff::new(

@@ -5,9 +5,10 @@
 use crate::{Failure, output::say};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
+use conclave_backoff::Backoff;
 use conclave_client::Received;
 use conclave_files::text;
-use conclave_outbound::{self as outbound, Backoff, ServerTrust, chain, retry_after};
+use conclave_outbound::{self as outbound, ServerTrust, chain, jittered, retry_after};
 use conclave_types::credential;
 use hmac::{Hmac, Mac};
 use jiff::Timestamp;
@@ -93,9 +94,7 @@ impl Webhook {
                 Ok(response) => (response.status().to_string(), retry_after(response.headers())),
                 Err(error) => (outbound::describe(error), None),
             };
-            let wait = backoff
-                .pause()
-                .max(asked_for.unwrap_or_default().min(LONGEST_RETRY_AFTER));
+            let wait = jittered(backoff.pause()).max(asked_for.unwrap_or_default().min(LONGEST_RETRY_AFTER));
             let seconds = wait.as_secs_f32();
             say(&format!(
                 "Event {number} was not accepted: {reason}. It is posted again in {seconds:.1} s."
