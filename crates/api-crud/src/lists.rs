@@ -9,7 +9,7 @@ use super::{
     secrets::ok,
     uri::{Provider, SecretUri},
 };
-use conclave_service::operations::Search;
+use conclave_service::operations::{PageQuery, Search};
 use serde_json::json;
 
 pub(super) async fn list(call: Call, query: CrudQuery) -> Answered {
@@ -48,14 +48,13 @@ async fn names(call: &Call, query: &CrudQuery, piece: String) -> Answered {
         limit: limit as usize,
     };
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let page = match call.edge.crud.decision_point {
-        Some(_) => {
-            operations
-                .search_folder(&caller, &store, search, deadline)
-                .await?
-        }
-        None => operations.search(&caller, &store, search, deadline).await?,
+    let page_query = match call.edge.crud.decision_point {
+        Some(_) => PageQuery::SearchInFolder(search),
+        None => PageQuery::Search(search),
     };
+    let page = operations
+        .list_page(&caller, &store, page_query, deadline)
+        .await?;
     let named = |name: &String| match uri.provider {
         Provider::Yaml => format!("yaml://{name}"),
         Provider::Objects { .. } => uri.beside(name).to_string(),

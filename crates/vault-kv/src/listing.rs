@@ -2,7 +2,7 @@
 
 use super::{metadata::Metadata, named::Named, request_fields::EXCLUDE_DELETED};
 use conclave_api::{Answer, Edge};
-use conclave_service::operations::{Caller, Depth, OperationError, Section};
+use conclave_service::operations::{Caller, Depth, OperationError, PageQuery, Section};
 use conclave_types::name::SecretName;
 use conclave_vault::{
     call::Call,
@@ -81,14 +81,11 @@ async fn keys(call: &Call, named: &Named, depth: Depth) -> Result<Vec<String>, R
         };
         let operations = &call.edge.operations;
         let (caller, store, deadline) = (&call.caller, &named.store, call.deadline());
-        let page = match excludes_deleted {
-            true => {
-                operations
-                    .page_without_deleted(caller, store, section, deadline)
-                    .await?
-            }
-            false => operations.page(caller, store, section, deadline).await?,
+        let page_query = match excludes_deleted {
+            true => PageQuery::SectionWithoutDeleted(section),
+            false => PageQuery::Section(section),
         };
+        let page = operations.list_page(caller, store, page_query, deadline).await?;
         after = page.entries.last().cloned().unwrap_or_default();
         keys.extend(page.entries.iter().filter(|entry| has_path(entry)).cloned());
         if keys.len() >= limit || !page.has_more {

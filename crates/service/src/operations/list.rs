@@ -12,7 +12,7 @@ use conclave_catalog::index::{
 use conclave_cluster::{command::Look, model::Action};
 use conclave_types::{
     grants::{Action as Right, Grants},
-    name::{Folder, StorePath},
+    name::{Folder, FullName, StorePath},
 };
 use std::ops::Deref;
 use tokio::time::{Instant, timeout_at};
@@ -41,14 +41,18 @@ pub struct Page {
     _turn: Turn,
 }
 
-impl From<(Entries, Turn)> for Page {
-    fn from((Entries { entries, has_more }, _turn): (Entries, Turn)) -> Self {
-        Self {
-            entries,
-            has_more,
-            _turn,
-        }
-    }
+/// Which names a [`Page`] holds.
+#[derive(Clone)]
+pub enum PageQuery {
+    /// The entries below a folder. A subfolder is shown if any secret in it is.
+    Section(Section),
+    /// The same without the secrets whose active version is deleted, disabled or expired. Folders stay, and so do
+    /// secrets whose active version is destroyed or missing, as in Vault.
+    SectionWithoutDeleted(Section),
+    /// The names that contain a substring.
+    Search(Search),
+    /// The same, but only of the secrets directly in the folder `prefix`.
+    SearchInFolder(Search),
 }
 
 impl Operations {
@@ -69,8 +73,35 @@ impl Operations {
         Ok(Listing { secrets, _turn })
     }
 
-    /// Lists what lies below a folder of a store. Rights are those of [`Self::list`]; a folder is shown where any secret in
-    /// it is.
+    /// Lists one page of a store's names. It needs the same permissions as [`Self::list`].
+    pub async fn list_page(
+        &self,
+        caller: &Caller,
+        store: &StorePath,
+        query: PageQuery,
+        deadline: Instant,
+    ) -> Result<Page, OperationError> {
+        let asked = store.clone();
+        let read = move |index: &NameIndex, grants: &Grants, now_ms| {
+            let is_shown = |name: &FullName| grants.allows(Right::Info, name);
+            match &query {
+                PageQuery::Section(section) => index.page(&asked, section, is_shown),
+                PageQuery::SectionWithoutDeleted(section) => {
+                    index.page_without_deleted(&asked, section, is_shown, now_ms)
+                }
+                PageQuery::Search(search) => index.search(&asked, search, is_shown),
+                PageQuery::SearchInFolder(search) => index.search_folder(&asked, search, is_shown),
+            }
+        };
+        let (Entries { entries, has_more }, _turn) = self.read_names(caller, store, deadline, read).await?;
+        Ok(Page {
+            entries,
+            has_more,
+            _turn,
+        })
+    }
+
+    /// [`Self::list_page`] with [`PageQuery::Section`].
     pub async fn page(
         &self,
         caller: &Caller,
@@ -78,14 +109,11 @@ impl Operations {
         section: Section,
         deadline: Instant,
     ) -> Result<Page, OperationError> {
-        let asked = store.clone();
-        let read = move |index: &NameIndex, grants: &Grants, _| {
-            index.page(&asked, &section, |name| grants.allows(Right::Info, name))
-        };
-        Ok(self.read_names(caller, store, deadline, read).await?.into())
+        self.list_page(caller, store, PageQuery::Section(section), deadline)
+            .await
     }
 
-    /// Finds names of a store by a piece of them. Rights are those of [`Self::list`].
+    /// [`Self::list_page`] with [`PageQuery::Search`].
     pub async fn search(
         &self,
         caller: &Caller,
@@ -93,42 +121,8 @@ impl Operations {
         search: Search,
         deadline: Instant,
     ) -> Result<Page, OperationError> {
-        let asked = store.clone();
-        let read = move |index: &NameIndex, grants: &Grants, _| {
-            index.search(&asked, &search, |name| grants.allows(Right::Info, name))
-        };
-        Ok(self.read_names(caller, store, deadline, read).await?.into())
-    }
-
-    /// As [`Self::search`], but only for the secrets directly in the folder `search.prefix`.
-    pub async fn search_folder(
-        &self,
-        caller: &Caller,
-        store: &StorePath,
-        search: Search,
-        deadline: Instant,
-    ) -> Result<Page, OperationError> {
-        let asked = store.clone();
-        let read = move |index: &NameIndex, grants: &Grants, _| {
-            index.search_folder(&asked, &search, |name| grants.allows(Right::Info, name))
-        };
-        Ok(self.read_names(caller, store, deadline, read).await?.into())
-    }
-
-    /// As [`Self::page`], without the secrets whose active version is deleted, disabled or expired. Folders stay, and so do
-    /// secrets whose active version is destroyed or missing, as in Vault.
-    pub async fn page_without_deleted(
-        &self,
-        caller: &Caller,
-        store: &StorePath,
-        section: Section,
-        deadline: Instant,
-    ) -> Result<Page, OperationError> {
-        let asked = store.clone();
-        let read = move |index: &NameIndex, grants: &Grants, now_ms| {
-            index.page_without_deleted(&asked, &section, |name| grants.allows(Right::Info, name), now_ms)
-        };
-        Ok(self.read_names(caller, store, deadline, read).await?.into())
+        self.list_page(caller, store, PageQuery::Search(search), deadline)
+            .await
     }
 
     /// Finds secrets of a store by what is said of them, a page at a time. Rights are those of [`Self::list`]: only what the

@@ -54,7 +54,7 @@ pub use conclave_identity::{Basis, By, Caller, Dialect, Judge, Judgement, Unjudg
 pub use error::OperationError;
 pub use limits::Admission;
 pub use limits::{OperationLimits, Permit};
-pub use list::{Listing, Page};
+pub use list::{Listing, Page, PageQuery};
 pub use operate::Recording;
 pub use prove::NewCheckpoint;
 pub use records::ChangeRecord;
