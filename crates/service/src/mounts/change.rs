@@ -3,6 +3,7 @@
 
 use super::{
     Engine, Mount, Mounted, Mounts, Moved, Namespace,
+    drafts::{invalid, lying},
     removed::{Removed, What},
     table::{Away, SECRET, Table},
     uuid,
@@ -17,7 +18,6 @@ use conclave_cluster::{
     model::{Action, LeaseId},
 };
 use conclave_types::name::is_format_character;
-use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Below these paths nothing can be mounted, and nothing there goes away.
@@ -238,12 +238,6 @@ impl Mounts {
     }
 }
 
-/// What lies in a namespace, for a command that is refused if that changes meanwhile.
-pub(super) fn lying(draft: &mut Draft<'_>, namespace: &Namespace) -> Result<Arc<Table>, OperationError> {
-    let records = draft.records(&namespace.home)?;
-    Ok(Table::of(&records, namespace)?)
-}
-
 /// Takes a mount from its path.
 fn lift(draft: &mut Draft<'_>, mounted: &Mounted) -> Result<(), OperationError> {
     mounted.mount.check_supported()?;
@@ -326,8 +320,4 @@ fn check_size(mount: &Mount) -> Result<(), OperationError> {
     }
     let reason = format!("what is said of the mount has more than {MOUNT_BYTES_MAX} bytes");
     Err(invalid(reason))
-}
-
-pub(super) fn invalid(reason: impl Into<String>) -> OperationError {
-    OperationError::Invalid(reason.into())
 }

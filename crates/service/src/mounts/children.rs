@@ -2,7 +2,7 @@
 
 use super::{
     Metadata, Mounts, Namespace,
-    change::{invalid, lying},
+    drafts::{invalid, lying},
     ids::NamespaceId,
     namespace::Kept,
     removed::{Removed, What},

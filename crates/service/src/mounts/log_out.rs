@@ -1,9 +1,6 @@
 //! Ending the tokens of all who logged in at a mount, however many they are: they hang on one lease, and end with it.
 
-use super::{
-    Mount, Mounted, Mounts,
-    change::{lying, put},
-};
+use super::{Mount, Mounted, Mounts, change::put, drafts::lying};
 use crate::operations::{Caller, OperationError};
 use conclave_catalog::registry::Draft;
 use tokio::time::Instant;

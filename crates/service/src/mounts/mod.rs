@@ -10,6 +10,7 @@
 //! | `grants`    | the mounts that grants name                                       |
 //! | `ids`       | which namespace an id belongs to                                  |
 //! | `change`    | mounting, changing, moving and taking away                        |
+//! | `drafts`    | helpers for the commands that change mounts and namespaces        |
 //! | `log_out`   | ending the tokens of all who logged in at a mount                 |
 //! | `children`  | making, changing and deleting namespaces                          |
 //! | `removed`   | what was taken away, and bringing it back                         |
@@ -23,6 +24,7 @@
 
 mod change;
 mod children;
+mod drafts;
 mod find;
 mod grants;
 mod ids;

@@ -2,7 +2,7 @@
 
 use super::{
     Mount, Mounts, Namespace,
-    change::{invalid, lying},
+    drafts::{invalid, lying},
 };
 use crate::operations::{Caller, OperationError};
 use conclave_catalog::registry::{Draft, Record};

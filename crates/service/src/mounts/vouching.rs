@@ -6,7 +6,7 @@
 //! name each. Both change in the command that changes a role, and go with the mount: as long as that can be brought back, its
 //! roles' certificates pass the handshake.
 
-use super::{Mounts, change::invalid};
+use super::{Mounts, drafts::invalid};
 use crate::operations::{Caller, OperationError};
 use conclave_catalog::registry::{Draft, Record, RegistryError};
 use conclave_identity::{KnowsRoles, Vouchers};

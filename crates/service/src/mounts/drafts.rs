@@ -1,0 +1,16 @@
+//! Helpers for the commands that change mounts and namespaces.
+
+use super::{Namespace, table::Table};
+use crate::operations::OperationError;
+use conclave_catalog::registry::Draft;
+use std::sync::Arc;
+
+/// What lies in a namespace, for a command that is refused if that changes meanwhile.
+pub(super) fn lying(draft: &mut Draft<'_>, namespace: &Namespace) -> Result<Arc<Table>, OperationError> {
+    let records = draft.records(&namespace.home)?;
+    Ok(Table::of(&records, namespace)?)
+}
+
+pub(super) fn invalid(reason: impl Into<String>) -> OperationError {
+    OperationError::Invalid(reason.into())
+}
