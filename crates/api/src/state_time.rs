@@ -4,9 +4,7 @@ use jiff::Timestamp;
 
 /// A state time in milliseconds. What lies beyond all calendars is their end.
 pub fn timestamp(time_ms: u64) -> Timestamp {
-    let time = i64::try_from(time_ms).ok();
-    let time = time.and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    time.unwrap_or(Timestamp::MAX)
+    conclave_types::time::saturating_timestamp(time_ms)
 }
 
 /// The same as RFC 3339 has it, in whole seconds.
