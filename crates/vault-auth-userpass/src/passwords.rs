@@ -1,6 +1,7 @@
 //! Passwords. Of each only a hash is kept that takes long to compute, by bcrypt, for that is what others bring along. It is
 //! computed away from the threads that answer requests, and only a few at once: who wants many waits.
 
+use conclave_process::telemetry::in_current_span;
 use conclave_service::operations::{Caller, OperationError, Turns};
 use conclave_vault::{errors::Refusal, fields::Fields, logins::lockout::Queue};
 use serde::{Deserialize, Serialize};
@@ -101,11 +102,11 @@ async fn away<T: Send + 'static>(
         Turns::new((cores / 2).max(1))
     });
     let turn = TURNS.take(caller.account(), deadline).await?;
-    let working = tokio::task::spawn_blocking(move || {
+    let working = tokio::task::spawn_blocking(in_current_span(move || {
         // Also where nobody waits for it any more.
         let _turn = turn;
         work()
-    });
+    }));
     working.await.map_err(|_| OperationError::Stopping)
 }
 

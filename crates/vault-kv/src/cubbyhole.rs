@@ -3,7 +3,7 @@
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::{Action, LeaseId, LeaseRecord};
 use conclave_service::{
-    leases::{Kept, Within},
+    leases::{Kept, Within, objects},
     mounts::Engine,
     operations::{Caller, OperationError},
 };

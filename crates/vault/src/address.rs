@@ -18,7 +18,7 @@ use conclave_cluster::{apply::FETCH, command::Precondition, model::LeaseId};
 use conclave_identity::By;
 use conclave_proto::audit_entry::AskedPath;
 use conclave_service::{
-    mounts::{Engine, Found, Mounted, Namespace},
+    mounts::{Engine, Found, Mounted, Namespace, ResolvedPath},
     operations::OperationError,
 };
 use conclave_types::name::{NamespacePath, StorePath};
@@ -149,23 +149,8 @@ impl Way {
         by: By,
         deadline: Instant,
     ) -> Result<Vec<Precondition>, OperationError> {
-        let within = self.namespace.path.as_str();
-        let found = edge.mounts.look(within, &self.path, by, deadline).await?;
-        let leads_to = |mounted: &Option<Arc<Mounted>>| {
-            let mount = mounted.as_ref().map(|mounted| &mounted.mount);
-            mount.map(|mount| (mount.accessor.clone(), mount.engine))
-        };
-        let is_same = |found: &Found<'_>| {
-            found.namespace.home == self.namespace.home && leads_to(&found.mounted) == leads_to(&self.mounted)
-        };
-        match found.filter(is_same) {
-            Some(found) => Ok(conditions(edge, found.by)),
-            // Whoever asks again goes where it leads now.
-            None => {
-                self.leads_elsewhere.store(true, Ordering::Release);
-                Err(OperationError::JudgedAnew)
-            }
-        }
+        let preconditions = edge.mounts.recheck(self, by, deadline).await?;
+        preconditions.ok_or(OperationError::JudgedAnew)
     }
 
     /// The path within the mount. `None`: nothing is mounted there.
@@ -212,6 +197,32 @@ impl Way {
             // No route is called so.
             None => "/".to_owned(),
         }
+    }
+}
+
+impl ResolvedPath for Way {
+    fn path(&self) -> (&NamespacePath, &str) {
+        (&self.namespace.path, &self.path)
+    }
+
+    fn is_same(&self, found: &Found<'_>) -> bool {
+        fn key(mounted: Option<&Mounted>) -> Option<(&str, &str, Engine)> {
+            mounted.map(|mounted| {
+                (
+                    mounted.path.as_str(),
+                    mounted.mount.accessor.as_str(),
+                    mounted.mount.engine,
+                )
+            })
+        }
+        found.namespace.home == self.namespace.home
+            && key(found.mounted.as_deref()) == key(self.mounted.as_deref())
+    }
+
+    /// The request is routed again, to where its path resolves now.
+    fn error_on_change(&self) -> Option<OperationError> {
+        self.leads_elsewhere.store(true, Ordering::Release);
+        Some(OperationError::JudgedAnew)
     }
 }
 

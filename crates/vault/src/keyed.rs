@@ -10,16 +10,14 @@ use super::{
 };
 use conclave_api::{Edge, admission::NotAdmitted, keyed};
 use conclave_audit::Subject;
-use conclave_identity::{By, Judge, Judgement, Unjudged};
+use conclave_identity::By;
 use conclave_service::{
-    mounts::Engine,
+    mounts::{Engine, MountUnchanged},
     operations::{Dialect, OperationError},
 };
 use conclave_vault_policy::Operation;
-use futures::future::BoxFuture;
 use hyper::http::request::Parts;
 use std::sync::Arc;
-use tokio::time::Instant;
 
 /// What clients ask before they read a secret: what is mounted there.
 const MOUNT_OF_PATH: &str = "sys/internal/ui/mounts/";
@@ -54,11 +52,7 @@ pub(super) async fn let_in(
             error => error.into(),
         });
     }
-    let judge = Leading {
-        edge: edge.clone(),
-        way: way.clone(),
-    };
-    caller.basis = caller.basis.and(Arc::new(judge), way.by.clone());
+    let caller = MountUnchanged::require(&edge.mounts, way.clone(), way.by.clone(), caller);
     // What is answered without a command does not find out whether the key lives.
     if asked.terms.leaves_no_record {
         let judging = caller.basis.judge_again(By::Namespaces, edge.deadline()).await;
@@ -75,23 +69,4 @@ fn is_served(way: &Way, operation: Operation) -> bool {
     let engine = way.mounted.as_ref().map(|mounted| mounted.mount.engine);
     let is_store = matches!(engine, Some(Engine::KvV1 | Engine::KvV2));
     (is_store || way.path.starts_with(MOUNT_OF_PATH)) && operation != Operation::Help
-}
-
-/// Whether a path still leads where it did.
-struct Leading {
-    edge: Arc<Edge>,
-    way: Arc<Way>,
-}
-
-impl Judge for Leading {
-    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
-        Box::pin(async move {
-            self.edge.cluster.read_barrier(deadline).await?;
-            let leads_there = self.way.look_again(&self.edge, by, deadline).await?;
-            Ok(Judgement {
-                is_allowed: true,
-                by: leads_there,
-            })
-        })
-    }
 }

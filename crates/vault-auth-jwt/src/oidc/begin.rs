@@ -2,7 +2,7 @@
 
 use super::{
     pending::NewLogin,
-    state::{Begun, Way},
+    state::{Begun, NAMESPACE, Way},
 };
 use crate::{
     login::{configured, role_name, unanswered},

@@ -2,6 +2,7 @@
 //! `/etc/machine-id` does, is left out.
 
 use conclave_api::Answer;
+use conclave_process::telemetry::in_current_span;
 use conclave_service::operations::OperationError;
 use conclave_vault::{call::Call, envelope, errors::Refusal, times};
 use procfs::{CpuInfo, CpuTime, Current, CurrentSI, KernelStats, Meminfo, ProcError, process::Process};
@@ -17,7 +18,7 @@ use tokio::task::spawn_blocking;
 pub(super) async fn show(call: Call) -> Result<Answer, Refusal> {
     call.look("the machine that a node runs on").await?;
     // A file system may take its time.
-    let looked = spawn_blocking(look).await;
+    let looked = spawn_blocking(in_current_span(look)).await;
     let (shown, warnings) =
         looked.map_err(|error| OperationError::Damaged(format!("looking at the machine: {error}")))?;
     Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))

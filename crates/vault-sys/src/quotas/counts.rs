@@ -2,24 +2,24 @@
 
 use super::quota::Quota;
 use conclave_identity::source_of;
-use conclave_types::cache::BoundedCache;
+use conclave_types::limiter_map::LimiterMap;
 use hyper::{
     HeaderMap,
     header::{HeaderName, HeaderValue},
 };
 use std::{
     net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Mutex, PoisonError},
     time::Duration,
 };
 use tokio::time::Instant;
 
 /// Counts by quota and [source](source_of).
-pub(super) struct Counts(BoundedCache<(u64, IpAddr), Arc<Mutex<Counted>>>);
+pub(super) struct Counts(Mutex<LimiterMap<(u64, IpAddr), Counted>>);
 
 impl Default for Counts {
     fn default() -> Self {
-        Self(BoundedCache::new(Self::BYTES_MAX))
+        Self(Mutex::new(LimiterMap::new(Self::COUNTERS_MAX)))
     }
 }
 
@@ -41,8 +41,8 @@ pub(super) struct Taken {
 }
 
 impl Counts {
-    /// Room for about 100,000 counters. Beyond that, the source that has been silent longest is forgotten.
-    const BYTES_MAX: usize = 16 << 20;
+    /// About 16 MiB. Beyond that, the source that has been silent longest is forgotten.
+    const COUNTERS_MAX: usize = 111_000;
 
     /// Counts a request from there.
     pub(super) fn take(&self, quota: &Quota, from: IpAddr) -> Taken {
@@ -59,9 +59,8 @@ impl Counts {
             left: quota.requests(),
             blocked_until: None,
         };
-        let (key, new) = ((quota.id, source_of(from)), || Arc::new(Mutex::new(begun())));
-        let counter = self.0.get_or_insert_with(key, size_of::<Mutex<Counted>>(), new);
-        let mut counted = counter.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let counted = counters.get_or_evict((quota.id, source_of(from)), begun);
         if let Some(until) = counted.blocked_until.filter(|until| now < *until) {
             return Taken {
                 refused_for: Some(until - now),
@@ -150,7 +149,7 @@ mod tests {
     #[test]
     fn many_new_sources_do_not_reset_the_counter_of_an_active_one() {
         let (counts, quota, now) = (
-            Counts(BoundedCache::new(4_096)),
+            Counts(Mutex::new(LimiterMap::new(26))),
             quota(1.0, 60, 0),
             Instant::now(),
         );

@@ -2,6 +2,7 @@
 //! keys, and a root token for one.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use conclave_process::telemetry::in_current_span;
 use conclave_seal::{Dealing, PgpKey, Sharing};
 use conclave_vault::{
     errors::{Refusal, invalid},
@@ -47,14 +48,14 @@ pub(super) async fn key(fields: &Fields, name: &'static str) -> Result<Option<Pg
 
 /// Signatures are checked, which keeps a thread busy.
 async fn read(name: &'static str, said: Vec<String>) -> Result<Vec<PgpKey>, Refusal> {
-    let reading = spawn_blocking(move || {
+    let reading = spawn_blocking(in_current_span(move || {
         let keys = said.iter().enumerate().map(|(at, said)| {
             let refused = |reason: String| Refusal::field(name, format!("key {}: {reason}", at + 1));
             let bytes = bytes_of(said).ok_or_else(|| refused("it is no base64".to_owned()))?;
             PgpKey::read(&bytes).map_err(|error| refused(error.to_string()))
         });
         keys.collect()
-    });
+    }));
     let read = reading.await;
     read.unwrap_or_else(|_| Err(invalid(format!("{name}: a key cannot be read"))))
 }

@@ -1,7 +1,7 @@
 //! What waits to be taken out.
 
 use super::super::address::Address;
-use conclave_service::leases::{Indexed, Kept};
+use conclave_service::leases::{Indexed, Kept, objects};
 use conclave_types::{
     name::{FullName, NamespacePath, SecretName, StoreName},
     object::Object,
