@@ -5,6 +5,7 @@
 //!
 //! May depend on every other crate of the product. Nothing but tests depends on it.
 
+mod allocator;
 mod backends;
 mod command_line;
 mod facade;

@@ -1,6 +1,9 @@
 //! `conclave server`: one node.
 
-use crate::node::{self, ConfigSource, RunError};
+use crate::{
+    allocator,
+    node::{self, ConfigSource, RunError},
+};
 use clap::Args;
 use conclave_cli::{Failure, config::Source};
 use conclave_process::telemetry;
@@ -27,6 +30,7 @@ pub struct Server {
 
 impl Server {
     pub fn run(self) -> Result<(), Failure> {
+        allocator::ensure_arena_limit()?;
         if let Some(parent) = self.exit_with_parent {
             exit_with_parent(parent)?;
         }
