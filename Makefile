@@ -66,8 +66,9 @@ dev: needs
 test: needs
 	@scripts/test $(TEST)
 
+# Stress tests run for at least two windows of the audit log's aggregation.
 test-all: needs
-	@scripts/test --all-tiers $(TEST)
+	@CONCLAVE_HAMMER_SECONDS=$${CONCLAVE_HAMMER_SECONDS:-20} scripts/test --all-tiers $(TEST)
 
 # Larger programs that use the APIs, or that these ask. They are built from their registries, which takes minutes.
 clients: needs

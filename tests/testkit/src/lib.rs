@@ -737,13 +737,6 @@ pub async fn eventually<T>(
     }
 }
 
-/// Waits for the turn of a test that needs the machine's processors for itself: elections and
-/// bounds in real time are at stake. The next one waits until the turn is dropped.
-pub async fn turn() -> tokio::sync::MutexGuard<'static, ()> {
-    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    TURN.lock().await
-}
-
 /// For how long a test has somebody make trouble: `CONCLAVE_HAMMER_SECONDS` (a minute in `.ci/run`), or so many.
 pub fn hammering_time(otherwise_s: u64) -> Duration {
     let seconds = std::env::var("CONCLAVE_HAMMER_SECONDS").ok();
