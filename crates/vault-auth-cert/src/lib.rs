@@ -1,5 +1,5 @@
 //! Logins by client certificate: whoever shows one for which a role speaks gets a token. The handshake lets such certificates
-//! through and knows nobody by them (`src/identity/vouching.rs`); here the role decides, as it is when the login comes.
+//! through and knows nobody by them (`crates/identity/src/vouching.rs`); here the role decides, as it is when the login comes.
 //!
 //! | file          | idea                                                       |
 //! |---------------|-------------------------------------------------------------|
