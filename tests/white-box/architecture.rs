@@ -51,8 +51,9 @@ const WORDS: [&str; 8] = [
     "../crates/",
 ];
 /// The crates that handle only ciphertext, and their directories.
-const CIPHERTEXT_ONLY: [(&str, &str); 4] = [
+const CIPHERTEXT_ONLY: [(&str, &str); 5] = [
     ("conclave-audit-retention", "crates/audit-retention"),
+    ("conclave-backoff", "crates/backoff"),
     ("conclave-cluster", "cluster"),
     ("conclave-files", "crates/files"),
     ("conclave-raft", "raft"),
