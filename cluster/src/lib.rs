@@ -20,7 +20,7 @@
 //! | `bootstrap` | the state machine version at which a new cluster starts           |
 //! | `founding`  | a new cluster of one node, on a backup or on what a node has      |
 //!
-//! May depend on `conclave-raft` and `conclave-audit-retention`, and on no cipher for data.
+//! May depend on `conclave-raft`, `conclave-audit-retention` and `conclave-backoff`, and on no cipher for data.
 
 mod agreement;
 pub mod apply;

@@ -5,7 +5,7 @@
 //! owns what the operating system and the network do to a log: durable storage, mutual TLS between
 //! nodes, the formation of a cluster, and the incarnations that make a wiped disk harmless.
 //!
-//! May depend on `conclave-files` only, and on no cipher for data.
+//! May depend on `conclave-files` and `conclave-backoff` only, and on no cipher for data.
 
 pub mod codec;
 pub mod formation;

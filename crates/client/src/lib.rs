@@ -77,8 +77,8 @@
 //! ```
 //!
 //! # Dependencies
-//! May depend on `conclave-proto`, `conclave-outbound`, `conclave-pki` and the crates below them; never on
-//! RocksDB, openraft or axum.
+//! May depend on `conclave-proto`, `conclave-outbound`, `conclave-pki`, `conclave-backoff` and the crates below them;
+//! never on RocksDB, openraft or axum.
 
 #![warn(missing_docs)]
 

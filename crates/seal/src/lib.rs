@@ -4,7 +4,7 @@
 //! holds the data keys by term, the token key and the digest keys. A node without its key is sealed: it votes and stores,
 //! and answers clients "sealed".
 //!
-//! May depend on `conclave-cluster`, `conclave-types` and the crates below them.
+//! May depend on `conclave-cluster`, `conclave-jobs`, `conclave-types` and the crates below them.
 
 mod attempt;
 mod by_shares;
