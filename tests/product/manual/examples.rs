@@ -207,19 +207,33 @@ fn parse_block<'a>(mut lines: impl Iterator<Item = &'a str>) -> Vec<Step> {
 /// a word any characters. A word that [varies between runs](is_variable) matches any word.
 fn output_matches<'a>(expected: &'a str, actual: &'a str) -> bool {
     fn words_by_line(text: &str) -> Vec<Vec<&str>> {
-        let lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let lines = text
+            .lines()
+            .map(|line| line.split_whitespace().collect::<Vec<_>>());
         lines.filter(|words| !words.is_empty()).collect()
     }
     let word_matches = |expected: &&'a str, actual: &&'a str| {
         let [pattern, text] = [expected, actual].map(|word| word.chars().collect::<Vec<_>>());
         is_variable(expected) || wildcard_matches(&pattern, &text, &'…', &|left, right| left == right)
     };
-    let line_matches = |expected: &Vec<&'a str>, actual: &Vec<&'a str>| wildcard_matches(expected, actual, &"…", &word_matches);
-    wildcard_matches(&words_by_line(expected), &words_by_line(actual), &vec!["…"], &line_matches)
+    let line_matches = |expected: &Vec<&'a str>, actual: &Vec<&'a str>| {
+        wildcard_matches(expected, actual, &"…", &word_matches)
+    };
+    wildcard_matches(
+        &words_by_line(expected),
+        &words_by_line(actual),
+        &vec!["…"],
+        &line_matches,
+    )
 }
 
 /// Whether `items` match `pattern`, in which `wildcard` stands for any number of items.
-fn wildcard_matches<T: PartialEq>(pattern: &[T], items: &[T], wildcard: &T, matches: &dyn Fn(&T, &T) -> bool) -> bool {
+fn wildcard_matches<T: PartialEq>(
+    pattern: &[T],
+    items: &[T],
+    wildcard: &T,
+    matches: &dyn Fn(&T, &T) -> bool,
+) -> bool {
     let Some((first, rest)) = pattern.split_first() else {
         return items.is_empty();
     };
