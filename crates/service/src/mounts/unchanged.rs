@@ -153,7 +153,11 @@ mod tests {
             ("b", Some((PATH, Engine::KvV1, "kv_1")), false),
             ("a", None, false),
         ] {
-            assert_eq!(resolved.is_same(&found(home, mount)), is_same, "{home}: {mount:?}");
+            assert_eq!(
+                resolved.is_same(&found(home, mount)),
+                is_same,
+                "{home}: {mount:?}"
+            );
         }
     }
 

@@ -10,6 +10,7 @@ use conclave_catalog::index::{
     Entries, Found, IndexError, Level, ListedSecret, NameIndex, Search, Section, Selected, Selection,
 };
 use conclave_cluster::{command::Look, model::Action};
+use conclave_process::telemetry::in_current_span;
 use conclave_types::{
     grants::{Action as Right, Grants},
     name::{Folder, FullName, StorePath},
@@ -212,7 +213,9 @@ impl Operations {
     ) -> Result<(Found<T>, Turn), OperationError> {
         let turn = self.listings.take(caller.account(), deadline).await?;
         let (index, grants) = (self.index.clone(), caller.rights());
-        let reading = tokio::task::spawn_blocking(move || Ok((read(&index, &grants, now_ms)?, turn)));
+        let reading = tokio::task::spawn_blocking(in_current_span(move || {
+            Ok((read(&index, &grants, now_ms)?, turn))
+        }));
         match timeout_at(deadline, reading).await {
             Err(_) => Err(OperationError::Overloaded),
             Ok(Err(_)) => Err(OperationError::Damaged("the listing was interrupted".to_owned())),

@@ -12,6 +12,7 @@ use conclave_cluster::{
     model::{Action, AuditKey},
     state::StateView,
 };
+use conclave_process::telemetry::in_current_span;
 use conclave_seal::Keyring;
 use conclave_types::grants::Action as Right;
 use std::{io, time::Duration};
@@ -75,10 +76,10 @@ impl Operations {
         // What was recorded up to now may be under a term that became known meanwhile.
         let keyring = self.sealer.keyring()?;
         let turn = self.audit_readings.take(&caller.principal, deadline).await?;
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = tokio::task::spawn_blocking(in_current_span(move || {
             let _turn = turn;
             read(&cluster.view(), &keyring)
-        });
+        }));
         match timeout_at(deadline, reading).await {
             Err(_) => Err(OperationError::Overloaded),
             Ok(Err(_)) => Err(OperationError::Damaged("the reading was interrupted".to_owned())),

@@ -3,6 +3,7 @@
 use super::{Operator, OperatorError};
 use crate::operations::{Caller, OperationError, Recording};
 use conclave_identity::{RevokeError, Revoked};
+use conclave_process::telemetry::in_current_span;
 use conclave_raft::transport::certificates::{Fingerprint, ShownBy, ShownCertificate};
 use rustls_pki_types::CertificateDer;
 use std::collections::BTreeMap;
@@ -35,7 +36,7 @@ impl Operator {
         self.record(caller, "certificates list", Recording::WhenPossible)
             .await?;
         let revocations = self.revocations.clone();
-        let reading = tokio::task::spawn_blocking(move || revocations.all()).await;
+        let reading = tokio::task::spawn_blocking(in_current_span(move || revocations.all())).await;
         let revoked =
             reading.map_err(|_| OperationError::Damaged("the reading was interrupted".to_owned()))?;
         Ok(KnownCertificates {

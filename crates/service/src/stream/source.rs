@@ -7,6 +7,7 @@ use conclave_cluster::{
     node::Cluster,
     state::{AuditFilter, StateView},
 };
+use conclave_process::telemetry::in_current_span;
 use conclave_seal::{Keyring, Sealer};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -112,7 +113,7 @@ impl Source {
     ) -> Result<Batch, OperationError> {
         let (view, keyring, commitments) = (view.clone(), keyring.clone(), self.commitments.clone());
         let read = move || Batch::read(&view, (&keyring, &commitments), after, most);
-        let read = tokio::task::spawn_blocking(read).await;
+        let read = tokio::task::spawn_blocking(in_current_span(read)).await;
         let read = read.map_err(|_| OperationError::Damaged("the reading was interrupted".to_owned()))?;
         Ok(read?)
     }
