@@ -11,5 +11,6 @@ mod limits;
 mod load_balancers;
 mod membership;
 mod reload;
+mod request_ids;
 mod starting;
 mod unread_log;
