@@ -76,7 +76,7 @@ clients: needs
 
 # Compared with a real Vault 2.0, Vault Agent and kube-apiserver, from conda-forge.
 references: needs
-	@scripts/test --test product -- --ignored vault_reference:: authorization::agent:: providers::kube_apiserver::
+	@scripts/test --test product -- --ignored manual::examples:: vault_reference:: authorization::agent:: providers::kube_apiserver::
 
 # The same import as from the server above.
 openbao: needs
