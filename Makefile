@@ -95,7 +95,7 @@ bench-hour: needs
 	scripts/build-distribution
 	@scripts/with-many-files $(DISTRIBUTION)/conclave-benchmark hour --minutes $(MINUTES) $(BENCH)
 
-# Exit code 2 of the harness, "too little was done to tell", is a failure too. See docs/testing.md.
+# Exit code 2 of the harness, "too little was done to tell", is a failure too. See docs/dev/testing.md.
 jepsen: needs
 	@scripts/install-jepsen-needs
 	cargo build --release --workspace --bin conclave --bin conclave-jepsen
@@ -120,7 +120,7 @@ simulate: needs
 	SIMULATE_FIRST=$(or $(SEED),$(FIRST)) SIMULATE_SEEDS=$(if $(SEED),1,$(SEEDS)) SIMULATE_PLANT=$(PLANT) \
 	  scripts/with-many-files cargo test --release --workspace --test simulation -- --ignored --exact many_seeds_hold --nocapture
 
-# `scripts/fuzz seeds` and `scripts/fuzz keep` make the corpora: see docs/testing.md.
+# `scripts/fuzz seeds` and `scripts/fuzz keep` make the corpora: see docs/dev/testing.md.
 fuzz: needs
 	cargo build --release --workspace --bin conclave
 	@scripts/fuzz $(SECONDS) $(TARGET)
@@ -146,6 +146,8 @@ distribution: needs
 # What is in it stands in Cargo.toml. tests/package.sh installs it.
 package: distribution
 	@scripts/install-package-needs
+	rm -rf $(DISTRIBUTION)/docs
+	scripts/write-docs $(DISTRIBUTION)/docs
 	cargo deb --no-build
 
 # Builds only what is missing, so that root need not have a toolchain: `make distribution && sudo make install`.

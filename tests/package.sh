@@ -28,6 +28,7 @@ main() {
   inside dpkg --install /root/conclave.deb
   expect disabled "$(inside systemctl is-enabled conclave || true)"
   expect inactive "$(inside systemctl is-active conclave || true)"
+  inside ls /usr/share/doc/conclave/{troubleshooting.md,reference/cli.md,dev/decisions/keys.md,repository/README.md}
 
   step "configure a cluster of one node"
   echo '127.0.0.1 node-1' >>"$folder/debian/etc/hosts"
