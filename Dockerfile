@@ -1,10 +1,10 @@
 # One program on Debian, for a user without rights and a root file system that is not written to.
-# docs/deployment.md tells what to mount where. A plain `docker build .` compiles the program. BuildKit leaves
+# docs/install.md tells what to mount where. A plain `docker build .` compiles the program. BuildKit leaves
 # that out when PROGRAM names an image that holds a built one as /conclave, and /licences of what is in it.
 ARG PROGRAM=compiled
 
 # Images stand here by tag: Debian's are built anew under it with security mends, which a digest would keep out.
-# docs/deployment.md has the command that pins one.
+# docs/install.md has the command that pins one.
 FROM rust:1.95-slim-bookworm AS compiled
 RUN apt-get update && apt-get install -y --no-install-recommends g++ libclang-dev
 WORKDIR /source

@@ -5,7 +5,7 @@
 #
 #   tests/compose.sh [PROGRAM]     by default the one that `make distribution` builds
 #
-# The built program is copied into the image, because compiling it there takes long (docs/deployment.md).
+# The built program is copied into the image, because compiling it there takes long.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the Helm chart as docs/deployment.md says, in a Kubernetes of its own with three machines, and does to it what
+# Installs the Helm chart as docs/install.md says, in a Kubernetes of its own with three machines, and does to it what
 # happens there: machines are drained, the release is upgraded, rights change, and people open nodes. Needs root and Debian;
 # nothing of this machine is changed.
 #
@@ -194,7 +194,7 @@ pods() { kubectl --namespace secrets get pods --selector app.kubernetes.io/name=
 
 ready() { kubectl --namespace "$1" wait --for condition=Ready pod --all --timeout 5s; }
 
-# As docs/deployment.md says, with the command of Vault.
+# As docs/install.md says, with the command of Vault.
 open_by_hand() {
   local node keys
   for node in 0 1 2; do forward $node; done
