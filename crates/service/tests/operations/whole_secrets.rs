@@ -485,9 +485,11 @@ async fn a_write_says_all_of_its_version_in_one_command() {
         }),
         ..Rules::activating(None)
     };
-    let mut metadata = VersionMetadata::default();
-    metadata.description = "second".to_owned();
-    metadata.crc32 = Some(7);
+    let metadata = VersionMetadata {
+        description: "second".to_owned(),
+        crc32: Some(7),
+        ..VersionMetadata::default()
+    };
     let new = |about| NewVersion {
         metadata: metadata.clone(),
         about,
