@@ -1,10 +1,10 @@
-# One program on Debian, for a user without rights and a root file system that is not written to.
-# docs/install.md tells what to mount where. A plain `docker build .` compiles the program. BuildKit leaves
-# that out when PROGRAM names an image that holds a built one as /conclave, and /licences of what is in it.
+# The conclave binary on Debian. It runs as a non-root user and works with a read-only root file system. docs/install.md
+# lists the volumes to mount. A plain `docker build .` compiles the binary. BuildKit skips that stage if PROGRAM names
+# an image that contains a built /conclave and its /licences.
 ARG PROGRAM=compiled
 
-# Images stand here by tag: Debian's are built anew under it with security mends, which a digest would keep out.
-# docs/install.md has the command that pins one.
+# Base images are referenced by tag, because Debian rebuilds a tag with security fixes, which a digest would exclude.
+# docs/install.md shows how to pin one.
 FROM rust:1.95-slim-bookworm AS compiled
 RUN apt-get update && apt-get install -y --no-install-recommends g++ libclang-dev
 WORKDIR /source

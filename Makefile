@@ -1,6 +1,5 @@
-# The two commands of the README are `make dev` and `make test`. Both build with the one profile (release), and link
-# RocksDB as its authors built it where that can be had; CONCLAVE_COMPILE_ROCKSDB=1 compiles it. What is given to others
-# and measured has a profile of its own.
+# `make dev` and `make test` both build with the release profile, and link a prebuilt RocksDB if one is available
+# (CONCLAVE_COMPILE_ROCKSDB=1 compiles it instead). Packages and benchmarks use the distribution profile.
 
 .DEFAULT_GOAL := help
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
@@ -17,41 +16,46 @@ HOURS ?= 1
 # Options for `conclave-benchmark run`, as in: make bench BENCH="--only put,get --rounds 3 --seconds 10"
 BENCH ?=
 MINUTES ?= 60
-# OpenBao's program, as in: make openbao OPENBAO=/usr/bin/bao
+# The OpenBao binary, as in: make openbao OPENBAO=/usr/bin/bao
 OPENBAO ?=
-# How many seeds, from which one on, as in: make simulate SEEDS=1000 FIRST=1; or one alone: SEED=7
+# The number of seeds and the first one, as in: make simulate SEEDS=1000 FIRST=1. SEED=7 runs a single seed.
 SEEDS ?= 100
 FIRST ?= 1
 SEED ?=
-# How long each fuzz target is explored, and which (a part of its name): make fuzz SECONDS=600 TARGET=name::
+# The time per fuzz target, and a substring that selects targets, as in: make fuzz SECONDS=600 TARGET=name::
 SECONDS ?= 60
 TARGET ?=
-# A fault of the product's own, to see that it is found, as in: make simulate PLANT=LogNotSynced
+# A bug to plant in the product, to check that the simulation finds it, as in: make simulate PLANT=LogNotSynced
 PLANT ?=
-# Where `make install` puts things, as in: make install PREFIX=/usr DESTDIR=/tmp/image
+# The destination of `make install`, as in: make install PREFIX=/usr DESTDIR=/tmp/image
 PREFIX ?= /usr/local
 DESTDIR ?=
 
 help:
-	@echo 'make dev     install what is missing, build, and run three nodes on this machine'
-	@echo 'make test    unit, API and CLI tests; some of them: TEST="--test product streams::"'
-	@echo 'make test-all  also fault and stress tests, long simulations, and clients in other languages'
-	@echo 'make clients  Terraform, External Secrets and Cerbos, built and tried, and a server of Vault (Go, Python)'
-	@echo 'make references  compare with a real Vault 2.0, its Agent, and a Kubernetes API server'
-	@echo 'make openbao OPENBAO=PATH  an import from OpenBao, whose program bao lies there'
-	@echo 'make jepsen  a few minutes of real faults on real nodes, and a verdict (root)'
-	@echo 'make soak HOURS=n  the same with every fault, mixed too, for hours (root)'
-	@echo 'make planted  plants faults in a build of its own, and demands that they are found (root)'
-	@echo 'make bench   beside etcd and a bare handler, in turns; writes the tables of docs/dev/benchmark-report.md (root)'
-	@echo 'make bench-hour MINUTES=60  mixed load for an hour: memory, files, latency over time'
-	@echo 'make simulate  many seeds of the simulated cluster: SEEDS=1000, or one: SEED=7'
-	@echo 'make fuzz SECONDS=60  any bytes where peers, disks, clients and people give us some'
-	@echo 'make properties  make test with a random seed for the property tests; SEED=7 replays one'
-	@echo 'make helm-rollout  rolling updates of the Helm chart against a real Kubernetes API server'
-	@echo 'make lint    rustfmt and clippy, warnings denied'
-	@echo 'make distribution  the program as it is given to others, its manual, completions and licences'
-	@echo 'make package  the same as a Debian package, in target/debian'
-	@echo 'make install  the same into PREFIX=/usr/local, with a unit for systemd (root)'
+	@echo 'Develop:'
+	@echo '  make dev                    build, and run a three-node cluster on loopback; installs missing dependencies'
+	@echo '  make test                   run the unit, API and CLI tests; select some with TEST="--test product streams::"'
+	@echo '  make test-all               also run fault and stress tests, long simulations and third-party clients'
+	@echo '  make lint                   run rustfmt and clippy, with warnings denied'
+	@echo 'Test against other software:'
+	@echo '  make clients                test with Terraform, External Secrets, Cerbos and a Vault server (needs Go, Python)'
+	@echo '  make references             compare with a real Vault 2.0, Vault Agent and Kubernetes API server'
+	@echo '  make openbao OPENBAO=PATH   test an import from OpenBao; PATH is its bao binary'
+	@echo '  make helm-rollout           test rolling updates of the Helm chart against a real Kubernetes API server'
+	@echo 'Search for bugs:'
+	@echo '  make jepsen                 inject faults into real nodes for a few minutes and check the history (needs root)'
+	@echo '  make soak HOURS=n           the same for hours, with every fault and combinations of them (needs root)'
+	@echo '  make planted                check that the Jepsen harness finds deliberately planted bugs (needs root)'
+	@echo '  make simulate               run the deterministic simulation with many seeds (SEEDS=1000) or one (SEED=7)'
+	@echo '  make fuzz SECONDS=60        fuzz the parsers of network, disk and user input, for SECONDS each'
+	@echo '  make properties             run make test with a random seed for the property tests; SEED=7 replays one'
+	@echo 'Measure:'
+	@echo '  make bench                  compare with etcd and a minimal handler; writes docs/dev/benchmark-report.md (needs root)'
+	@echo '  make bench-hour MINUTES=60  run a mixed load and report memory, files and latency over time'
+	@echo 'Release:'
+	@echo '  make distribution           build the optimized binary, man pages, shell completions and licence file'
+	@echo '  make package                build a Debian package in target/debian'
+	@echo '  make install                install the optimized build and systemd units under PREFIX=/usr/local (needs root)'
 
 needs:
 	@scripts/install-needs
@@ -61,8 +65,7 @@ dev: needs
 	cargo build --release --workspace --bin conclave
 	@$(BUILT)/conclave dev $(DEV)
 
-# Tests that need what this machine lacks are skipped, and listed at the end; with
-# CONCLAVE_NO_SKIPS=1 they fail instead.
+# Tests that need a missing program are skipped and listed at the end. With CONCLAVE_NO_SKIPS=1 they fail instead.
 test: needs
 	@scripts/test $(TEST)
 
@@ -70,21 +73,21 @@ test: needs
 test-all: needs
 	@CONCLAVE_HAMMER_SECONDS=$${CONCLAVE_HAMMER_SECONDS:-20} scripts/test --all-tiers $(TEST)
 
-# Larger programs that use the APIs, or that these ask. They are built from their registries, which takes minutes.
+# Tests with large third-party programs that call the APIs or that nodes call. Building them takes minutes.
 clients: needs
 	@scripts/test --test product -- --ignored vault::clients:: scaleway::clients:: crud::decision_point:: import_vault::
 
-# Compared with a real Vault 2.0, Vault Agent and kube-apiserver, from conda-forge.
+# Tests against a real Vault 2.0, Vault Agent and kube-apiserver, from conda-forge.
 references: needs
 	@scripts/test --test product -- --ignored manual::examples:: vault_reference:: authorization::agent:: providers::kube_apiserver::
 
-# The same import as from the server above.
+# The Vault import tests, with OpenBao as the source.
 openbao: needs
 	@test -x "$(OPENBAO)" || { echo 'name the program bao: make openbao OPENBAO=PATH' >&2; exit 2; }
 	@CONCLAVE_VAULT_SERVER="$(OPENBAO)" \
 	  scripts/test --test product -- --ignored import_vault::
 
-# Alone on the machine. All data lies in target/benchmark, unless BENCH="--folder ..." says otherwise.
+# Run this on an otherwise idle host. Data is stored in target/benchmark unless you pass BENCH="--folder ...".
 bench: needs
 	@scripts/install-bench-needs
 	scripts/build-distribution
@@ -95,13 +98,13 @@ bench-hour: needs
 	scripts/build-distribution
 	@scripts/with-many-files $(DISTRIBUTION)/conclave-benchmark hour --minutes $(MINUTES) $(BENCH)
 
-# Exit code 2 of the harness, "too little was done to tell", is a failure too. See docs/dev/testing.md.
+# The harness's exit code 2 (too few operations for a verdict) is also a failure. See docs/dev/testing.md.
 jepsen: needs
 	@scripts/install-jepsen-needs
 	cargo build --release --workspace --bin conclave --bin conclave-jepsen
 	@scripts/with-many-files $(BUILT)/conclave-jepsen run $(JEPSEN)
 
-# Faults are planted in a build of its own, and each must be found. The plain program is put back
+# Builds a separate binary with planted bugs, and checks that the harness finds each. The normal binary is rebuilt
 # before anything runs.
 planted: needs
 	@scripts/install-jepsen-needs
@@ -115,12 +118,12 @@ soak: needs
 	cargo build --release --workspace --bin conclave --bin conclave-jepsen
 	@scripts/with-many-files $(BUILT)/conclave-jepsen soak --hours $(HOURS) $(JEPSEN)
 
-# A seed that fails prints the line that replays it. SIMULATE_TRACE=file writes every event of one seed.
+# A failing seed prints the command that replays it. SIMULATE_TRACE=file writes every event of one seed.
 simulate: needs
 	SIMULATE_FIRST=$(or $(SEED),$(FIRST)) SIMULATE_SEEDS=$(if $(SEED),1,$(SEEDS)) SIMULATE_PLANT=$(PLANT) \
 	  scripts/with-many-files cargo test --release --workspace --test simulation -- --ignored --exact many_seeds_hold --nocapture
 
-# `scripts/fuzz seeds` and `scripts/fuzz keep` make the corpora: see docs/dev/testing.md.
+# `scripts/fuzz seeds` and `scripts/fuzz keep` maintain the corpora. See docs/dev/testing.md.
 fuzz: needs
 	cargo build --release --workspace --bin conclave
 	@scripts/fuzz $(SECONDS) $(TARGET)
@@ -143,14 +146,14 @@ distribution: needs
 	scripts/write-manual $(DISTRIBUTION)
 	scripts/write-licences $(DISTRIBUTION)/licences
 
-# What is in it stands in Cargo.toml. tests/package.sh installs it.
+# Cargo.toml lists the package's contents. tests/package.sh tests it.
 package: distribution
 	@scripts/install-package-needs
 	rm -rf $(DISTRIBUTION)/docs
 	scripts/write-docs $(DISTRIBUTION)/docs
 	cargo deb --no-build
 
-# Builds only what is missing, so that root need not have a toolchain: `make distribution && sudo make install`.
+# Builds only if the output is missing, so root needs no toolchain: `make distribution && sudo make install`.
 install: $(DISTRIBUTION)/manual
 	@scripts/install $(DISTRIBUTION) $(PREFIX) $(DESTDIR)
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Verifies a file of `conclave audit export` or `archive` without any of Conclave's code.
+"""Verifies a file written by `conclave audit export` or `archive`, without using any of Conclave's code.
 
-Needs the package `cryptography`. docs/reference/audit-formats.md has the formats.
+Requires the `cryptography` package. docs/reference/audit-formats.md describes the formats.
 """
 import argparse, base64, hashlib, hmac, json, struct, sys
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
@@ -19,7 +19,7 @@ def sha256(*parts):
 
 
 def read(line, fields):
-    """JSON of which nothing is read that is not verified: no other fields, none twice, and no numbers but integers."""
+    """Parses JSON strictly, so that no content escapes verification: no unknown or duplicate fields, and only integers."""
     def once(pairs):
         if len(dict(pairs)) < len(pairs):
             sys.exit("a field stands there twice")
@@ -30,11 +30,12 @@ def read(line, fields):
 
 
 def open_checkpoint(note, verifier_keys):
-    """C2SP signed-note and tlog-checkpoint: the log, the size and the two roots, once a majority of the nodes signed them."""
+    """Verifies that a majority of nodes signed a checkpoint (C2SP signed-note, tlog-checkpoint), and returns its fields."""
     keys = {(name, key_id): key for name, key_id, key in (key.split("+", 2) for key in verifier_keys)}
     text, signatures = note.split("\n\n")
     origin, size, root, *rest = text.split("\n")
-    # After a restore a log has a new name and new keys; whoever verifies what was signed before and since has both.
+    # A restore gives the log a new name and new keys. A user who verifies entries from before and after passes both
+    # sets.
     keys = {(name, key_id): key for (name, key_id), key in keys.items() if name.split("/")[:2] == origin.split("/")}
     if not keys:
         sys.exit("the checkpoint and the keys are of different logs")
@@ -47,19 +48,19 @@ def open_checkpoint(note, verifier_keys):
             key = Ed25519PublicKey.from_public_bytes(base64.b64decode(key)[1:])
             key.verify(signature[4:], (text + "\n").encode())
             signers.add(name)
-    # The log's own key counts only if it is the only one: every node has it.
+    # Every node has the log's shared key, so its signature is accepted only if no node keys are given.
     nodes = {name for name, _ in keys} - {origin} or {origin}
     if 2 * len(signers & nodes) <= len(nodes):
         sys.exit(f"{len(signers & nodes)} of the {len(nodes)} whose keys are given signed the checkpoint, no majority")
     fields = dict(line.split(" ") for line in rest)
-    # The logs that it goes on from, and how many records of each it begins with.
+    # The logs that this one continues, and how many entries it inherits from each.
     before = dict(line.split(" ")[1].rsplit(":", 1) for line in rest if line.startswith("continues "))
     places, first, gone = base64.b64decode(fields["places"]), int(fields["first"]), int(fields["gone_until_ms"])
     return origin, int(size), base64.b64decode(root), places, first, gone, {origin: size, **before}
 
 
 def root_of(leaf, number, size, path):
-    """RFC 9162, section 2.1.3.2: the root that follows from a leaf and its audit path."""
+    """RFC 9162, section 2.1.3.2: computes the root from a leaf and its audit path."""
     last, hash = size - 1, leaf
     for sibling in path:
         if last == 0:
@@ -75,7 +76,7 @@ def root_of(leaf, number, size, path):
 
 
 def continues(old_size, old_root, size, root, proof):
-    """RFC 9162, section 2.1.4.2: whether a tree begins with an earlier one."""
+    """RFC 9162, section 2.1.4.2: verifies that a tree extends an earlier one."""
     if old_size >= size:
         return (old_size, old_root) == (size, root)
     old, last = old_size - 1, size - 1
@@ -97,7 +98,7 @@ def continues(old_size, old_root, size, root, proof):
 
 
 def root_of_places(place, count, last_leaf, siblings):
-    """The root of the map of places that follows from a place's last record."""
+    """Computes the root of the `places` map, which has each secret's last entry, from one such entry and its proof."""
     path = sha256(place)
     bits = "".join(f"{byte:08b}" for byte in path)
     hash = sha256(b"\0", path, struct.pack(">Q", count), last_leaf)
@@ -107,14 +108,14 @@ def root_of_places(place, count, last_leaf, siblings):
 
 
 def is_forged(plain, preimage):
-    """Whether what a record says of its caller was made for another one, which then stands in his name."""
+    """Whether an entry's caller details were created for a different operation, which would attribute this one falsely."""
     _, _, _, _, _, action, _, _, place, _, version, node, principal, attempts, *_ = PREIMAGE.unpack(preimage)
     named = [sha256(place, struct.pack(">IQ16sI", number, node, principal, attempts))[:16].hex() for number in (version, 0)]
     return plain.get("action", ACTIONS[action]) != ACTIONS[action] or plain.get("operation", named[0]) not in named
 
 
 def verify(bundle, keys, previous, allow_pruned):
-    """One bundle, line by line. Answers whether it is whole."""
+    """Verifies one bundle, given as lines. Returns whether it is complete and unaltered."""
     decoded = lambda hashes: [base64.b64decode(hash) for hash in hashes]
     head, *lines, end = bundle
     head, lines, end = read(head, HEAD), [read(line, RECORD) for line in lines], read(end, {"records"})
@@ -162,14 +163,14 @@ def verify(bundle, keys, previous, allow_pruned):
         if after[0] != before[0] + 1:
             faults.append(f"after record {before[0]} comes {after[0]}: some are missing, moved or doubled")
     first, last = seen[0], seen[-1]
-    if first[1] >= since:  # else it is the neighbour that shows that nothing is missing after it
-        pruned = base64.b64decode(head.get("pruned", ""))  # the record before the first one names
+    if first[1] >= since:  # otherwise this entry precedes the time range and proves that its start is complete
+        pruned = base64.b64decode(head.get("pruned", ""))  # the pruned entry that the first one links to
         is_pruned = secret and sha256(b"\0", pruned) == first[4] and PREIMAGE.unpack(pruned)[4] <= gone_until_ms
         if first[0] != (1 if secret else part["start"]) and not is_pruned:
             faults.append(f"records before {first[0]} are missing")
         if "leaves" not in head:
             gone = PREIMAGE.unpack(pruned)[4] if is_pruned else 0 if secret else gone_until_ms
-    if last[1] < until:  # likewise before it
+    if last[1] < until:  # likewise for the end of the range
         proof = decoded(head.get("place_proof", []))
         if secret and root_of_places(last[2], last[0], last[3], proof) != places or not secret and last[0] != part["end"] - 1:
             faults.append("the last record is missing")

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Starts docker-compose.yml for real: puts a secret, kills the leader's container, reads the secret again, and looks
-# at what Prometheus scraped. The engine is one of its own, in a network namespace and a temporary folder, so that
-# nothing of this machine is changed. Needs root and Debian.
+# Tests docker-compose.yml: puts a secret, kills the leader's container, reads the secret again, and checks what
+# Prometheus scraped. It starts a private Docker engine in a network namespace and a temporary directory, so the host's
+# containers and networks are not touched. Requires root and Debian.
 #
 #   tests/compose.sh [PROGRAM]     by default the one that `make distribution` builds
 #
-# The built program is copied into the image, because compiling it there takes long.
+# The built binary is copied into the image, because compiling it there is slow.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -14,7 +14,7 @@ folder=$(mktemp -d)
 patience_s=120
 source tests/support/steps.sh
 source tests/support/image.sh
-# Debian's own client has BuildKit built in; another one may come first otherwise.
+# Prefer Debian's docker client, which has BuildKit built in, to any other on PATH.
 export PATH="/usr/sbin:/usr/bin:$PATH" COMPOSE_PROJECT_NAME=conclave-test
 
 main() {
@@ -26,7 +26,7 @@ main() {
   build_image "$program"
 
   step "docker-compose up"
-  # Its image cannot be made here.
+  # Only validate the Grafana service, because its image cannot be built offline.
   docker-compose --profile grafana config --quiet
   lift_no_limit_in_vain
   docker-compose up --detach
@@ -83,8 +83,8 @@ make_prometheus_image() {
     - "$(sed -n 's/^ *image: \(prom\/.*\)$/\1/p' docker-compose.yml)"
 }
 
-# An engine that may not lift the limit of locked memory, as without root or in some virtual machines, starts no
-# container that asks for it.
+# If the engine cannot raise the locked-memory limit (rootless, or in some virtual machines), it refuses to start a
+# container that requests it. In that case, override the request with the current limit.
 lift_no_limit_in_vain() {
   if (ulimit -H -l unlimited) 2>/dev/null; then return; fi
   echo "the limit of locked memory stays as it is here"

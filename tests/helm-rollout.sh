@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 program=$(realpath "${1:-${CARGO_TARGET_DIR:-target}/release/conclave}")
-# Its chart has the update strategy RollingUpdate.
+# This release's chart uses the RollingUpdate strategy.
 released=96c3294
 folder=$(mktemp -d)
 patience_s=90
@@ -115,7 +115,7 @@ is_updated() {
 
 is_rolled_out() { [ "$(get statefulset/conclave '{.status.updatedReplicas} {.status.readyReplicas}')" = "3 3" ]; }
 
-# Waits until this pod is replaced, checks that both others are ready meanwhile, and lets it start.
+# Waits until this pod is replaced, checks that the other two are ready, and marks it ready.
 replaced() {
   eventually is_updated "$1"
   expect "True True" "$(readiness $((($1 + 1) % 3)) $((($1 + 2) % 3)))"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Installs the Helm chart as docs/install.md says, in a Kubernetes of its own with three machines, and does to it what
-# happens there: machines are drained, the release is upgraded, rights change, and people open nodes. Needs root and Debian;
-# nothing of this machine is changed.
+# Installs the Helm chart, following docs/install.md, in a private Kubernetes cluster of three hosts. It then drains
+# hosts, replaces a disk, changes grants and settings, and unseals nodes with Shamir keys. Requires root and Debian. The
+# cluster is isolated from the host.
 #
 #   tests/kubernetes.sh [PROGRAM]     by default the one that `make distribution` builds
 set -euo pipefail
@@ -21,7 +21,7 @@ main() {
   export PATH VAULT
   trap clean_up EXIT
   make_images
-  # Whatever runs in there ends with its first process, which is this script again.
+  # Runs this script again as PID 1 of the new namespaces, so that every process in them exits with it.
   unshare --net --mount --pid --fork --kill-child --mount-proc "$0" "$program" "$folder"
 }
 
@@ -30,7 +30,7 @@ clean_up() {
   rm -rf "$folder"
 }
 
-# What machines hold before the first pod comes, for nothing can be pulled.
+# Builds the images that the hosts preload, because they cannot pull any.
 make_images() {
   start_engine
   make_debian_image "$program"
@@ -101,7 +101,7 @@ in_kubernetes() {
   step "passed"
 }
 
-# Says what it looked like when something failed.
+# Prints diagnostics if the test failed.
 tell() {
   local result=$?
   [ "$result" -ne 0 ] || exit 0
@@ -114,7 +114,7 @@ tell() {
   exit "$result"
 }
 
-# Some for each machine. A pod finds its own again.
+# Creates three local PersistentVolumes on each host. A restarted pod gets the same volume.
 make_disks() {
   {
     cat <<EOF
@@ -148,7 +148,7 @@ EOF
   } | kubectl apply --filename -
 }
 
-# With certificates and seal key of a cluster of its own.
+# Creates a namespace with the certificates and the seal key of a new cluster.
 make_namespace() {
   local node keys=$folder/keys-$1
   ln -sf "$program" "$folder/conclave"
@@ -161,7 +161,7 @@ make_namespace() {
   done
 }
 
-# As whoever administers the cluster, at the Service.
+# Runs the CLI as the cluster's administrator, through the Service.
 conclave() {
   local keys=$folder/keys-secrets/client
   on_machine 1 env CONCLAVE_ADDRESSES="https://${service:-conclave}.secrets.svc:8200" CONCLAVE_CA="$keys/node-ca.pem" \
@@ -194,7 +194,7 @@ pods() { kubectl --namespace secrets get pods --selector app.kubernetes.io/name=
 
 ready() { kubectl --namespace "$1" wait --for condition=Ready pod --all --timeout 5s; }
 
-# As docs/install.md says, with the command of Vault.
+# Initializes and unseals the nodes with the Vault CLI, following docs/install.md.
 open_by_hand() {
   local node keys
   for node in 0 1 2; do forward $node; done
@@ -215,7 +215,7 @@ open_by_hand() {
     --output jsonpath='{.items[*].status.containerStatuses[*].restartCount}')"
 }
 
-# A way to a pod that is not ready, for whoever may have one.
+# Forwards a port to a pod. Unlike the Service, this reaches pods that are not ready.
 declare -A forwarding
 forward() {
   eventually kubectl --namespace people wait --for jsonpath='{.status.phase}'=Running "pod/conclave-$1" --timeout 5s
@@ -230,7 +230,7 @@ vault() {
   VAULT_ADDR="https://localhost:821$node" VAULT_CACERT="$folder/keys-people/client/node-ca.pem" "$VAULT" "$@"
 }
 
-# That is what this exit code says.
+# `vault status` exits with 2 if the node is sealed.
 is_sealed() {
   vault "$1" status
   [ $? -eq 2 ]

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Goes through what administrators do with the Debian package that `make package` writes: install, configure, upgrade,
-# remove, purge. The system is one of its own, with systemd, in a temporary folder, so that nothing of this machine is
-# changed. Needs root and Debian.
+# Tests the Debian package from `make package`: install, configure, upgrade, remove, purge. The package is installed in
+# a systemd container in a temporary directory, not on the host. Requires root and Debian.
 #
 #   tests/package.sh [PACKAGE]
 set -euo pipefail
@@ -88,7 +87,7 @@ stop() {
   if [ "$result" -ne 0 ]; then
     inside journalctl --unit conclave --no-pager --lines 20 || true
   fi
-  # Halts the system.
+  # Shuts the container down.
   kill "$container" && wait "$container" || true
   rm -rf "$folder"
 }

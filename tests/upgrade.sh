@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Upgrades a cluster of a released build to this one, a node at a time and under load: no write is lost and no node halts.
-# Before that, one node is upgraded and rolled back. A release with the segment log (96c3294) continues on the same data;
-# one with the RocksDB log (93c5e20) must reject it, and rejoins with an empty data directory.
+# Tests a rolling upgrade under load from a released build to this one: no write is lost and no node halts. Before that,
+# one node is upgraded and rolled back. A release with the segment log (96c3294) continues on the same data; one with
+# the RocksDB log (93c5e20) must reject it, and rejoins with an empty data directory.
 #   tests/upgrade.sh RELEASED [PROGRAM]     by default the program that `make dev` builds
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -41,13 +41,13 @@ main() {
   for node in node-1 node-2 node-3; do
     step "upgrade $node"
     run_with "$program" "$node"
-    # By whichever node answers first: both builds read what the other wrote.
+    # Whichever node responds first does the rotation, so each build must read what the other wrote.
     "$program" seal rotate --wait
   done
 
   step "write by way of Vault's API, at each node"
   nodes=${CONCLAVE_ADDRESSES//https:\/\//}
-  # It serves once all nodes know what it needs.
+  # The Vault API becomes available once all nodes support its state machine version.
   eventually vault --output /dev/null --data '{"data":{"value":"kept"}}' \
     "https://{$nodes}/v1/secret/data/vault/[1-50]"
   expect kept "$("$program" get vault/50)"
@@ -58,7 +58,7 @@ main() {
   puts=$(wc -l <"$folder/acknowledged")
   [ "$puts" -gt 20 ] || fail "only $puts puts were acknowledged"
   [ ! -s "$folder/failed" ] || fail "$(head -n 3 "$folder/failed")"
-  # None failed, so that their numbers have no gap, and one process reads them all.
+  # No put failed, so the numbers have no gaps and one curl call can read them all.
   vault --write-out '\n' "https://${nodes%%,*}/v1/secret/data/load/[1-$puts]" |
     sed 's/.*"data":{"value":"\([^"]*\)"}.*/\1/' >"$folder/read"
   diff <(cut -d ' ' -f 2- "$folder/acknowledged") "$folder/read" >"$folder/lost" || fail "$(head "$folder/lost")"
@@ -68,7 +68,7 @@ main() {
   step "passed: $puts puts"
 }
 
-# Each put by the one build or the other, as a program that nobody upgraded would go on.
+# Puts secrets forever, alternating between the CLIs of the two builds, because old clients must keep working.
 put_without_end() {
   local number=0 client
   while true; do
@@ -83,7 +83,7 @@ put_without_end() {
 
 vault() { curl --noproxy '*' --fail --fail-early --silent --show-error --cacert "$CONCLAVE_CA" --header 'X-Vault-Token: root' "$@"; }
 
-# Stops a node, starts it with this program, and waits until it serves.
+# Stops a node, starts it with the given binary, and waits until it is ready.
 run_with() {
   stop_node "$2"
   start_node "$1" "$2"

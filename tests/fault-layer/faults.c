@@ -1,21 +1,21 @@
-// A library preloaded into a real node by the fault tests. It needs no hook in the product:
+// An LD_PRELOAD library that lets the fault tests inject faults into an unmodified node:
 //
-//  * it notes how much of each file was synced, and which names a directory held when it was synced,
-//    and keeps files whose names are removed and bytes that are written over; so that a test can cut the
-//    power: kill the node, then make every directory and file what a disk would surely still hold;
-//  * it moves the wall clock, and only that one, by an offset that a test may change at any time.
+//  * Power cuts. It logs how much of each file was synced and which entries a directory had when it was synced,
+//    and it saves unlinked files and overwritten bytes. A test can then kill the node and reduce every directory
+//    and file to what a disk is guaranteed to retain.
+//  * Clock skew. It shifts the wall clock, and no other clock, by an offset that a test can change at any time.
 //
-// CONCLAVE_TEST_SYNC_LOG      file to which each successful sync appends a line:
-//                               F device inode birth bytes
-//                               T device inode birth bytes      it was made shorter
+// CONCLAVE_TEST_SYNC_LOG      file to which each successful sync or truncation appends a line:
+//                               F device inode birth bytes      a file was synced
+//                               T device inode birth bytes      a file was truncated
 //                               D device inode birth /name/device/inode/birth/name/...
-// CONCLAVE_TEST_REMOVED       folder, on the same file system, that keeps each regular file whose
-//                             name was removed or replaced, as device-inode-birth
-// CONCLAVE_TEST_OVERWRITTEN   folder with a file device-inode-birth for each file that was written over since it
-//                             was synced (by pwrite): offset and length, 8 bytes each, and what lay there
-// CONCLAVE_TEST_NO_DIRECTORY_SYNC  set: syncs of directories are not noted, as if never made
-// CONCLAVE_TEST_KILL_AT_SYNC  a number: the process is killed instead of making the sync with that number, from 1
-// CONCLAVE_TEST_CLOCK_OFFSET  file holding the wall clock's offset in milliseconds, as text
+// CONCLAVE_TEST_REMOVED       directory on the same file system that gets a hard link, named
+//                             device-inode-birth, to each regular file that was unlinked or replaced
+// CONCLAVE_TEST_OVERWRITTEN   directory with a file device-inode-birth for each file that pwrite overwrote since
+//                             its last sync. Each record is offset and length (8 bytes each), then the old bytes.
+// CONCLAVE_TEST_NO_DIRECTORY_SYNC  if set, directory syncs are not logged, as if they never happened
+// CONCLAVE_TEST_KILL_AT_SYNC  N: the process is killed instead of performing its Nth sync, counted from 1
+// CONCLAVE_TEST_CLOCK_OFFSET  file that contains the wall clock's offset in milliseconds, as text
 //
 // Build: cc -shared -fPIC -O1 -o faults.so faults.c
 #define _GNU_SOURCE
@@ -37,7 +37,7 @@
 #include <time.h>
 #include <unistd.h>
 
-// Inodes are used again, births are not: together they name one file.
+// Identifies a file. Inode numbers are reused, so the birth time is needed too.
 struct identity {
   uint64_t device;
   uint64_t inode;
@@ -87,13 +87,13 @@ static struct name name_of(const struct identity *identity) {
   return name;
 }
 
-// What is not noted would be taken for lost.
+// Aborts, because a sync that is not logged would look like data loss.
 static _Noreturn void give_up(const char *why) {
   dprintf(STDERR_FILENO, "faults.so: %s: %s\n", why, strerror(errno));
   abort();
 }
 
-// The names in a directory, each with what it stands for. The caller frees the text.
+// Returns a directory's entries, each with the identity of its file. The caller frees the text.
 static char *names_in(int descriptor) {
   char *text = NULL;
   size_t length = 0;
@@ -105,7 +105,7 @@ static char *names_in(int descriptor) {
     if (!strcmp(entry->d_name, ".") || !strcmp(entry->d_name, "..")) continue;
     struct statx found;
     struct identity identity;
-    // A name that goes away meanwhile is not surely covered.
+    // The sync is not guaranteed to cover an entry that is removed concurrently.
     if (look(descriptor, entry->d_name, &found, &identity) != 0) continue;
     fprintf(out, "/%s/%" PRIu64 "/%" PRIu64 "/%" PRIu64, entry->d_name, identity.device, identity.inode,
             identity.birth_ns);
@@ -121,8 +121,8 @@ static void die_if_due(void) {
   if (due && ++syncs == atol(due)) raise(SIGKILL);
 }
 
-// Size and names are taken before the sync: only what was there by then is surely covered by it. A
-// record stands between a line's begin and ";": a kill may tear it, and the next record follows.
+// Syncs a file or directory and logs it. The size and entries are read first, because the sync is only guaranteed to
+// cover those. A record starts with a newline and ends with ";", so one that a kill tore can be told from the next.
 static int noted_sync(int descriptor, long call) {
   struct statx before;
   struct identity identity;
@@ -152,7 +152,8 @@ static int noted_sync(int descriptor, long call) {
   return result;
 }
 
-// Until the file is synced, a power cut may bring back what lay there. One thread at a time writes to such a file.
+// Saves the bytes that a write replaces, because a power cut may restore them until the file is synced. Assumes that
+// one thread at a time writes to the file.
 static void keep_bytes(int descriptor, size_t length, off_t at) {
   struct statx found;
   struct identity identity;
@@ -180,7 +181,7 @@ ssize_t pwrite(int descriptor, const void *bytes, size_t length, off_t at) {
   return pwrite64(descriptor, bytes, length, at);
 }
 
-// What is written there later is not covered by an earlier sync.
+// Logs a truncation, because earlier syncs do not cover what is later written beyond the new length.
 int ftruncate64(int descriptor, off64_t length) {
   struct statx before;
   struct identity identity;
@@ -197,12 +198,12 @@ int ftruncate(int descriptor, off_t length) { return ftruncate64(descriptor, len
 int fsync(int descriptor) { return noted_sync(descriptor, SYS_fsync); }
 int fdatasync(int descriptor) { return noted_sync(descriptor, SYS_fdatasync); }
 
-// Until the directory is synced, a power cut may bring a removed name back.
+// Saves a file before it is unlinked, because a power cut may restore its entry until the directory is synced.
 static void keep(int directory, const char *path) {
   struct statx found;
   struct identity identity;
   if (removed() < 0 || look(directory, path, &found, &identity) != 0 || !S_ISREG(found.stx_mode)) return;
-  // It may be kept already: a file can have several names.
+  // The link may exist already, because a file can have several names.
   syscall(SYS_linkat, directory, path, removed(), name_of(&identity).text, 0);
 }
 
@@ -265,10 +266,11 @@ time_t time(time_t *result) {
   return now.tv_sec;
 }
 
-// Whoever waits until a time of the moved clock (RocksDB, for its rate) would wait for hours: the kernel's is not moved.
+// Converts a deadline on the shifted clock to the kernel's clock. Otherwise a caller such as RocksDB's rate limiter
+// would wait for hours.
 int pthread_cond_timedwait(pthread_cond_t *restrict condition, pthread_mutex_t *restrict mutex,
                            const struct timespec *restrict until) {
-  // Since the machine was started, and not since 1970.
+  // A deadline this small is on the monotonic clock, which counts from boot.
   if (until->tv_sec < 1000000000) return pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, until);
   struct timespec real = *until;
   move(&real, -clock_offset_ms());

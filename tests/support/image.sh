@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The image of Dockerfile around a program that is built, by a container engine of its own, in a network namespace and in
-# $folder, so that nothing of this machine is changed. No image is pulled: the bases are made of Debian's packages, under
-# the names that Dockerfile uses. Needs scripts/install-compose-needs.
+# Functions that build the Dockerfile's image around an existing binary. They use a private Docker engine in a network
+# namespace and in $folder, isolated from the host's. No image is pulled: the base images are built from Debian packages
+# and tagged with the names that the Dockerfile uses. Requires scripts/install-compose-needs.
 
 : "${folder:?}"
 
@@ -20,7 +20,8 @@ stop_engine() {
   wait "$engine" || true
 }
 
-# Leaves the system in $folder/debian, with what a program of `make dev` wants of this machine: its RocksDB.
+# Builds the base image and leaves its files in $folder/debian. Includes the shared RocksDB that a `make dev` build
+# links.
 make_debian_image() {
   local program=$1 library
   step "make the image of Debian"
@@ -31,7 +32,7 @@ make_debian_image() {
   tar -C "$folder/debian" -c . | docker import - "$(sed -n 's/^FROM \(debian:.*\)$/\1/p' Dockerfile)"
 }
 
-# With the name `conclave`.
+# Builds the Dockerfile and tags the image `conclave`.
 build_image() {
   local program=$1
   step "build the image from $program"

@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
-# A Kubernetes of three machines for tests/kubernetes.sh, of the programs that clusters are made of: etcd, API server,
-# scheduler, controllers and CoreDNS on one side, and for each machine a kubelet, containerd and kube-proxy in a network
-# of its own.
+# A Kubernetes cluster of three hosts for tests/kubernetes.sh. The control plane is etcd, the API server, the scheduler,
+# the controller manager and CoreDNS. Each host runs a kubelet, containerd and kube-proxy in its own network namespace.
 #
-# It is to be started in a network, a mount and a process namespace of its own, which no other network is connected with,
-# and ends with that. It wants $folder with images.tar, and the programs of scripts/install-kubernetes-needs.
+# Start it in new network, mount and PID namespaces with no outside connection; it exits with them. It requires
+# $folder/images.tar and the binaries from scripts/install-kubernetes-needs.
 
 : "${folder:?}"
 rack=10.5.0.1
 services=10.96.0.0/16
-# Of what runs on the machines.
+# The parent cgroup of everything that runs on the hosts.
 groups=$(basename "$folder")
 pause=registry.example.org/pause:1
 
@@ -49,7 +48,7 @@ EOF
   for number in 1 2 3; do eventually kubectl wait --for condition=Ready node/machine-$number --timeout 5s; done
 }
 
-# One authority for all; whoever has `admin` may do everything.
+# One CA issues all certificates. The `admin` certificate has full access.
 make_certificates() (
   cd "$folder/pki" || exit
   exec 2>>"$folder/log/openssl"
@@ -83,7 +82,7 @@ start_machine() {
   mkdir -p "$own"/{cni,kubelet,containerd,disk} /run/machines
   for group in /sys/fs/cgroup/*/; do mkdir -p "$group/$groups/$number"; done
   write_machine
-  # The program waits in namespaces of its own; the rest is started beside it.
+  # `sleep` keeps the host's namespaces alive, and the host's other processes enter them.
   unshare --net --mount --uts --propagation private sleep infinity &
   local machine=$!
   eventually grep sleep /proc/$machine/comm
@@ -108,7 +107,7 @@ hostname machine-$number
 mount --make-rshared /
 mount --bind $folder/resolv.conf /etc/resolv.conf
 mount -t tmpfs tmpfs /run
-# The kernel's settings are everybody's: what the kubelet writes stays here.
+# These sysctls are not namespaced, so give the kubelet private copies to write to.
 for setting in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops kernel/keys/root_maxkeys \\
   kernel/keys/root_maxbytes; do
   install -D /dev/null /run/sys/\$setting
@@ -161,7 +160,7 @@ podLogsDir: $own/logs
 failSwapOn: false
 evictionHard: {memory.available: "0%", nodefs.available: "0%", imagefs.available: "0%"}
 imageGCHighThresholdPercent: 100
-# A changed ConfigMap is to arrive soon.
+# Propagate ConfigMap changes quickly.
 syncFrequency: 5s
 configMapAndSecretChangeDetectionStrategy: Watch
 EOF
@@ -176,7 +175,7 @@ conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeou
 EOF
 }
 
-# What the namespaces do not take with them.
+# Removes the cgroups, which outlive the namespaces.
 clean_up_after_kubernetes() {
   find /sys/fs/cgroup -depth -type d -path "*/$groups*" -exec rmdir {} + || true
 }

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# What the tests in shell share. They set $folder, where the last try's words are kept, and $patience_s.
+# Helpers for the shell tests. The caller sets $folder, which stores the output of the last attempt, and the timeout
+# $patience_s.
 
 expect() { [ "$1" = "$2" ] || { echo "expected $1, not $2"; exit 1; }; }
 
-# Tries a command until it succeeds, for so many seconds at most.
+# Retries a command until it succeeds, for at most $patience_s seconds.
 eventually() {
   local deadline=$((SECONDS + patience_s))
   until "$@" >"$folder/tried" 2>&1; do
