@@ -13,6 +13,9 @@ use tokio::runtime::{Builder, Runtime};
 
 const LOG_TARGET: &str = "conclave::command::server";
 
+/// Unoptimized handlers, as in `make dev`, have large stack frames. Only the pages that are used take memory.
+const STACK_BYTES: usize = 8 << 20;
+
 /// Runs a node until it is told to stop (SIGTERM, SIGINT). SIGHUP reads certificates, grants and the
 /// seal key again.
 #[derive(Args, Debug)]
@@ -59,7 +62,11 @@ impl Server {
 }
 
 fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, Failure> {
-    let built = builder.thread_name(thread_name).enable_all().build();
+    let built = builder
+        .thread_name(thread_name)
+        .thread_stack_size(STACK_BYTES)
+        .enable_all()
+        .build();
     built.map_err(|error| Failure::Other(format!("cannot start the {thread_name} threads: {error}")))
 }
 
