@@ -210,7 +210,7 @@ pub(super) async fn connect(
         {
             return Err(error);
         }
-        let pause = backoff.pause();
+        let pause = outbound::jittered(backoff.pause());
         if !was_connected && Instant::now() + pause >= deadline {
             return Err(ClientError::Unavailable(reasons.join("; ")));
         }
