@@ -275,6 +275,11 @@ metadata:
     {{- include "conclave.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
+  {{- if eq (int .Values.nodes) 1 }}
+  # By default a single pod that is not ready could never be evicted, so no upgrade could repair it. In a larger cluster
+  # such a pod may still vote.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
   selector:
     matchLabels:
       {{- include "conclave.selector" . | nindent 6 }}
