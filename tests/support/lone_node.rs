@@ -8,6 +8,7 @@ use conclave_cluster::{
     node::{Cluster, ClusterOptions, ClusterParts, Rejoin},
 };
 use conclave_pki::{Authority, AuthorityKind, NodeName, Validity, write_private_key};
+use conclave_raft::storage::fatal::OnFatal;
 use conclave_testkit::loopback::own_address;
 use futures::future::join_all;
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
@@ -115,6 +116,8 @@ async fn start_one(
         scrub_bytes_per_s: 1 << 20,
     };
     let mut parts = ClusterParts::system(&options).expect("its parts");
+    // The test removes the directory while nodes still run, so a failed write must not abort its process.
+    parts.on_fatal = OnFatal::new(|reason| panic!("the disk failed: {reason}"));
     change(&mut parts);
     Cluster::start_with(options, parts).await.expect("a node")
 }

@@ -7,6 +7,7 @@ use conclave_cluster::{
     node::{Cluster, ClusterOptions, ClusterParts, ClusterStatus, Rejoin},
     time::{Clocks, SystemClocks},
 };
+use conclave_raft::storage::fatal::OnFatal;
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     SanType,
@@ -149,6 +150,8 @@ impl TestCluster {
         };
         let parts = ClusterParts {
             clocks: self.walls[number].clone(),
+            // The test removes the directory while nodes still run, so a failed write must not abort its process.
+            on_fatal: OnFatal::new(|reason| panic!("the disk failed: {reason}")),
             ..system
         };
         (options, parts)

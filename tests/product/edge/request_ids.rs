@@ -68,7 +68,10 @@ async fn a_log_line_has_the_id_of_its_audit_entry_in_every_api() {
 
 #[tokio::test]
 async fn a_warning_has_the_id_although_the_filter_selects_only_warnings() {
-    let cluster = start("warn", "human").await;
+    // A development cluster would accept the caller without a certificate, and log no warning.
+    let builder = TestCluster::builder().nodes(1).production();
+    let builder = builder.setting("log.level", "warn");
+    let cluster = builder.setting("log.format", "human").start().await;
     let response = Setec::new(&cluster, None)
         .json("get", json!({"Name": NAME}))
         .await;

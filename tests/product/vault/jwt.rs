@@ -136,14 +136,12 @@ async fn a_valid_jwt_logs_in_at_every_node_until_its_role_is_deleted() {
                 >= 400
         );
     }
-    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
-    assert!(log.contains("auth/jwt/login as app"), "{log}");
     assert!(!cluster.logs().contains(&signer.sign(&good)), "no JWT is logged");
 }
 
 #[tokio::test]
 async fn an_invalid_jwt_is_rejected_with_the_reason() {
-    let (_cluster, root, [signer, _]) = start(1).await;
+    let (cluster, root, [signer, _]) = start(1).await;
     let good = valid_claims();
     let with = |name: &str, value: Value| {
         let mut claims = good.clone();
@@ -186,6 +184,8 @@ async fn an_invalid_jwt_is_rejected_with_the_reason() {
         400,
         "could not be found",
     );
+    let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    assert!(log.contains("auth/jwt/login as app"), "{log}");
 }
 
 #[tokio::test]

@@ -175,3 +175,8 @@ pub async fn audit(edge: &Edge, query: AuditQuery) -> Vec<AuditEntry> {
         .unwrap()
         .entries
 }
+
+/// Whether a caller caused the entry. A new cluster writes some of its own, such as the one for its retention.
+pub fn has_caller(entry: &AuditEntry) -> bool {
+    !matches!(entry.plain, Ok(None))
+}

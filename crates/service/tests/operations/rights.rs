@@ -320,7 +320,8 @@ async fn however_many_look_at_the_status_at_once_every_look_is_recorded() {
             actions: vec![Action::Operate],
             ..Default::default()
         };
-        let records = audit(&edge, query).await;
+        let mut records = audit(&edge, query).await;
+        records.retain(crate::fixture::has_caller);
         // The last that were recorded alone may still be on their way.
         let looks: u32 = records.iter().map(|entry| entry.attempts).sum();
         assert!(looks <= LOOKS, "{looks} were recorded");

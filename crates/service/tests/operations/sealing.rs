@@ -102,11 +102,12 @@ async fn a_sealed_node_is_not_operated_and_what_it_served_is_recorded_once_it_ha
     };
     let patience = deadline();
     let records = loop {
-        let page = edge
+        let mut page = edge
             .operations
             .audit_list(&root(), &query, deadline())
             .await
             .unwrap();
+        page.entries.retain(crate::fixture::has_caller);
         if page.entries.len() >= 2 {
             break page.entries;
         }
