@@ -24,11 +24,14 @@ async fn a_follower_that_was_sent_a_snapshot_lists_what_was_put_meanwhile() {
     client.put("first", b"missed").await.expect("put");
     let missed = cluster.status(leader).await.expect("it answers").applied_index;
     let mut expected = vec!["before".to_owned(), "first".to_owned()];
-    // More than the log keeps for a follower that may come back, and than the connection to it holds, which delivers that
-    // once the network is back: Linux lets 4 MiB wait.
-    for number in 100..220_u8 {
+    // More than the log keeps for a follower that may come back, plus the 16 MiB that the leader sends without an
+    // acknowledgement. Socket buffers can hold all of that, and deliver it once the partition heals.
+    for number in 100..400_u16 {
         let name = format!("meanwhile/{number}");
-        client.put(&name, &vec![number; 64 << 10]).await.expect("put");
+        client
+            .put(&name, &number.to_le_bytes().repeat(32 << 10))
+            .await
+            .expect("put");
         expected.push(name);
     }
     eventually("the others' logs begin later", PATIENCE, async || {
@@ -45,7 +48,7 @@ async fn a_follower_that_was_sent_a_snapshot_lists_what_was_put_meanwhile() {
     cluster.network().heal();
     eventually("a snapshot is installed", PATIENCE, async || {
         match installed(&cluster, behind).await {
-            0.0 => Err("none yet".to_owned()),
+            0.0 => Err(format!("none yet: {:?}", cluster.status(behind).await)),
             _ => Ok(()),
         }
     })
