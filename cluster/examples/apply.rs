@@ -1,8 +1,11 @@
-//! What it costs one node to apply commands, in one thread and without a log: processor time, and what RocksDB did.
+//! Benchmark of apply on one node, in one thread and without a Raft log. Prints CPU time and RocksDB
+//! counters.
 //!
-//! `cargo run --release -p conclave-cluster --example apply -- KIND [SECRETS] [COMMANDS] [RULES]`, where `KIND` is `put` or
-//! `get` by a certificate, `kept-put` the same of secrets that keep ten versions, `kv-put` or `kv-get` by a token, which
-//! there is from rules 7 on. `valgrind --tool=callgrind` counts instructions.
+//! `cargo run --release -p conclave-cluster --example apply -- KIND [SECRETS] [COMMANDS] [RULES]`
+//!
+//! `KIND` is `put` or `get` (caller with a certificate), `kept-put` (the same for secrets that retain ten
+//! versions), or `kv-put` or `kv-get` (caller with a Vault token, from state machine version 7). `RULES` is
+//! the state machine version. Use `valgrind --tool=callgrind` to count instructions.
 
 use conclave_cluster::{
     apply::NEWEST_RULES,
@@ -25,11 +28,11 @@ use rand::{Rng, RngExt, SeedableRng, rngs::SmallRng};
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use std::{env, error::Error, fs, time::Instant};
 
-/// As many as the log's entries have at the highest rate.
+/// The batch size of a Raft entry at peak throughput.
 const COMMANDS_PER_ENTRY: u64 = 27;
-/// So many entries are applied in one write.
+/// Raft entries applied per RocksDB write.
 const ENTRIES_PER_RUN: usize = 2;
-/// So that outcomes leave the window after some thousand commands.
+/// Chosen so that outcomes leave the retry window after a few thousand commands.
 const MS_PER_ENTRY: u64 = 600;
 const VALUE_BYTES: usize = 272;
 const RECORD_BYTES: usize = 330;
@@ -79,7 +82,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let folder = tempfile::tempdir()?;
     let mut node = Node::new(Store::open(folder.path())?);
     node.prepare(kind, secrets, u32::try_from(number(3, NEWEST_RULES.into())?)?)?;
-    // Each secret has the versions that it keeps, and the window is full.
+    // Warm up until every secret is at its version limit and the retry window is full.
     let warm_up = if kind.keeps_ten() { 12 * secrets } else { secrets };
     node.perform(kind, secrets, warm_up.max(commands / 4))?;
 
@@ -101,7 +104,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A node that applies what nobody replicates.
+/// A state store that applies entries without replication.
 struct Node {
     store: Store,
     random: SmallRng,
@@ -148,7 +151,7 @@ impl Node {
         Ok(())
     }
 
-    /// Answers the processor time that applying took.
+    /// Returns the CPU time spent in apply, in microseconds.
     fn perform(&mut self, kind: Kind, secrets: u64, commands: u64) -> Result<f64, Box<dyn Error>> {
         let (mut left, mut applying_us) = (commands, 0.0);
         while left > 0 {
@@ -298,10 +301,10 @@ impl Node {
 }
 
 const LEASE: LeaseId = LeaseId([5; 16]);
-/// Stands for the secret by which rights are judged.
+/// Stands in for the record that counts permission changes.
 const RIGHTS: u64 = u64::MAX;
 
-/// What a call by a token is judged by.
+/// The authorization preconditions of a request with a Vault token.
 fn judged(kind: Kind) -> Vec<Precondition> {
     if !kind.is_by_token() {
         return Vec::new();
@@ -323,12 +326,12 @@ fn place(secret: u64) -> Place {
     }
 }
 
-/// Scattered, as random ones are.
+/// A pseudorandom ID, so that keys are scattered like real ones.
 fn id(secret: u64) -> SecretId {
     SecretId(SmallRng::seed_from_u64(secret).random())
 }
 
-/// Of this thread since it began.
+/// CPU time of this thread since it started.
 fn processor_us() -> Result<f64, Box<dyn Error>> {
     let figures = fs::read_to_string("/proc/thread-self/schedstat")?;
     let running_ns: f64 = figures.split(' ').next().unwrap_or_default().parse()?;

@@ -12,8 +12,8 @@ use conclave_raft::{codec, node::RaftNode, runtime::Runtime};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a new cluster holds back commands for a founder that has not reported its version. The wait must end:
-/// a founder that lost its disk never answers, and replacing it takes commands.
+/// How long a new cluster holds back commands for a founder that has not reported its version. The wait must
+/// end: a founder that lost its disk never responds, and replacing it takes commands.
 pub(crate) const FOUNDERS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long one step may take to be applied.

@@ -1,26 +1,41 @@
-//! The replicated secrets machine: versions, places, lifetimes and audit records of *ciphertext*.
+//! The replicated state machine: secrets, versions, leases and the audit log, all as *ciphertext* (rule 1).
 //!
-//! It is blind. It holds no key and sees no value, no secret name, no actor: names arrive as keyed
-//! tokens, values and metadata sealed, and who asked as a sealed record with a commitment. Time, ids
-//! and ciphertext arrive in the entry, so that apply is a pure function of state and entry, and two
-//! nodes that applied the same index hold the same state, byte for byte.
+//! This crate has no keys and never sees a value, a secret's name or a caller. Names arrive as HMACs, values
+//! and metadata as ciphertext, and the caller as encrypted audit details with a commitment. Time, IDs and
+//! ciphertext all come from the Raft entry, so apply is a pure function, and nodes at the same index hold the
+//! same state, byte for byte.
 //!
-//! | folder      | idea                                                             |
-//! |-------------|------------------------------------------------------------------|
-//! | `model`     | what a secret, a version, a place and an audit record are         |
-//! | `command`   | what can be asked of the machine, and what it answers             |
-//! | `apply`     | the pure function from state and command to state and outcome     |
-//! | `state`     | the RocksDB database that holds the state, and its digest         |
-//! | `propose`   | batching, forwarding to the leader, and each proposal once        |
-//! | `read`      | read indexes and the staleness bound of follower polling          |
-//! | `time`      | the leader's stamps, and the comparison of clocks                 |
-//! | `agreement` | replicas prove that they agree: digests exchanged, scrub, verify  |
-//! | `audit`     | records in order, filtered and in pages                           |
-//! | `backup`    | a state as a file that is read without a cluster                  |
-//! | `bootstrap` | the state machine version at which a new cluster starts           |
-//! | `founding`  | a new cluster of one node, on a backup or on what a node has      |
+//! | module | purpose |
+//! |---|---|
+//! | `node` | `Cluster`, the handle through which the API layer uses a node |
+//! | `model` | the stored records: secrets, versions, name keys, leases and audit entries |
+//! | `command` | commands and their outcomes |
+//! | `apply` | applies a Raft entry to the state |
+//! | `state` | the RocksDB database that holds the state, with its digest and caches |
+//! | `propose` | batches commands, forwards them to the leader and retries them |
+//! | `read` | read barriers, and the staleness bound of polls |
+//! | `time` | the leader's timestamps and clock skew detection |
+//! | `agreement` | replica consistency checks: digest exchange, scrub and verify |
+//! | `audit` | audit log queries and Merkle proofs |
+//! | `backup` | the backup format, its writer and its reader |
+//! | `bootstrap` | the state machine version at which a new cluster starts |
+//! | `founding` | restore from a backup, and recovery from a surviving node |
 //!
-//! May depend on `conclave-raft`, `conclave-audit-retention` and `conclave-backoff`, and on no cipher for data.
+//! Stored and public names use these terms:
+//!
+//! | in names | meaning |
+//! |---|---|
+//! | place | a name key: the HMACs of a secret's namespace, mount and name |
+//! | `Token` | one such HMAC, not a Vault token |
+//! | store | a KV mount, or the kind and scope of a lease; `Store` is the state's database |
+//! | sealed | encrypted |
+//! | disclosure, look | a read of a value, a read of metadata |
+//! | refusal | a command's rejection |
+//! | rules | the state machine version |
+//! | audit record | an audit entry |
+//!
+//! May depend on `conclave-raft`, `conclave-audit-retention` and `conclave-backoff`, and on no cipher for
+//! data.
 
 mod agreement;
 pub mod apply;

@@ -1,5 +1,4 @@
-//! Every metric of this crate: name, unit and help, in one place. No label names a secret or a
-//! person.
+//! This crate's metrics: names, units and help texts. No label names a secret or a person.
 
 use crate::node::ProposeError;
 use metrics::{
@@ -32,8 +31,8 @@ pub const AUDIT_BYTES: &str = "conclave_audit_bytes";
 pub const AUDIT_LIMIT_BYTES: &str = "conclave_audit_limit_bytes";
 pub const MEMBERS_JOINED: &str = "conclave_members_joined_total";
 
-/// What is counted with each command or entry. The registry takes longer to find a handle than counting takes, so these are
-/// found once, after the recorder was installed: nothing is proposed before.
+/// Cached handles of the metrics on the hot path, because a registry lookup costs more than an update. They
+/// are first used after the recorder is installed.
 pub(crate) struct Kept {
     pub proposals: Counter,
     pub polls_served: Counter,
@@ -50,7 +49,7 @@ pub(crate) static KEPT: LazyLock<Kept> = LazyLock::new(|| Kept {
     entries_in_flight: gauge!(ENTRIES_IN_FLIGHT),
 });
 
-/// Registers help and unit of each with the installed recorder.
+/// Registers each metric's help text and unit with the installed recorder.
 pub fn describe() {
     describe_counter!(
         STATE_ROWS_READ,
@@ -139,7 +138,7 @@ pub fn describe() {
         Unit::Count,
         "Empty directories that this leader let in as learners"
     );
-    // Counters are there from the start, so that the first event is seen as an increase.
+    // Export counters at zero from the start, so that the first event shows as an increase.
     for name in [
         PROPOSALS,
         PROPOSALS_FORWARDED,

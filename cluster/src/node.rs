@@ -1,5 +1,5 @@
-//! One node of the cluster: the facade that the edge builds on. It proposes commands, confirms
-//! reads, and shows the local state; where the leader is does not matter to its callers.
+//! [`Cluster`], the API layer's handle to a running node. It proposes commands, confirms reads and exposes
+//! the local state. Callers need not know which node is the leader.
 
 mod change_records;
 mod figures;
@@ -68,25 +68,25 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Opens the data directory, starts the node and returns at once; the cluster forms or is
-    /// joined in the background (see [`Self::status`]).
+    /// Opens the data directory, starts the node and returns immediately. The node bootstraps or joins the
+    /// cluster in the background (see [`Self::status`]).
     pub async fn start(options: ClusterOptions) -> Result<Self, StartError> {
         let parts = ClusterParts::system(&options)?;
         Self::start_with(options, parts).await
     }
 
-    /// As [`Self::start`], over parts of the caller's: the seam for tests and simulation.
+    /// Like [`Self::start`], with injected dependencies, for tests and the simulation.
     pub async fn start_with(options: ClusterOptions, parts: ClusterParts) -> Result<Self, StartError> {
         Ok(Self {
             inner: start::start(options, parts).await?,
         })
     }
 
-    /// Looks through the whole state of a node that does not run, and where all of it is what was
-    /// written, lets the node start again that had halted for damage that only it saw.
+    /// Scans the whole state of a stopped node. If it is intact, clears a halt for corruption that only this
+    /// node saw, so that it can start again.
     ///
     /// # Errors
-    /// Damage, named; a directory that cannot be read.
+    /// The state is corrupt or the directory cannot be read.
     pub async fn rescan(data_dir: PathBuf) -> Result<(), StartError> {
         start::rescan(data_dir).await
     }
@@ -96,7 +96,7 @@ impl Cluster {
     pub async fn propose(&self, command: Command, deadline: Instant) -> Result<Answer, ProposeError> {
         let is_asked = |step: &Step| step.operation == Operation::KeepRoots;
         if command.guards.iter().chain(&command.steps).any(is_asked) {
-            // On the heap: few commands come here.
+            // Boxed, because few commands take this branch.
             Box::pin(self.inner.map_places(deadline)).await;
         }
         let answer = self.inner.proposer.propose(&command, deadline).await?;
@@ -107,7 +107,7 @@ impl Cluster {
         Ok(answer)
     }
 
-    /// As [`Self::propose`], in copies with the same id, for tests of duplicate delivery.
+    /// Like [`Self::propose`], but sends several copies with the same ID, to test duplicate delivery.
     #[doc(hidden)]
     pub async fn propose_copies(
         &self,
@@ -126,34 +126,34 @@ impl Cluster {
         self.inner.barriers.read(deadline).await
     }
 
-    /// Bounded-staleness read: as [`Self::read_barrier`], but one confirmation serves every poll
-    /// until it is older than the bound. No change is missed that this node answered before the call.
+    /// Bounded-staleness read: like [`Self::read_barrier`], but one confirmation serves every poll until it
+    /// is older than the bound. Every write that this node acknowledged before the call is visible.
     pub async fn poll_barrier(&self, deadline: Instant) -> Result<Freshness, ProposeError> {
         self.inner.barriers.poll(deadline).await
     }
 
-    /// Now, by the clocks that [polls](Self::poll_barrier) go by.
+    /// The current time, by the clocks that [polls](Self::poll_barrier) use.
     pub fn note_time(&self) -> Noted {
         self.inner.clocks.note()
     }
 
-    /// How long ago that was at most, also if this machine was suspended since.
+    /// An upper bound on the time since `noted`, including time in suspend.
     pub fn longest_since(&self, noted: Noted) -> Duration {
         self.inner.clocks.longest_since(noted)
     }
 
-    /// Waits until this node applied `index`. False: the deadline passed first.
+    /// Waits until this node has applied `index`. Returns false if the deadline passes first.
     pub async fn wait_applied(&self, index: u64, deadline: Instant) -> bool {
         self.inner.raft.wait_applied(index, deadline).await
     }
 
-    /// The local state as it is now: consistent at one index, unaffected by later entries.
+    /// A snapshot of the local state at the current applied index.
     pub fn view(&self) -> Arc<StateView> {
         self.inner.store.view()
     }
 
-    /// Reads in the local state what an edge cannot do without. Where the bytes are not what was written, at a second look
-    /// too, the node halts, as it does wherever it reads them itself.
+    /// Runs a read on the local state, retrying once on corruption. If the corruption is confirmed, the node
+    /// halts, as it does on its own reads. `what` names the data in the halt reason.
     pub fn read<T>(&self, what: &str, mut look: impl FnMut(&StateView) -> io::Result<T>) -> io::Result<T> {
         let read = looking_twice(|| look(&self.view()));
         if let Err(error) = &read
@@ -166,19 +166,19 @@ impl Cluster {
         read
     }
 
-    /// A lease in the local state, also one that lives no more and is not gone yet. That there is none, or none that
-    /// lives, is said after a [`Self::read_barrier`], whose time `now_ms` is.
+    /// Looks up a lease in the local state, including an invalid one that is not deleted yet. Report a lease
+    /// as missing or invalid only after a [`Self::read_barrier`], and take `now_ms` from that.
     pub fn lease(&self, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseView>> {
         self.read("a lease", |view| view.lease(lease, now_ms))
     }
 
-    /// The lease with this handle in its store, as [`Self::lease`] shows it.
+    /// Like [`Self::lease`], by store and handle.
     pub fn lease_by_handle(&self, store: Token, handle: Token, now_ms: u64) -> io::Result<Option<LeaseView>> {
         self.read("a lease", |view| view.lease_by_handle(store, handle, now_ms))
     }
 
-    /// The next leases of a store by handle after `after`, as [`Self::lease`] shows them: at most `limit`, and fewer
-    /// where they are large. After the last there are none.
+    /// A page of a store's leases in handle order, after `after`. It has at most `limit`, fewer if they are
+    /// large, and is empty at the end.
     pub fn leases_of(
         &self,
         store: Token,
@@ -189,18 +189,20 @@ impl Cluster {
         self.read("leases", |view| view.leases_of(store, after, limit, now_ms))
     }
 
-    /// The version of apply's rules that is in force, as far as this node has applied: it only rises. What an operation
-    /// needs is told by [`crate::apply::first_rules`].
+    /// The state machine version that this node has applied. It never decreases.
+    /// [`crate::apply::first_rules`] tells which version an operation needs.
     pub fn rules_in_force(&self) -> u32 {
         self.view().meta().rules_version
     }
 
-    /// The state just after an entry that kept the audit's roots; `None` if it is long ago.
+    /// The state just after the entry at `index`, which saved the audit log's roots. `None` if that snapshot
+    /// is no longer retained.
     pub fn view_of_roots(&self, index: u64) -> Option<Arc<StateView>> {
         self.inner.store.view_of_roots(index)
     }
 
-    /// A backup of the state in a view. `statement` is given the hash of all of it, and says who vouches for that.
+    /// Starts a backup of the state in `view`. `statement` receives the backup's hash and returns the
+    /// statement that authenticates it.
     pub fn backup(
         &self,
         view: Arc<StateView>,
@@ -213,56 +215,55 @@ impl Cluster {
         Backup::new(view, cluster_id, cluster_name, self.inner.raft.dev(), statement)
     }
 
-    /// How this cluster was founded on the state of another, as long as that is not recorded. The edge records it.
+    /// The description of a restore or recovery that the API layer still has to write to the audit log.
     pub fn founding_to_record(&self) -> io::Result<Option<String>> {
         read_note(&self.inner.options.data_dir)
     }
 
-    /// It is recorded.
+    /// Marks the restore or recovery as audited.
     pub fn founding_is_recorded(&self) -> io::Result<()> {
         remove_note(&self.inner.options.data_dir)
     }
 
-    /// Changes from now on. A receiver that lags must rebuild, as for [`Change::Replaced`].
+    /// Subscribes to changes. A receiver that lags must rebuild its cache, as for [`Change::Replaced`].
     pub fn changes(&self) -> broadcast::Receiver<Change> {
         self.inner.store.changes()
     }
 
-    /// A notice whenever the audit's roots were kept, for whoever signs them ([`StateView::newest_roots`]).
+    /// Notifies the checkpoint signer whenever the audit log's roots are saved ([`StateView::newest_roots`]).
     pub fn roots_kept(&self) -> watch::Receiver<()> {
         self.inner.store.roots_kept()
     }
 
-    /// How this node stands, and a notice of each change. It follows a busy log only twenty times a second.
+    /// Watches this node's status. Under load, log indexes are updated at most twenty times a second.
     pub fn status(&self) -> watch::Receiver<ClusterStatus> {
         self.inner.status.subscribe()
     }
 
-    /// How this node stands, for an answer about it: never behind what it has answered.
+    /// This node's current status, which reflects every write that it has acknowledged.
     pub fn present_status(&self) -> ClusterStatus {
         let raft = self.inner.raft.status().borrow().clone();
-        // What cannot be read is found, and told, by the publisher.
+        // The status publisher handles read errors.
         let present = self.inner.present_status(raft);
         present.unwrap_or_else(|_| self.inner.status.borrow().clone())
     }
 
-    /// Under which id the log knows this node: from before it can propose anything. (The status comes a little later.)
+    /// This node's Raft ID. It is set before the node can propose, and earlier than in [`Self::status`].
     pub fn raft_id(&self) -> Option<RaftId> {
         self.inner.raft.status().borrow().raft_id
     }
 
-    /// What this node is to Raft now. (The status comes a little later.)
+    /// This node's current Raft role, which [`Self::status`] shows slightly later.
     pub fn role(&self) -> Role {
         self.inner.raft.status().borrow().role
     }
 
-    /// The election time-out in force: as configured, or as the farthest member asks for.
+    /// The effective election timeout: configured, or derived from the round trip to the farthest member.
     pub fn election_timeout(&self) -> Duration {
         self.inner.raft.election_timeout()
     }
 
-    /// Brings metrics up to date that are looked up, not counted: for whoever scrapes. Blocks for some
-    /// milliseconds.
+    /// Refreshes the metrics that are computed at scrape time. Blocks for a few milliseconds.
     pub fn show_metrics(&self) {
         self.inner.show_metrics();
     }
@@ -277,9 +278,8 @@ impl Cluster {
         self.inner.raft.status().borrow().cluster_id
     }
 
-    /// Where the record of a command with one step lies, once it is applied here. `None` where none lies
-    /// at the answer's place: the outcome is one that was remembered, of an earlier try of the same
-    /// proposal whose answer was lost, and the record lies where that was applied.
+    /// The key of the audit entry of a single-step command, once it is applied here. `None` if the response
+    /// came from the retry window: the audit entry is then at the position of an earlier attempt.
     pub fn record_of(&self, answer: &Answer) -> io::Result<Option<AuditKey>> {
         let key = AuditKey {
             index: answer.index,
@@ -290,9 +290,10 @@ impl Cluster {
         Ok(record.map(|_| key))
     }
 
-    /// Adds a configured node that waits with an empty directory as a learner. `record` is where this
-    /// node's edge recorded who wants it: a fresh record of [`Action::Operate`], which serves this one
-    /// change; so with the others below.
+    /// Adds a configured node with an empty data directory as a learner.
+    ///
+    /// `record` is the audit entry in which this node logged the request: a recent [`Action::Operate`] entry,
+    /// which authorizes one change. The same applies to the methods below.
     ///
     /// [`Action::Operate`]: crate::model::Action::Operate
     pub async fn add_member(
@@ -320,7 +321,7 @@ impl Cluster {
             .map(drop)
     }
 
-    /// Removes a member. Refused when what remains would lose its quorum.
+    /// Removes a member. Rejected if the remaining voters would have no quorum.
     pub async fn remove_member(
         &self,
         raft_id: RaftId,
@@ -333,8 +334,8 @@ impl Cluster {
             .map(drop)
     }
 
-    /// Lets the node of this name, which waits with an empty directory, take the place of its
-    /// predecessor in one change.
+    /// Replaces `predecessor` in one membership change with the node of the same name, which must be running
+    /// with an empty data directory.
     pub async fn replace_member(
         &self,
         predecessor: RaftId,
@@ -346,7 +347,7 @@ impl Cluster {
             .await
     }
 
-    /// Hands leadership over, to `to` or to the voter that is furthest.
+    /// Transfers leadership to `to`, or to the most up-to-date voter.
     pub async fn transfer_leadership(
         &self,
         to: Option<RaftId>,
@@ -358,58 +359,58 @@ impl Cluster {
             .await
     }
 
-    /// How Raft stands, with every change of the membership that was committed before the call; where the others do not
-    /// answer until the deadline, what this node knows.
+    /// The Raft status, with every membership change committed before the call. If no quorum responds by the
+    /// deadline, returns this node's own view.
     pub async fn raft_status_now(&self, deadline: Instant) -> RaftStatus {
         self.inner.raft_status_now(deadline).await
     }
 
-    /// How the members stand, by the word of whoever leads.
+    /// Each member's replication status, as the leader sees it.
     ///
     /// # Errors
-    /// [`OperateError::NoLeader`]: none answered in time, or it runs an earlier build.
+    /// [`OperateError::NoLeader`]: no leader responded in time, or its build does not support the request.
     pub async fn members_standing(&self, deadline: Instant) -> Result<Vec<MemberStanding>, OperateError> {
         self.inner.members_standing(deadline).await
     }
 
-    /// Lets every node rescan its stored state and compares.
+    /// Has every node rescan its stored state, and compares the digests.
     pub async fn verify(&self, deadline: Instant) -> Result<Verification, OperateError> {
         self.inner.verify(deadline).await
     }
 
-    /// How far this node is with a verification that somebody asked for; `None`: none runs.
+    /// Progress of the verification that runs on this node, if any.
     pub fn verification_progress(&self) -> Option<ScanProgress> {
         self.inner.scrub.progress()
     }
 
-    /// How the members' disks stand. On the leader only; elsewhere it is empty.
+    /// The members' disk status. Empty unless this node is the leader.
     pub fn disks(&self) -> BTreeMap<RaftId, MemberDisk> {
         self.inner.raft.disks()
     }
 
-    /// How far the snapshots are that this node sends now, by receiver.
+    /// Progress of the snapshots that this node is sending, by receiver.
     pub fn snapshots_sent(&self) -> BTreeMap<RaftId, SnapshotProgress> {
         self.inner.raft.snapshots_sent()
     }
 
-    /// Reads certificates again. What cannot be read leaves the old ones in use.
+    /// Reloads the node's certificates. On an error, the old ones stay in use.
     pub fn reload_certificates(&self) -> Result<(), String> {
         self.inner.raft.reload_certificates()
     }
 
-    /// Stops as a crash would, for tests: hands nothing over and finishes nothing.
+    /// Simulates a crash, for tests: no leadership transfer and no draining.
     #[doc(hidden)]
     pub async fn crash(&self) {
         self.inner.crash().await;
     }
 
-    /// Finishes what was accepted, hands leadership over, and stops.
+    /// Drains accepted proposals, transfers leadership and stops.
     pub async fn shutdown(&self, grace: Duration) {
         self.inner.shutdown(grace).await;
     }
 }
 
-/// What a running node is made of.
+/// The components of a running node.
 pub(crate) struct Inner {
     options: ClusterOptions,
     started: Instant,
@@ -420,7 +421,7 @@ pub(crate) struct Inner {
     clock_report: watch::Sender<ClockReport>,
     leadership: watch::Sender<Leadership>,
     proposer: Proposer,
-    /// Bytes that may wait here on behalf of other nodes.
+    /// Limits the queued bytes of proposals that other nodes forwarded.
     forwarded_admission: Arc<Semaphore>,
     barriers: Barriers,
     scrub: Arc<Scrub>,
@@ -428,8 +429,8 @@ pub(crate) struct Inner {
     change_records: ChangeRecords,
     space: Arc<dyn SpaceProbe>,
     status: watch::Sender<ClusterStatus>,
-    /// Ended when the node stops.
+    /// Background tasks, aborted when the node stops.
     tasks: Mutex<JoinSet<()>>,
-    /// Dropped last: then others may use the directory.
+    /// Dropped last, which unlocks the data directory.
     _directory: DirectoryLock,
 }

@@ -1,5 +1,5 @@
-//! Asks the other voters for their kept digests, compares, and halts this node if a majority has
-//! another state.
+//! Digest exchange: fetches the other voters' saved state digests and halts this node if it differs from a
+//! quorum.
 
 use super::{
     fault::{Fault, looking_twice},
@@ -16,23 +16,21 @@ use futures::future::join_all;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// How often. The state keeps enough digests that none passes unseen at any rate of entries that
-/// this can replicate.
+/// The state saves enough digests that none is missed at this interval, even at peak throughput.
 const EXCHANGE_EVERY: Duration = Duration::from_secs(1);
 
-/// How long another node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The task that exchanges.
+/// The background task that compares digests with the other voters.
 pub(crate) struct DigestExchange {
     pub(crate) raft: RaftNode,
     pub(crate) store: Arc<Store>,
 }
 
 impl DigestExchange {
-    /// Exchanges for as long as the node runs.
+    /// Runs until the node stops or halts.
     pub(crate) async fn run(self) {
-        // Everything up to here was found equal.
+        // The digests matched up to this index.
         let mut agreed_up_to = 0;
         loop {
             tokio::time::sleep(EXCHANGE_EVERY).await;

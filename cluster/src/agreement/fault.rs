@@ -1,8 +1,8 @@
-//! What is wrong with this node's state, and what becomes of the node: it halts, and where the state
-//! itself is what is wrong, for good, so that no restart serves or votes with it.
+//! Faults of the local state, and how the node halts on each. If the state itself is wrong, the halt is
+//! permanent, so that a restart cannot serve or vote with it.
 //!
-//! What only this node sees it looks at twice: a reading that goes wrong once (a memory, a cable) is no
-//! damage of what is stored.
+//! Corruption that only this node sees is confirmed by a second read: a transient error (bad RAM, a cable)
+//! does not mean that the stored data is corrupt.
 
 use conclave_raft::node::{Evidence, RaftNode};
 use std::io;
@@ -10,16 +10,16 @@ use std::io;
 /// Why a node halts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
-    /// The state is another than a majority's.
+    /// The state differs from a quorum's.
     Differs(String),
-    /// The state is another than what was written.
+    /// The stored state is corrupt.
     Damaged(String),
-    /// Something else, which may be gone after a restart.
+    /// Any other failure, which a restart may fix.
     Passing(String),
 }
 
 impl Fault {
-    /// Of reading the state: bytes that are not what was written are damage, a failure to read is not.
+    /// Classifies a read error: invalid data is corruption, any other I/O error is transient.
     pub(crate) fn of_reading(what: &str, error: &io::Error) -> Self {
         let reason = format!("{what} cannot be read: {error}");
         match error.kind() {
@@ -28,14 +28,12 @@ impl Fault {
         }
     }
 
-    /// In words.
     pub(crate) fn reason(&self) -> &str {
         match self {
             Self::Differs(reason) | Self::Damaged(reason) | Self::Passing(reason) => reason,
         }
     }
 
-    /// Halts the node.
     pub(crate) async fn halt(self, raft: &RaftNode) {
         tracing::error!(reason = self.reason(), "this node halts");
         match self {
@@ -46,8 +44,7 @@ impl Fault {
     }
 }
 
-/// Reads the state, and where the bytes are not what was written, once more. To be used wherever damage
-/// that is found would halt the node.
+/// Runs a read and retries it once if it finds corruption. Use it wherever corruption would halt the node.
 pub(crate) fn looking_twice<T>(mut look: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     match look() {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {

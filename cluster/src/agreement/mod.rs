@@ -1,14 +1,15 @@
-//! Replicas prove that they agree (rule 9 of docs/architecture.md). It finds accidents: a bad disk, a bad
-//! memory, a bug that makes apply differ. The invariant: a node that knows its state to differ from
-//! a majority's, or from what it wrote, halts, also while it leads, and does not start on it again while
-//! the cluster can do without it.
+//! Replica consistency checks (rule 9 of docs/architecture.md). They detect accidents: a bad disk, bad RAM,
+//! or a bug that makes apply nondeterministic.
 //!
-//! | file       | idea                                                                  |
-//! |------------|-----------------------------------------------------------------------|
-//! | `fault`    | what is wrong with a state, and how the node halts for it              |
-//! | `verdict`  | what digests of several nodes say of this one                          |
-//! | `exchange` | asks the others for their kept digests, all the time                   |
-//! | `scrub`    | rescans what is stored, slowly all the time and when asked             |
+//! Invariant: a node that finds its state corrupt, or different from a quorum's, halts even if it is the
+//! leader. It does not restart on that state while the cluster can do without it.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `fault` | kinds of fault, and how the node halts on each |
+//! | `verdict` | compares this node's digests with those of the other voters |
+//! | `exchange` | periodically fetches the other voters' digests |
+//! | `scrub` | rescans the stored data, in the background and on request |
 
 mod exchange;
 mod fault;

@@ -1,6 +1,6 @@
-//! Rescans every stored pair and compares with the digest that was kept while writing: slowly, all
-//! the time, and when `conclave cluster verify` asks. Bytes that changed by themselves in a row that
-//! nobody reads are found so.
+//! The scrubber: rescans every stored key-value pair and compares the result with the running state digest.
+//! It runs slowly in the background, and on request for `conclave cluster verify`, and finds corruption in
+//! rows that are never read.
 
 use super::fault::Fault;
 use crate::{
@@ -19,28 +19,28 @@ use tokio::{
     time::Instant,
 };
 
-/// The pause between two scrubs of a node.
+/// The pause between two background scrubs.
 pub(crate) const PAUSE: Duration = Duration::from_secs(600);
 
-/// The least time between two scrubs that were asked for by members' doubts.
+/// The minimum time between two scrubs triggered by members that received a corrupt snapshot.
 const DOUBTED_PAUSE: Duration = Duration::from_secs(60);
 
-/// How fast a verification reads, for somebody waits for it: as fast as a disk, and slower than what
-/// would take a processor for itself.
+/// Read rate of a verification, which an operator waits for: about disk speed, but too slow to occupy a whole
+/// CPU.
 const VERIFICATION_BYTES_PER_S: u64 = 128 * 1024 * 1024;
 
-/// Rescans on behalf of one node: one scrub at a time, and beside it one verification.
+/// A node's scrubber. At most one background scrub and one verification run concurrently.
 pub(crate) struct Scrub {
     halt: Box<dyn Fn(Fault) -> BoxFuture<'static, ()> + Send + Sync>,
     store: Arc<Store>,
     bytes_per_s: u64,
     one_verification: Mutex<()>,
-    /// How far the verification is that runs.
+    /// Progress of the running verification.
     progress: Arc<std::sync::Mutex<Option<ScanProgress>>>,
 }
 
 impl Scrub {
-    /// A scrub that reads at most so many bytes per second, and calls `halt` when it finds damage.
+    /// Creates a scrubber that reads at most `bytes_per_s` and calls `halt` when it finds corruption.
     pub(crate) fn new(
         halt: impl Fn(Fault) -> BoxFuture<'static, ()> + Send + Sync + 'static,
         store: Arc<Store>,
@@ -55,14 +55,14 @@ impl Scrub {
         }
     }
 
-    /// Scrubs for as long as the node runs: with a pause before each scan, and soon when a member
-    /// found a snapshot of this node's state to be bad.
+    /// Scrubs until the node stops. Pauses before each scan, but starts early if a member reports that a
+    /// snapshot from this node was corrupt.
     pub(crate) async fn run(self: Arc<Self>, pause: Duration, mut doubts: watch::Receiver<u64>) {
         let mut earliest = Instant::now();
         loop {
             let regular = tokio::time::sleep(pause);
             let doubted = async {
-                // The sender of doubts is the node's own.
+                // The sender belongs to this node and lives as long as it does.
                 let _ = doubts.changed().await;
                 tokio::time::sleep_until(earliest).await;
             };
@@ -80,8 +80,8 @@ impl Scrub {
         }
     }
 
-    /// Scans, and where something is wrong once more. A state that cannot be read, or is not what was written, halts the node after
-    /// the answer was given.
+    /// Verifies the state, rescanning once on corruption. If the state is unreadable or corrupt, the node
+    /// halts shortly after this returns.
     pub(crate) async fn verify(self: Arc<Self>) -> Result<ScannedDigest, String> {
         let scanned = {
             let _one = self.one_verification.lock().await;
@@ -92,7 +92,7 @@ impl Scrub {
         };
         if let Err(fault) = scanned.clone().and_then(ScannedDigest::check) {
             Runtime::spawn(async move {
-                // The answer says which node it is; it should get out first.
+                // Let the response, which identifies the faulty node, go out first.
                 tokio::time::sleep(Duration::from_millis(500)).await;
                 (self.halt)(fault).await;
             });
@@ -100,7 +100,7 @@ impl Scrub {
         scanned.map_err(|fault| fault.reason().to_owned())
     }
 
-    /// How far the verification is that runs.
+    /// Progress of the running verification, if any.
     pub(crate) fn progress(&self) -> Option<ScanProgress> {
         *self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -131,7 +131,7 @@ impl Scrub {
         tell: impl Fn(u64) + Send + 'static,
     ) -> Result<ScannedDigest, Fault> {
         let view = self.store.view();
-        // The thread ends soon after nobody waits for it any more.
+        // The blocking thread stops soon after this future is dropped.
         let waiting = Arc::new(());
         let waited_for = Arc::downgrade(&waiting);
         let scanned = Runtime::spawn_blocking(move || {
@@ -150,7 +150,7 @@ impl Scrub {
     }
 }
 
-/// A verification that runs; shown until it is dropped, however it ends.
+/// Publishes a verification's progress until it is dropped.
 struct Running(Arc<std::sync::Mutex<Option<ScanProgress>>>);
 
 impl Running {
@@ -162,7 +162,8 @@ impl Running {
         Self(shown.clone())
     }
 
-    /// Takes how many bytes were read. Does nothing once the verification has ended.
+    /// Returns a callback that takes the number of bytes read. It does nothing once the verification has
+    /// finished.
     fn teller(&self) -> impl Fn(u64) + Clone + Send + use<> {
         let shown = self.0.clone();
         move |scanned_bytes| {
@@ -181,8 +182,8 @@ impl Drop for Running {
     }
 }
 
-/// Looks a second time where the first found damage: a whole scan reads much, and only what is bad
-/// again is stored so.
+/// Scans again if the first scan found corruption. A full scan reads enough to hit transient errors, so only
+/// a repeated failure counts.
 async fn look_surely<Look>(mut look: impl FnMut() -> Look) -> Result<ScannedDigest, Fault>
 where
     Look: Future<Output = Result<ScannedDigest, Fault>>,

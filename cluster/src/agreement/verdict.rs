@@ -1,23 +1,23 @@
-//! What the digests of several nodes say of this one's. Pure.
+//! Compares this node's state digests with those of the other voters. No I/O.
 
 use std::collections::BTreeMap;
 
 /// A digest of the whole state.
 pub(super) type Digest = [u8; 32];
 
-/// What a comparison came to.
+/// The result of a comparison.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Verdict {
-    /// Indexes at which a majority agreed and this node with it.
+    /// Indexes at which this node matches a quorum.
     pub(super) agreed: Vec<u64>,
-    /// The first index at which a majority agreed, on something else than this node has.
+    /// The first index at which a quorum agrees on a digest that differs from this node's.
     pub(super) alone_at: Option<u64>,
-    /// The first index at which nodes differ and none of the digests has a majority.
+    /// The first index at which nodes differ and no digest has a quorum.
     pub(super) undecided_at: Option<u64>,
 }
 
-/// Compares at every index that this node kept. `others` holds one map per other voter that
-/// answered; `mine_counts` says whether this node votes.
+/// Compares at every index for which this node saved a digest. `others` has one map per other voter that
+/// responded; `mine_counts` is whether this node is a voter.
 pub(super) fn judge(
     mine: &BTreeMap<u64, Digest>,
     others: &[BTreeMap<u64, Digest>],
@@ -40,7 +40,7 @@ pub(super) fn judge(
             None if votes.keys().any(|&digest| digest != my_digest) => {
                 verdict.undecided_at = verdict.undecided_at.or(Some(index));
             }
-            // Too few have come so far; they are asked again.
+            // Too few voters have reached this index; the next exchange tries again.
             None => {}
         }
     }

@@ -1,5 +1,5 @@
-//! What is done fits the action that its record names, so that nobody has a deletion or a disclosure recorded as a look.
-//! Who asked for it only the edge's keys can tell.
+//! Checks that a step's operation matches the action in its audit entry, so that a deletion or a secret read
+//! cannot be audited as a metadata read. The caller's identity is encrypted and cannot be checked here.
 
 use super::rules::FETCH;
 use crate::{
@@ -7,15 +7,16 @@ use crate::{
     model::Action,
 };
 
-/// Where a record of this action cannot be that of an operation, by the rules in force: the action that can.
+/// If `action` is not allowed for `operation` at this state machine version, returns the action to audit
+/// instead.
 pub(super) fn misnamed(action: Action, operation: &Operation, rules: u32) -> Option<Action> {
-    // The core alone records what it prunes.
+    // Only the state machine itself writes `Prune` entries.
     let fits = action != Action::Prune
         && (matches!(operation, Operation::Refuse(_)) || fitting(operation).contains(&action));
     (rules >= FETCH && !fits).then(|| fitting(operation)[0])
 }
 
-/// The actions that an operation's record may name, the usual one first. (A refusal's may name any.)
+/// The actions that an operation's audit entry may name, the usual one first. A denial may name any action.
 pub(super) fn fitting(operation: &Operation) -> &'static [Action] {
     use Action::{
         Activate, AuditRead, Configure, CreateVersion, Delete, DeleteVersion, Get, Grant, Info, List, Login,
@@ -24,12 +25,12 @@ pub(super) fn fitting(operation: &Operation) -> &'static [Action] {
     match operation {
         Operation::Disclose { .. } | Operation::Fetch { .. } => &[Get],
         Operation::Look(Look::Secret(_)) => &[Info, AuditRead],
-        // A value of what lies there was released by another step: what a lease held of it was taken out.
+        // `Get`: another step released a value from this mount by redeeming a lease that held it.
         Operation::Look(Look::Store(_)) => &[List, Get],
         Operation::Look(Look::Other | Look::Several { .. }) => &[Operate, AuditRead, Info, List, Login],
         Operation::Put(_) => &[Put, CreateVersion],
         Operation::Create { .. } => &[Put, CreateVersion, Configure],
-        // Also as a part of what a put makes.
+        // These can also be part of a put.
         Operation::Configure { .. } | Operation::ConfigureVersion { .. } | Operation::SetExpiry { .. } => {
             &[Configure, Put, CreateVersion]
         }

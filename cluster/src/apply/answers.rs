@@ -1,34 +1,34 @@
-//! How much is answered. A batch of small commands can have an enormous answer, so that answers are
-//! bounded three times: of one command (by a refusal, the same on every node), of one entry, and of
-//! one run of entries. What an entry's or a run's bound leaves out was applied all the same; whoever
-//! waits for it asks again with the same id, and is told the remembered outcome.
+//! Size limits on responses. A batch of small commands can produce a huge response, so there are three
+//! limits: per command (a rejection, identical on every node), per Raft entry, and per run of entries. A
+//! command whose outcome exceeds one of the last two is still applied; the proposer retries with the same ID
+//! and gets the stored outcome.
 //!
-//! Invariant: nothing in here changes the state, because nodes differ in who waits on them.
+//! Invariant: the limits per entry and per run never affect the state, because nodes differ in which
+//! proposals they wait for.
 
 use super::machine::Stop;
 use crate::command::{Done, Outcome, Refusal};
 
-/// The most bytes of the answer to one command, unless a single step's answer is larger.
+/// Maximum response size of one command. A single step's result may exceed it.
 pub const COMMAND_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The most bytes of the answers to one entry, or one larger command's.
+/// Maximum response size of one Raft entry. A single command's response may exceed it.
 const ENTRY_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The most bytes of the answers to one run of entries.
+/// Maximum response size of one run of entries.
 const RUN_ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What may still be answered in a run of entries.
+/// The remaining response budget of a run of entries.
 pub(crate) struct RunAnswers {
     left_bytes: usize,
 }
 
 impl RunAnswers {
-    /// The whole bound.
     pub(crate) fn new() -> Self {
         Self {
             left_bytes: RUN_ANSWER_BYTES_MAX,
         }
     }
 
-    /// What may be answered to one entry: nothing where nobody waits.
+    /// The budget for one entry. If no proposer waits on this node (`answered` is false), it admits nothing.
     pub(super) fn of_entry(&mut self, answered: bool) -> EntryAnswers<'_> {
         EntryAnswers {
             run: self,
@@ -38,7 +38,7 @@ impl RunAnswers {
     }
 }
 
-/// What may still be answered to an entry.
+/// The remaining response budget of a Raft entry.
 pub(super) struct EntryAnswers<'r> {
     run: &'r mut RunAnswers,
     bytes: usize,
@@ -46,7 +46,7 @@ pub(super) struct EntryAnswers<'r> {
 }
 
 impl EntryAnswers<'_> {
-    /// The outcome, or `None` where it is too large beside those before it.
+    /// Returns the outcome, or `None` if it does not fit in the budget.
     pub(super) fn admit(&mut self, outcome: Outcome) -> Option<Outcome> {
         let bytes = outcome.large_bytes();
         let fits_entry = self.bytes == 0 || self.bytes + bytes <= ENTRY_ANSWER_BYTES_MAX;
@@ -59,7 +59,7 @@ impl EntryAnswers<'_> {
     }
 }
 
-/// The answers of one command, as they come.
+/// Collects the results of one command's steps.
 #[derive(Default)]
 pub(super) struct CommandAnswers {
     answers: Vec<Done>,
@@ -67,7 +67,7 @@ pub(super) struct CommandAnswers {
 }
 
 impl CommandAnswers {
-    /// Takes the next step's answer, unless that makes the whole too large.
+    /// Adds a step's result, or rejects the command if its response would become too large.
     pub(super) fn push(&mut self, answer: Done) -> Result<(), Stop> {
         let bytes = answer.large_bytes();
         if self.bytes > 0 && self.bytes + bytes > COMMAND_ANSWER_BYTES_MAX {
@@ -78,7 +78,6 @@ impl CommandAnswers {
         Ok(())
     }
 
-    /// All of them.
     pub(super) fn into_answers(self) -> Vec<Done> {
         self.answers
     }
@@ -103,7 +102,7 @@ mod tests {
         let mut entry = run.of_entry(true);
         assert!(entry.admit(outcome(ENTRY_ANSWER_BYTES_MAX / 2)).is_some());
         assert!(entry.admit(outcome(ENTRY_ANSWER_BYTES_MAX)).is_none());
-        // What is small goes on being answered.
+        // Small outcomes are still returned.
         assert!(entry.admit(Outcome::Done(vec![Done::Recorded])).is_some());
         let mut entry = run.of_entry(true);
         assert!(entry.admit(outcome(ENTRY_ANSWER_BYTES_MAX + 1)).is_some());

@@ -1,5 +1,6 @@
-//! Removes the leases that do not survive a restore or a recovery. Leases with counted uses never survive, because
-//! nobody knows how many uses were spent after that state. The caller selects among the others.
+//! Removes the leases that do not survive a restore or a recovery. Leases with limited uses never survive,
+//! because it is unknown how many uses were spent after the restored state. The caller selects among the
+//! others.
 
 use crate::{
     model::{LeaseId, LeaseRecord, LeaseState},
@@ -20,8 +21,8 @@ pub(crate) fn survives(
     Ok(is_kept(record) && all_above(rows, record, is_kept)?)
 }
 
-/// Processes one batch of `table` after the key `after`. Of [`Table::Lease`] the survivors stay; of any other table
-/// nothing does. Returns the batch's last key and its number of survivors.
+/// Processes one batch of `table` after the key `after`. In [`Table::Lease`] the survivors stay; any other
+/// table is emptied. Returns the batch's last key and its number of survivors.
 pub(crate) fn remove_unselected(
     rows: &mut Transaction<'_>,
     table: Table,

@@ -1,5 +1,5 @@
-//! What the cluster keeps in the state for itself: Raft ids, when each member came, the rules' version,
-//! how much of the audit is kept.
+//! Operations on cluster-wide state: Raft IDs, members' join times, the state machine version and audit
+//! retention.
 
 use super::{
     machine::{Machine, Stop},
@@ -21,8 +21,8 @@ use crate::{
 use conclave_raft::types::decode_membership;
 use std::io;
 
-/// Raft ids that a membership names were given out, whoever did it; and each came when the first
-/// membership that names it was applied.
+/// Applies a membership: marks its Raft IDs as allocated, and sets the join time of each new member to the
+/// current state time.
 pub(super) fn note_members(rows: &mut Transaction<'_>, meta: &mut Meta, membership: &[u8]) -> io::Result<()> {
     let Ok(membership) = decode_membership(membership) else {
         return Ok(());
@@ -37,8 +37,7 @@ pub(super) fn note_members(rows: &mut Transaction<'_>, meta: &mut Meta, membersh
     Ok(())
 }
 
-/// The first version of apply's rules that knows all that a command asks for. Nodes that know no later ones cannot decode the
-/// rest.
+/// The lowest state machine version that supports everything in a command. Older nodes cannot decode it.
 pub fn first_rules_of_command(command: &Command) -> u32 {
     let steps = command.guards.iter().chain(&command.steps);
     let first_rules = steps.map(|step| {
@@ -50,7 +49,8 @@ pub fn first_rules_of_command(command: &Command) -> u32 {
     first_rules.max().unwrap_or(1)
 }
 
-/// A refusal, or a look, may be recorded under any of them.
+/// The lowest version that supports an action. Checked separately, because a denial or a metadata read can
+/// name actions of newer operations.
 fn first_rules_of_action(action: Action) -> u32 {
     match action {
         Action::Get
@@ -87,7 +87,7 @@ fn first_rules_of_precondition(precondition: &Precondition) -> u32 {
     }
 }
 
-/// The first version of apply's rules that knows an operation, with all that is in it.
+/// The lowest state machine version that supports an operation, including its options.
 pub fn first_rules(operation: &Operation) -> u32 {
     match operation {
         Operation::Create { create, .. } => of_settings(&create.settings),
@@ -149,7 +149,7 @@ fn of_end(end: EndAction) -> u32 {
     }
 }
 
-/// Gives out a Raft id that was never used.
+/// Allocates a Raft ID that was never used.
 pub(super) fn allocate_raft_id(machine: &mut Machine<'_, '_>) -> Result<Done, Stop> {
     let raft_id = machine.meta.next_raft_id;
     machine.meta.next_raft_id = raft_id
@@ -158,7 +158,8 @@ pub(super) fn allocate_raft_id(machine: &mut Machine<'_, '_>) -> Result<Done, St
     Ok(Done::RaftId(raft_id))
 }
 
-/// Raises the rules by one version. Whoever does not know the next one halts: it could only diverge.
+/// Raises the state machine version by one. A node that does not support the new version halts instead of
+/// diverging.
 pub(super) fn raise_rules(machine: &mut Machine<'_, '_>, version: u32) -> Result<Done, Stop> {
     let current = machine.meta.rules_version;
     if version == current {
@@ -174,7 +175,7 @@ pub(super) fn raise_rules(machine: &mut Machine<'_, '_>, version: u32) -> Result
     Ok(Done::Done)
 }
 
-/// Sets how much audit is kept.
+/// Sets the audit log's size limit and what happens at that limit.
 pub(super) fn set_audit_retention(
     machine: &mut Machine<'_, '_>,
     retention: AuditRetention,
@@ -186,7 +187,7 @@ pub(super) fn set_audit_retention(
     Ok(Done::Done)
 }
 
-/// Sets for how long audit is kept.
+/// Sets how long audit entries are retained.
 pub(super) fn set_audit_age(machine: &mut Machine<'_, '_>, keep_ms: Option<u64>) -> Result<Done, Stop> {
     let keeping = AuditKeeping {
         keep_ms,
@@ -197,7 +198,7 @@ pub(super) fn set_audit_age(machine: &mut Machine<'_, '_>, keep_ms: Option<u64>)
     Ok(Done::Done)
 }
 
-/// Notes how much of the audit is archived. That somebody else noted more before stays.
+/// Records how many audit entries are archived. The count never decreases.
 pub(super) fn note_archived(machine: &mut Machine<'_, '_>, records: u64) -> Result<Done, Stop> {
     let tree: AuditTreeMeta = machine.rows.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default();
     if records > tree.size {
@@ -212,7 +213,8 @@ pub(super) fn note_archived(machine: &mut Machine<'_, '_>, records: u64) -> Resu
     keeping.archived_before = match next {
         Some(next) => next.index,
         None if records == tree.size => machine.position.index,
-        // Pruned unarchived, when that was allowed. Of what follows nothing is known.
+        // The next audit entry was pruned unarchived, under an earlier retention setting, so its position is
+        // unknown.
         None => keeping.archived_before,
     };
     machine.rows.put(Table::Meta, AUDIT_KEEPING_KEY, &keeping);

@@ -1,5 +1,5 @@
-//! A command: guards whose effect stays, then steps that are done all or none, and an audit record
-//! for each, whatever became of it.
+//! Executes one command: first its guards, which take effect even if the rest is rejected, then its steps,
+//! atomically. Writes an audit entry for each, whatever the outcome.
 
 use super::{
     action,
@@ -19,16 +19,16 @@ use crate::{
 use conclave_raft::identity::RaftId;
 use std::io;
 
-/// The most guards and steps of one command.
+/// Maximum number of guards and steps in one command.
 pub const STEPS_MAX: usize = 1024;
-/// The most preconditions of one step.
+/// Maximum number of preconditions of one step.
 pub const PRECONDITIONS_MAX: usize = 64;
-/// The most bytes of one name or one piece of metadata, sealed.
+/// Maximum size of one encrypted name or piece of metadata.
 pub const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
-/// The most sealed bytes of one audit record.
+/// Maximum size of the encrypted details of one audit entry.
 const AUDIT_STUB_BYTES_MAX: usize = 256 * 1024;
 
-/// Performs a command.
+/// Executes the command at `position` in the Raft entry, proposed by `node`.
 pub(super) fn perform(
     machine: &mut Machine<'_, '_>,
     position: u32,
@@ -39,7 +39,7 @@ pub(super) fn perform(
         return Ok(malformed(what));
     }
     if leases::has_late_grant(machine, command) {
-        // Nothing was done, no guard either.
+        // Nothing is applied, not even the guards.
         return Ok(Outcome::Refused {
             step: 0,
             refusal: Refusal::Changed,
@@ -101,7 +101,7 @@ fn perform_step(
         return Err(Refusal::AuditFull.into());
     }
     precondition::check(machine, &step.preconditions)?;
-    // Beside other answers the size of a value counts, on every node.
+    // With several steps, the value counts towards the response size limit, so every node must read it.
     let is_alone = command.guards.len() + command.steps.len() == 1;
     let value_is_needed = machine.is_answered || !is_alone;
     match &step.operation {
@@ -213,7 +213,7 @@ fn perform_step(
     }
 }
 
-/// Whether it helps to end that the audit is full.
+/// Whether the operation helps to free space in a full audit log.
 fn makes_room(machine: &Machine<'_, '_>, operation: &Operation, action: Action) -> io::Result<bool> {
     Ok(match operation {
         Operation::SetAuditRetention(_) | Operation::SetAuditAge { .. } => true,
@@ -239,7 +239,7 @@ fn broken_limit(command: &Command) -> Option<&'static str> {
     {
         return Some("too many preconditions");
     }
-    // Each looks at all that the lease hangs on.
+    // Each such precondition reads all of the lease's ancestors, so only the first step may have them.
     let names_lease = |precondition: &Precondition| matches!(precondition, Precondition::Living { .. });
     if all[1..]
         .iter()
@@ -298,7 +298,7 @@ fn descriptions(operation: &Operation) -> [Option<&Sealed>; 3] {
     }
 }
 
-/// Writes the records of one command.
+/// Writes the audit entries of one command.
 struct Recorder<'c> {
     position: u32,
     node: RaftId,
@@ -310,8 +310,8 @@ impl Recorder<'_> {
         self.command.guards.iter().chain(&self.command.steps)
     }
 
-    /// Records the refusal of the step `refused`, and that all others from `first` on were
-    /// abandoned. Leaves no record where nobody is refused anything.
+    /// Audits step `refused` as rejected and all other steps from `first` on as abandoned. Writes nothing if
+    /// the audit log has no space or the API layer will retry.
     fn refuse(
         &mut self,
         machine: &mut Machine<'_, '_>,
@@ -322,10 +322,10 @@ impl Recorder<'_> {
     ) -> io::Result<Outcome> {
         let step = u16::try_from(refused).expect("a command has at most STEPS_MAX steps");
         let is_unrecorded = match refusal {
-            // A record would make it fuller, also one of a step that was abandoned for another's sake.
+            // The log has no space, not even for the abandoned steps.
             _ if recording::is_exhausted(machine)? => true,
             Refusal::AuditFull => !recording::records_refused(machine)?,
-            // The edge judges again, and records what it refuses then.
+            // The API layer authorizes the request again and audits its own denial.
             Refusal::LeaseEnded { .. } | Refusal::Changed => true,
             _ => {
                 let operation = self.steps().nth(refused).map(|step| &step.operation);
@@ -365,7 +365,7 @@ impl Recorder<'_> {
         let Some(mut stub) = stub else {
             return Ok(());
         };
-        // A record that is refused for naming another action does not name that either.
+        // A step that was rejected for naming the wrong action is audited with the right one.
         if let Some(action) = action::misnamed(stub.action, &step.operation, rules) {
             stub.to_mut().action = action;
         }
@@ -374,8 +374,8 @@ impl Recorder<'_> {
     }
 }
 
-/// Whether the proposing edge only learns here what lies at the place, and proposes the same put once
-/// more, sealed for that: its caller is refused nothing, and the record of that next one tells.
+/// Whether the rejection only tells the API layer which secret the name key resolves to. It then re-encrypts
+/// the value for that secret and retries, and the retry is audited instead.
 fn is_to_be_sealed_again(operation: &Operation, refusal: &Refusal) -> bool {
     match (operation, refusal) {
         (Operation::Put(_), Refusal::OtherSecret { .. }) => true,

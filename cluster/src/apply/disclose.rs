@@ -1,4 +1,4 @@
-//! A value given out: resolved, counted, and perhaps consumed.
+//! The `Disclose` operation: a secret read. Resolves the version and counts the read against its read limit.
 
 use super::{
     machine::{Machine, Stop},
@@ -12,8 +12,8 @@ use crate::{
     state::{Rows, StoredValue, Table},
 };
 
-/// Discloses a value. Nothing is disclosed that is not also recorded. Most nodes that apply this answer nobody:
-/// there the value need not be looked up.
+/// Reads a value, always with an audit entry. Most nodes have no caller waiting (`value_is_needed` is false)
+/// and skip loading the value.
 pub(super) fn disclose(
     machine: &mut Machine<'_, '_>,
     at: Expected,
@@ -54,7 +54,7 @@ pub(super) fn disclose(
     Ok(Done::Disclosed(Box::new(disclosed)))
 }
 
-/// The value of a version that is disclosed, and its digest.
+/// Loads a version's value and digest.
 pub(super) fn value_of(
     machine: &Machine<'_, '_>,
     (id, number): (SecretId, Version),
@@ -73,13 +73,13 @@ pub(super) fn value_of(
     Ok((value, digest))
 }
 
-/// The disclosures that are left of a version after one more.
+/// The reads that a version has left after this one.
 pub(super) fn left_after(version: &VersionRecord) -> Option<u32> {
     version.disclosures_left.map(|left| left.saturating_sub(1))
 }
 
-/// Counts a disclosure, where they are limited. A use is not a change of the secret; what the end of the last one does
-/// is.
+/// Counts a read of a version that has a read limit. Only the last read, which triggers the end action,
+/// counts as a change of the secret.
 pub(super) fn count(
     machine: &mut Machine<'_, '_>,
     (id, mut secret): (SecretId, SecretRecord),

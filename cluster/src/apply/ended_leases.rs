@@ -1,9 +1,10 @@
-//! Leases that ended go without a trace, and all that hung on them with them.
+//! Expires leases, and deletes ended leases together with their descendants.
 //!
-//! One that ended stays, dead and with its content, until every outcome up to then has left the window: an answer that
-//! was lost can be given again, and its grant comes too late by then to make it anew. Rows in the order of their ends,
-//! and of the entries that ended them, say what is due. What hangs on it is ended then too, as by the same entry: it
-//! was dead since, so that no later outcome is about it.
+//! An ended lease keeps its row and content until all outcomes up to its end have left the retry window.
+//! Until then a lost response can be sent again; afterwards a duplicate of its grant is too late to recreate
+//! it. Two indexes tell what is due: one by expiry time, one by the Raft entry that ended the lease. When a
+//! lease is deleted, its children are marked as ended by that same entry. They have been invalid since then,
+//! so no later outcome refers to them.
 
 use super::{machine::Machine, portions::Portions};
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
 };
 use std::{io, ops::ControlFlow};
 
-/// Ends what is due, and removes what ended so long ago that no remembered outcome needs it.
+/// Ends expired leases, and deletes ended leases that no outcome in the retry window needs.
 pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let portion = Portions::of(machine.meta.rules_version).leases;
     let most = portion.saturating_add(machine.granted.saturating_mul(2));
@@ -20,7 +21,8 @@ pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     remove_ended(machine, most)
 }
 
-/// A lease that lived is in this state from now on, whatever its own end was. Another may have its handle at once.
+/// Moves a valid lease to the ended or released `state`, regardless of its expiry. Its handle is free
+/// immediately.
 pub(super) fn end(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
@@ -45,7 +47,7 @@ pub(super) fn end(
     })
 }
 
-/// A living lease ends then.
+/// Schedules the expiry of a valid lease.
 pub(super) fn will_end(machine: &mut Machine<'_, '_>, lease: LeaseId, ends_ms: u64) -> io::Result<()> {
     machine
         .rows
@@ -87,7 +89,7 @@ fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
         let record = record(machine, lease)?;
         let is_released = matches!(record.state, LeaseState::Released { .. });
         if record.has_below && !is_released && !end_below(machine, lease, at_index, &mut left)? {
-            // The next entry goes on with it.
+            // The next Raft entry continues with its children.
             note_due(machine, |due| {
                 due.first_ended_index = due.first_ended_index.min(at_index);
             })?;
@@ -97,7 +99,7 @@ fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
             .rows
             .delete(Table::EndedLease, &keys::due_lease_key(at_index, lease));
         machine.rows.delete(Table::LeaseContent, &lease.0);
-        // What hung on a released one lives on, and is told by its row that it hangs on nothing.
+        // The children of a released lease stay valid. They need its row to tell that they are orphans.
         if !(is_released && record.has_below && has_below(machine, lease, None)?) {
             machine.rows.delete(Table::Lease, &lease.0);
         }
@@ -108,7 +110,7 @@ fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Ends what hangs directly on a lease that ended there, at most `left`, and says whether that was all.
+/// Ends up to `left` children of a lease that ended at `at_index`. Returns whether none remain.
 fn end_below(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
@@ -133,7 +135,7 @@ fn end_below(
     Ok(!has_more)
 }
 
-/// A lease is gone that hung on `parent`. If that was released, and nothing else hung on it, the last of it goes too.
+/// Unlinks a deleted lease from `parent`. Deletes the row of a released parent once its last child is gone.
 fn let_go(machine: &mut Machine<'_, '_>, parent: LeaseId, lease: LeaseId) -> io::Result<()> {
     let below_key = keys::lease_below_key(parent, lease);
     machine.rows.delete(Table::LeaseBelow, &below_key);
@@ -148,13 +150,14 @@ fn let_go(machine: &mut Machine<'_, '_>, parent: LeaseId, lease: LeaseId) -> io:
     Ok(())
 }
 
-/// Whether anything hangs on a lease. What went lately went in the order of its keys: so it is looked after `gone` first.
+/// Whether a lease has children. Children are deleted in key order, so searching after `gone` first skips
+/// RocksDB's tombstones.
 fn has_below(machine: &Machine<'_, '_>, lease: LeaseId, gone: Option<LeaseId>) -> io::Result<bool> {
     let is_any = |after| Ok::<_, io::Error>(!first_below(machine, lease, after, 1)?.0.is_empty());
     Ok(gone.is_some() && is_any(gone)? || is_any(None)?)
 }
 
-/// The first leases that hang directly on one, after a given one, and whether there are more.
+/// Up to `most` children of a lease that follow `after`, and whether there are more.
 fn first_below(
     machine: &Machine<'_, '_>,
     lease: LeaseId,
@@ -180,7 +183,7 @@ fn first_below(
     Ok((found, has_more))
 }
 
-/// The first leases in an order from `from` until `until`, and where the next one is after them.
+/// Up to `most` leases of an index whose keys are in `from..=until`, and the key of the next one.
 fn first_due(
     machine: &Machine<'_, '_>,
     table: Table,

@@ -1,4 +1,5 @@
-//! What is said of a secret and of one of its versions, with the value where that may be disclosed.
+//! The `Fetch` operation: reads the metadata of a secret and of one version, and the value if it is
+//! available.
 
 use super::{
     disclose,
@@ -11,8 +12,8 @@ use crate::{
     model::{OutcomeKind, VersionState},
 };
 
-/// Answers for a version in any state. Where no value is disclosed, the record says why, as that of a refused
-/// disclosure does.
+/// Succeeds for a version in any state. If no value is returned, the audit entry has the same outcome as a
+/// rejected read.
 pub(super) fn fetch(
     machine: &mut Machine<'_, '_>,
     at: Expected,

@@ -1,8 +1,9 @@
-//! Which versions a secret keeps where that is limited: those with the highest numbers that it ever used, and the active
-//! one.
+//! Version limits: a secret that retains N versions keeps the N highest numbers that it ever used, and the
+//! active version.
 //!
-//! Invariant: where a secret is noted as trimmed, no other version has a row. Then a put looks at the one whose place the
-//! new one takes, and not through all of them, behind what is left of those that went. By earlier rules none is noted.
+//! Invariant: if a secret is marked as trimmed, no other version has a row. A put then checks only the
+//! version that the new one displaces, instead of scanning all versions and the tombstones of deleted ones.
+//! Before state machine version 7, no secret is marked.
 
 use super::{
     lingering,
@@ -16,13 +17,13 @@ use crate::{
 };
 use std::io;
 
-/// How many versions a secret keeps by this module's rule. Of more it cannot have values anyway.
+/// The secret's version limit, if this module enforces it. A limit above `VERSIONS_MAX` has no effect.
 pub(super) fn limit(machine: &Machine<'_, '_>, secret: &SecretRecord) -> Option<u32> {
     let keep = secret.settings.keep_versions?;
     (machine.meta.rules_version >= FETCH && keep <= VERSIONS_MAX).then_some(keep)
 }
 
-/// Destroys what a secret does not keep since a version was added, and another was active before. The new one stays.
+/// Destroys the versions that fall outside the limit after `new` was added. `new` itself always stays.
 pub(super) fn trim(
     machine: &mut Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
@@ -66,7 +67,8 @@ pub(super) fn trim(
     Ok(())
 }
 
-/// Another version becomes active than the one that is. If that was kept only for being so, the next put destroys it.
+/// Call before the active version changes. If it was retained only because it was active, the next put
+/// destroys it.
 pub(super) fn leave_active(
     machine: &mut Machine<'_, '_>,
     id: SecretId,
@@ -79,7 +81,7 @@ pub(super) fn leave_active(
     Ok(())
 }
 
-/// Any version may have a row from here on.
+/// Clears the trimmed mark, so that any version may have a row.
 pub(super) fn forget(machine: &mut Machine<'_, '_>, id: SecretId) -> io::Result<()> {
     if is_trimmed(machine, id)? {
         machine.rows.delete(Table::Trimmed, &id.0);

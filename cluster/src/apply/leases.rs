@@ -1,4 +1,4 @@
-//! Leases: granted, used, renewed and revoked.
+//! Lease operations: grant, redeem, renew, refill and revoke (rule 16).
 
 use super::{
     ended_leases::{end, will_end},
@@ -13,8 +13,8 @@ use crate::{
 };
 use std::io;
 
-/// Whether a command grants a lease that was sealed before outcomes which are forgotten: it may be a late copy of one
-/// that has ended and gone since. That is found before any guard spends a use for it.
+/// Whether a command grants a lease that was encrypted before the start of the retry window. It could be a
+/// late duplicate for a lease that has since been deleted. Checked before any guard spends a use.
 pub(super) fn has_late_grant(machine: &Machine<'_, '_>, command: &Command) -> bool {
     let floor_index = machine.meta.window.floor_index;
     let is_late = |operation: &Operation| match operation {
@@ -25,7 +25,7 @@ pub(super) fn has_late_grant(machine: &Machine<'_, '_>, command: &Command) -> bo
     steps.any(|step| is_late(&step.operation))
 }
 
-/// Makes a lease.
+/// Creates a lease.
 pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Done, Stop> {
     check_form(machine, grant)?;
     let now_ms = machine.now_ms();
@@ -82,7 +82,7 @@ pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Done
     Ok(Done::Until { ends_ms })
 }
 
-/// Spends a use, where they are counted, and perhaps answers with the content.
+/// Spends one use, if uses are limited, and returns the content if `disclose` is set.
 pub(super) fn redeem(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
@@ -117,7 +117,7 @@ pub(super) fn redeem(
     Ok(Done::Lease(Box::new(record.view(lease, content, is_living))))
 }
 
-/// Moves the end of a lease that has one, as far as it may go.
+/// Moves a lease's expiry, up to its maximum. A lease without an expiry is unchanged.
 pub(super) fn renew(machine: &mut Machine<'_, '_>, lease: LeaseId, lifetime_ms: u64) -> Result<Done, Stop> {
     let mut record = living(machine, lease)?;
     if let Some(before_ms) = record.ends_ms {
@@ -135,7 +135,7 @@ pub(super) fn renew(machine: &mut Machine<'_, '_>, lease: LeaseId, lifetime_ms: 
     })
 }
 
-/// Replaces the content.
+/// Replaces a lease's content.
 pub(super) fn refill(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
@@ -152,7 +152,7 @@ pub(super) fn refill(
     Ok(Done::Done)
 }
 
-/// Ends a lease, with all that hangs on it unless it is only released.
+/// Ends a lease and its descendants. With `release`, its children become orphans instead.
 pub(super) fn revoke(machine: &mut Machine<'_, '_>, lease: LeaseId, release: bool) -> Result<Done, Stop> {
     let found = living_lease(&*machine.rows, lease, machine.now_ms())?;
     let mut record = found.ok_or(Refusal::NotFound)?;
@@ -166,8 +166,8 @@ pub(super) fn revoke(machine: &mut Machine<'_, '_>, lease: LeaseId, release: boo
     Ok(Done::Done)
 }
 
-/// The content of a lease, for an answer that is given again; `None` if it is gone, as it is where a cluster was
-/// founded on this state since.
+/// A lease's content and revision, for a repeated response. `None` if a restore or recovery removed the
+/// lease.
 pub(super) fn content_again(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<Option<(Sealed, u64)>> {
     let content: Option<Sealed> = machine.rows.get(Table::LeaseContent, &lease.0)?;
     let record: Option<LeaseRecord> = machine.rows.get(Table::Lease, &lease.0)?;

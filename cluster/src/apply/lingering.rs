@@ -1,8 +1,9 @@
-//! Values that no version shows any more. They stay until every outcome up to then has left the window, so that an
-//! answer that was lost can be given again.
+//! Deferred deletion of values. A destroyed or used-up value "lingers" until all earlier outcomes have left
+//! the retry window, so that a lost response can be sent again.
 //!
-//! Those of an entry lie in one row, and since nothing writes to such a value any more, that says what it adds to the
-//! digest: nobody has to read it when it goes. By earlier rules each has a row of its own.
+//! One row lists the values of a Raft entry. They no longer change, so the row also stores each value's term
+//! in the state digest, and deleting a value needs no read. Before state machine version 7, each value has
+//! its own row.
 
 use super::{machine::Machine, rules::FETCH};
 use crate::{
@@ -11,14 +12,14 @@ use crate::{
 };
 use std::{io, mem, ops::ControlFlow};
 
-/// So many lingering values are removed in one entry, and then those of the same row, or one.
+/// Values deleted per Raft entry. A row that was started is finished, so a few more may go.
 const REMOVED_PER_ENTRY: usize = 4096;
-/// So many bytes of lingering values are removed in one entry, or one value, where they have to be read for that.
+/// Bytes deleted per Raft entry (at least one value), for values that must be read to be deleted.
 const REMOVED_BYTES_PER_ENTRY: u64 = 16 * 1024 * 1024;
-/// So many values one row has at most.
+/// Maximum number of values listed in one row.
 const VALUES_PER_ROW: usize = 1024;
 
-/// Keeps a value that no version shows any more for answers that must be given again.
+/// Schedules the deletion of a value that no version refers to any more.
 pub(super) fn linger(machine: &mut Machine<'_, '_>, secret: SecretId, version: Version) -> io::Result<()> {
     if machine.meta.rules_version >= FETCH {
         let term = machine
@@ -45,7 +46,7 @@ pub(super) fn linger(machine: &mut Machine<'_, '_>, secret: SecretId, version: V
     Ok(())
 }
 
-/// Writes down what lingers since this entry.
+/// Writes the rows for the deletions that this Raft entry scheduled.
 pub(super) fn write(machine: &mut Machine<'_, '_>) {
     let values = mem::take(&mut machine.lingering);
     for (number, values) in (0..).zip(values.chunks(VALUES_PER_ROW)) {
@@ -55,12 +56,12 @@ pub(super) fn write(machine: &mut Machine<'_, '_>) {
     }
 }
 
-/// Removes what no answer needs any more.
+/// Deletes the values that no outcome in the retry window needs.
 pub(super) fn remove(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     if machine.meta.window.lingering == 0 {
         return Ok(());
     }
-    // Those with rows of their own are older.
+    // Values with their own rows are older, so they go first.
     let is_any_left = machine.rows.lingering().has_single && remove_single(machine)?;
     if is_any_left {
         Ok(())
@@ -92,7 +93,7 @@ fn remove_together(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Answers whether there are more.
+/// Deletes due values that have their own rows. Returns whether more are due.
 fn remove_single(machine: &mut Machine<'_, '_>) -> io::Result<bool> {
     let window = machine.meta.window;
     let range = KeyRange {
@@ -117,7 +118,7 @@ fn remove_single(machine: &mut Machine<'_, '_>) -> io::Result<bool> {
         })?;
     machine.meta.window.lingering -= removed.len() as u64;
     for key in &removed {
-        // What follows the index is the value's own key.
+        // The rest of the key, after the log index, is the value's key.
         machine.rows.delete(Table::Value, &key[8..]);
         machine.rows.delete(Table::Lingering, key);
         note_removed(machine, key);

@@ -1,4 +1,4 @@
-//! Metadata given out.
+//! The `Look` operation: an audited metadata read.
 
 use super::{
     answers::COMMAND_ANSWER_BYTES_MAX,
@@ -12,7 +12,7 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// Looks at metadata. The record is all that it writes.
+/// Reads metadata. Writes nothing except the audit entry.
 pub(super) fn look(machine: &mut Machine<'_, '_>, look: Look) -> Result<Done, Stop> {
     match look {
         Look::Secret(at) => {
@@ -23,7 +23,7 @@ pub(super) fn look(machine: &mut Machine<'_, '_>, look: Look) -> Result<Done, St
     }
 }
 
-/// A secret as it is seen now, with its versions.
+/// The current view of a secret and its versions.
 pub(super) fn view(
     machine: &Machine<'_, '_>,
     id: SecretId,

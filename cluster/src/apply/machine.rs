@@ -1,5 +1,5 @@
-//! What every operation reads and writes: the records by their types, and attempts that leave
-//! nothing when they are refused.
+//! `Machine`, the context of every operation: typed access to the records, and rollback when a step is
+//! rejected.
 
 use super::residents::LastRead;
 use crate::{
@@ -17,56 +17,55 @@ use std::{io, ops::ControlFlow};
 pub(super) struct Machine<'m, 'd> {
     pub(super) rows: &'m mut Transaction<'d>,
     pub(super) meta: &'m mut Meta,
-    /// The entry's place in the log.
+    /// The entry's position in the Raft log.
     pub(super) position: LogPosition,
-    /// Whether anybody waits here for what the entry answers. The state must not depend on it.
+    /// Whether a proposer on this node waits for the entry's response. The state must not depend on it.
     pub(super) is_answered: bool,
-    /// How many audit records the entry wrote.
+    /// Number of audit entries that this Raft entry wrote.
     pub(super) recorded: u64,
-    /// What indexes say of the last of them.
+    /// The indexed fields of the last of those audit entries.
     pub(super) last_indexed: Option<(Token, Action, OutcomeKind)>,
-    /// No outcome of an earlier entry than the one at this index is remembered.
+    /// The retry window has no outcome from before this log index.
     pub(super) remembered_from: u64,
-    /// How many leases it granted.
+    /// Number of leases that this Raft entry granted.
     pub(super) granted: usize,
     pub(super) last_read: LastRead,
-    /// Outcomes of the entry that no row has yet.
+    /// Outcomes of this entry that are not yet written to a row.
     pub(super) outcomes: NewOutcomes,
-    /// Values that linger since this entry.
+    /// Values whose deletion this entry scheduled.
     pub(super) lingering: Vec<LingeringValue>,
-    /// What the entry adds to the audit's tree.
     pub(super) growth: Growth,
 }
 
-/// Outcomes that are to be written as one row.
+/// Outcomes to be written as one row of the retry window.
 #[derive(Default)]
 pub(super) struct NewOutcomes {
-    /// Position in the entry of the first.
+    /// Position of the first outcome within the Raft entry.
     pub(super) first_position: u32,
     pub(super) outcomes: Vec<WindowOutcome>,
     pub(super) bytes: usize,
 }
 
-/// What an entry adds to the audit's tree.
+/// A Raft entry's pending changes to the audit log's Merkle tree and map.
 #[derive(Default)]
 pub(super) struct Growth {
     pub(super) leaves: Vec<[u8; HASH_BYTES]>,
-    /// Places that have a record which the map does not have, and had none before.
+    /// Name keys that this entry made out of date in the Merkle map.
     pub(super) changed_places: u64,
-    /// Whether both roots are to be kept as they are after the entry.
+    /// Whether to save both roots after this entry.
     pub(super) keep_roots: bool,
-    /// How many portions of places are to be updated in the map.
+    /// Number of batches of name keys to update in the Merkle map.
     pub(super) map_places: u64,
-    /// State time in milliseconds of the last record that was pruned, if any was.
+    /// State time of the last audit entry that was pruned, if any.
     pub(super) pruned_until_ms: Option<u64>,
 }
 
-/// Why an operation ended early.
+/// Why an operation failed.
 #[derive(Debug)]
 pub(super) enum Stop {
-    /// Refused: an outcome.
+    /// The command is rejected, identically on every node.
     Refused(Refusal),
-    /// Local damage: the node halts.
+    /// The local state is corrupt or unreadable: the node halts.
     Damage(io::Error),
 }
 
@@ -110,7 +109,7 @@ impl<'m, 'd> Machine<'m, 'd> {
         self.meta.time_ms
     }
 
-    /// Does all of `operation`, or nothing.
+    /// Runs `operation` atomically: an error rolls back its changes.
     pub(super) fn attempt<T, E>(
         &mut self,
         operation: impl FnOnce(&mut Self) -> Result<T, E>,
@@ -132,7 +131,7 @@ impl<'m, 'd> Machine<'m, 'd> {
         result
     }
 
-    /// Whether an id was ever used.
+    /// Whether a secret ID was ever used.
     pub(super) fn is_known(&self, secret: SecretId) -> io::Result<bool> {
         Ok(self.rows.contains(Table::Secret, &secret.0)?
             || self.rows.contains(Table::SpentSecret, &secret.0)?)
@@ -151,8 +150,8 @@ impl<'m, 'd> Machine<'m, 'd> {
         self.rows.put_new(Table::Value, &key, value);
     }
 
-    /// A secret's versions that have a row, in order of their numbers, and whether each has a value.
-    /// Nothing else of them: there can be many, with metadata.
+    /// The numbers of a secret's stored versions in ascending order, and whether each has a value. Omits the
+    /// records, which can be many and large.
     pub(super) fn versions(&self, secret: SecretId) -> io::Result<Vec<(Version, bool)>> {
         let mut versions = Vec::new();
         self.scan_versions(secret, Direction::Ascending, |version, record| {
@@ -162,8 +161,7 @@ impl<'m, 'd> Machine<'m, 'd> {
         Ok(versions)
     }
 
-    /// The highest of a secret's versions that has a value. Most of the time it is the highest number
-    /// that was used; only where that was destroyed are the others looked through.
+    /// The highest version that has a value. Scans only if the highest number ever used has none.
     pub(super) fn latest_version(
         &self,
         id: SecretId,
@@ -195,7 +193,7 @@ impl<'m, 'd> Machine<'m, 'd> {
         Ok(highest)
     }
 
-    /// The stored value of a version that has one. That it is missing is damage.
+    /// Loads the value of a version that has one. A missing value is corruption.
     pub(super) fn value(&self, secret: SecretId, version: Version) -> io::Result<StoredValue> {
         self.rows
             .get(Table::Value, &keys::version_key(secret, version))?
@@ -210,7 +208,7 @@ impl<'m, 'd> Machine<'m, 'd> {
             .put(Table::Value, &keys::version_key(secret, version), value);
     }
 
-    /// Visits a secret's versions that have a row.
+    /// Visits a secret's stored versions.
     pub(super) fn scan_versions(
         &self,
         secret: SecretId,

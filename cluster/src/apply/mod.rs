@@ -1,40 +1,42 @@
-//! The pure function from state and entry to state and outcomes.
+//! The state machine's apply function: a pure function from the state and a Raft entry to the new state and
+//! the commands' outcomes (rule 2).
 //!
-//! There is no clock, randomness, unordered map, configuration or platform in here: what is not in
-//! the state or in the entry does not count. A command that breaks a rule gets a refusal, the same
-//! on every node; `Err` is left to damage that is local to this node.
+//! It uses no clock, randomness, unordered map, configuration or platform-dependent behavior. An invalid
+//! command is rejected (a `Refusal`) identically on every node. `Err` is reserved for failures local to this
+//! node, such as corruption.
 //!
-//! | file           | idea                                                              |
-//! |----------------|-------------------------------------------------------------------|
-//! | `window`       | each proposal once: outcomes remembered, late copies refused      |
-//! | `lingering`    | values kept for answers that must be given again                  |
-//! | `answers`      | how much is answered                                              |
-//! | `command`      | guards that stay, steps all or nothing, a record for each         |
-//! | `refusal`      | refusals, and how the audit log classifies them                   |
-//! | `precondition` | what must hold before a step                                      |
-//! | `resolve`      | which secret and which version are meant                          |
-//! | `put`          | a new version                                                     |
-//! | `disclose`     | a value given out, counted, and perhaps consumed                  |
-//! | `fetch`        | a value given out with what is said of it                         |
-//! | `look`         | metadata given out                                                |
-//! | `versions`     | activation and the states of versions                             |
-//! | `kept`         | which versions a secret keeps                                     |
-//! | `version_count` | how many versions a secret has                                   |
-//! | `secrets`      | making, deleting, restoring, moving and configuring secrets       |
-//! | `numbers`      | at a place, no number is used twice                               |
-//! | `leases`       | what is presented, and ends by itself                             |
-//! | `ended_leases` | nothing is left of those that ended                               |
-//! | `buried_leases` | which live on where a cluster is founded on a state              |
-//! | `reseal`       | the same plaintext under another key term                         |
-//! | `cluster`      | Raft ids, rules, retention                                        |
-//! | `rules`        | what each version of the rules brought                            |
-//! | `portions`     | how much maintenance one entry does                               |
-//! | `recording`    | audit records, their chains, and pruning                          |
-//! | `tree`         | the audit's Merkle tree and the map of places grow                |
-//! | `unrecorded`   | what may be done without an audit record                          |
-//! | `action`       | what is done fits the action that its record names                |
-//! | `residents`    | places, secrets and versions are read and written                 |
-//! | `machine`      | what all of these read and write                                  |
+//! | module | purpose |
+//! |---|---|
+//! | `window` | the retry window, which applies each proposal once |
+//! | `lingering` | deferred deletion of values that a retry may still need |
+//! | `answers` | size limits on responses |
+//! | `command` | executes a command's guards and steps, and audits them |
+//! | `refusal` | builds rejections and classifies them for the audit log |
+//! | `precondition` | checks a step's preconditions |
+//! | `resolve` | finds the secret and version that an operation addresses |
+//! | `put` | adds a version |
+//! | `disclose` | reads a value and counts the read |
+//! | `fetch` | reads a value with its metadata |
+//! | `look` | reads metadata |
+//! | `versions` | activates, disables, deletes and destroys versions |
+//! | `kept` | enforces a secret's version limit |
+//! | `version_count` | the stored count of a secret's versions |
+//! | `secrets` | creates, deletes, restores, moves and configures secrets |
+//! | `numbers` | prevents the reuse of version numbers under one name key |
+//! | `leases` | grants, redeems, renews and revokes leases |
+//! | `ended_leases` | expires and deletes leases |
+//! | `buried_leases` | removes the leases that do not survive a restore or recovery |
+//! | `reseal` | replaces ciphertexts after a key rotation |
+//! | `cluster` | Raft IDs, the state machine version and audit retention |
+//! | `rules` | the state machine versions |
+//! | `portions` | how much maintenance one entry does |
+//! | `recording` | writes, indexes and prunes audit entries |
+//! | `subject` | the target of a step, for its audit entry |
+//! | `tree` | updates the audit log's Merkle tree and map |
+//! | `unrecorded` | which steps need no audit entry |
+//! | `action` | checks that an operation matches its audited action |
+//! | `residents` | reads and writes the rows of name keys, secrets and versions |
+//! | `machine` | the context that all operations share |
 
 mod action;
 mod answers;
@@ -97,12 +99,12 @@ use machine::Machine;
 use refusal::malformed;
 use std::io;
 
-/// Applies one entry and returns its response: an encoded [`EntryResponse`] for a proposal, nothing
-/// for what is Raft's own, or where nobody waits for it.
+/// Applies one Raft entry. Returns an encoded [`EntryResponse`], or no bytes for a blank or membership entry
+/// and for an entry that no proposer on this node waits for.
 ///
 /// # Errors
-/// Only local damage: an I/O error, a stored row that cannot be decoded, an entry out of order, or
-/// rules that this build does not know.
+/// Only local failures: an I/O error, a stored row that cannot be decoded, an entry out of order, or a state
+/// machine version that this build does not support.
 pub(crate) fn apply_entry(
     rows: &mut Transaction<'_>,
     meta: &mut Meta,
@@ -135,7 +137,7 @@ pub(crate) fn apply_entry(
             let mut answers = answers.of_entry(entry.answered);
             let outcomes = match codec::decode::<Entry>(proposal) {
                 Ok(entry) => apply_proposals(&mut machine, &mut answers, &entry, order)?,
-                // The decoder's words may change with its version; the outcome must not.
+                // The decoder's error text may differ between builds; the outcome must not.
                 Err(_) => vec![Some(malformed("the entry cannot be decoded"))],
             };
             if entry.answered {
@@ -151,8 +153,8 @@ pub(crate) fn apply_entry(
     Ok(response)
 }
 
-/// In which order an entry's proposals are applied. There is one; only a test can plant another,
-/// which the digest must catch.
+/// The order in which an entry's proposals are applied. Tests inject a random order to check that the state
+/// digest catches it.
 #[derive(Clone, Copy)]
 pub(crate) enum Order {
     AsProposed,
@@ -185,7 +187,7 @@ fn shuffle(order: &mut [usize]) {
     order.sort_by_cached_key(|position| random.hash_one(position));
 }
 
-/// Refuses a state whose rules this build does not know: applying others would diverge.
+/// Fails if this build does not support the state's version, because the node would diverge.
 pub(crate) fn check_rules(meta: &Meta) -> io::Result<()> {
     if meta.rules_version <= NEWEST_RULES {
         return Ok(());

@@ -1,11 +1,11 @@
-//! At a place, no version number is ever used twice.
+//! Prevents the reuse of version numbers under one name key (rule 10).
 //!
-//! What earlier secrets used at a place stays there as tombstones. A secret that may come back
-//! (moved away, or deleted recoverably) owns its tombstone; the others merge into one. Where a
-//! limit is reached, numbers that were never used are given up rather than that one is used twice.
+//! The numbers that former secrets used stay with the name key as tombstones. A secret that may come back (it
+//! was moved or soft-deleted) owns its tombstone; all others merge into one. At a size limit, unused numbers
+//! are marked as used, never the reverse.
 //!
-//! A cluster that is founded on the state of another has lost what came after that, and its clients may not have: so
-//! everywhere numbers go on above the time of the founding in seconds, which no other founding has.
+//! A restored or recovered cluster has lost writes that its clients may have seen. So all new numbers start
+//! above the Unix time of the restore in seconds, which differs for each restore.
 
 use super::{machine::Machine, rules::LAST_PRUNED};
 use crate::{
@@ -14,12 +14,12 @@ use crate::{
 };
 use std::io;
 
-/// The most ranges of numbers of one secret or tombstone.
+/// Maximum number of ranges of version numbers in one secret or tombstone.
 pub(super) const RANGES_MAX: usize = 4096;
-/// The most tombstones at a place that still have an owner.
+/// Maximum number of owned tombstones under one name key.
 const OWNED_TOMBSTONES_MAX: usize = 64;
 
-/// The least number that a version gets now, unless it is chosen.
+/// The lowest number that an automatically numbered version can get.
 pub(super) fn least(machine: &Machine<'_, '_>) -> io::Result<Version> {
     if machine.meta.rules_version < LAST_PRUNED {
         return Ok(Version::FIRST);
@@ -27,12 +27,12 @@ pub(super) fn least(machine: &Machine<'_, '_>) -> io::Result<Version> {
     let foundings: Option<Vec<FoundedOn>> = machine.rows.get(Table::Meta, FOUNDINGS_KEY)?;
     let last = foundings.and_then(|foundings| foundings.last().copied());
     let time_s = last.map_or(0, |founded| founded.time_us / 1_000_000);
-    // There is one until 2106.
+    // Unix time fits in a `u32` until 2106.
     let least = u32::try_from(time_s + 1).ok().and_then(Version::new);
     Ok(least.unwrap_or(Version::LAST))
 }
 
-/// The highest number that was ever used at the place, by the secret that lies there or before it.
+/// The highest number ever used under the name key, by its current secret or a former one.
 pub(super) fn highest_used(place: &PlaceRecord, secret: Option<&SecretRecord>) -> Option<Version> {
     let earlier = place
         .tombstones
@@ -43,7 +43,7 @@ pub(super) fn highest_used(place: &PlaceRecord, secret: Option<&SecretRecord>) -
         .max()
 }
 
-/// Whether a number was ever used at the place.
+/// Whether a number was ever used under the name key.
 pub(super) fn is_used(place: &PlaceRecord, secret: Option<&SecretRecord>, number: Version) -> bool {
     place
         .tombstones
@@ -52,7 +52,7 @@ pub(super) fn is_used(place: &PlaceRecord, secret: Option<&SecretRecord>, number
         || secret.is_some_and(|secret| secret.used.contains(number))
 }
 
-/// Whether a secret may lie at the place: none of its numbers was used there by another.
+/// Whether a secret may take the name key: no other secret used any of its numbers there.
 pub(super) fn may_arrive(place: &PlaceRecord, id: SecretId, secret: &SecretRecord) -> bool {
     let mut others = place
         .tombstones
@@ -61,13 +61,13 @@ pub(super) fn may_arrive(place: &PlaceRecord, id: SecretId, secret: &SecretRecor
     !others.any(|tombstone| tombstone.used.intersects(&secret.used))
 }
 
-/// Puts a secret at the place. Its own tombstone goes: the numbers are among the secret's.
+/// Assigns the name key to a secret. Drops the secret's own tombstone, because its record has those numbers.
 pub(super) fn arrive(place: &mut PlaceRecord, id: SecretId) {
     place.tombstones.retain(|tombstone| tombstone.secret != Some(id));
     place.secret = Some(id);
 }
 
-/// Takes a secret, which may come back, away from the place.
+/// Detaches a secret that may come back from the name key, leaving an owned tombstone.
 pub(super) fn leave(place: &mut PlaceRecord, id: SecretId, secret: &SecretRecord) {
     place.secret = None;
     place.tombstones.push(Tombstone {
@@ -83,13 +83,13 @@ pub(super) fn leave(place: &mut PlaceRecord, id: SecretId, secret: &SecretRecord
         > OWNED_TOMBSTONES_MAX
         && let Some(oldest) = place.tombstones.iter_mut().find(|tombstone| owned(tombstone))
     {
-        // That secret can no longer come back to this place.
+        // That secret can never return to this name key.
         oldest.secret = None;
         merge(place);
     }
 }
 
-/// A secret that is at the place, or owns a tombstone there, will never come back.
+/// Leaves an unowned tombstone for a destroyed secret that had the name key or owned a tombstone under it.
 pub(super) fn bury(place: &mut PlaceRecord, id: SecretId, secret: &SecretRecord) {
     if place.secret == Some(id) {
         place.secret = None;

@@ -1,6 +1,6 @@
-//! How much maintenance one Raft entry does. Every request waits for apply, so the portions are small. An entry also does
-//! twice the work that it causes, which keeps maintenance ahead of any load. These numbers are part of the state machine
-//! version: changing one needs a new version.
+//! Limits on how much maintenance one Raft entry does. Every request waits for apply, so the portions are
+//! small. An entry also does twice the work that it causes, which keeps maintenance ahead of any load. These
+//! numbers are part of the state machine version: changing one needs a new version.
 
 use super::rules::CHECKED_RETENTION;
 

@@ -1,4 +1,4 @@
-//! What must hold before a step. It may name any record, also one that isn't written.
+//! Checks a step's preconditions. They can refer to any record, including ones that the step does not write.
 
 use super::machine::{Machine, Stop};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 use std::io;
 
-/// Refuses with the first precondition that does not hold.
+/// Rejects the step with the first precondition that fails.
 pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -> Result<(), Stop> {
     for (number, precondition) in (0..).zip(preconditions) {
         if !holds(machine, *precondition)? {
@@ -23,7 +23,7 @@ pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -
     Ok(())
 }
 
-/// Whether a put at the place names the version that it follows.
+/// Whether a precondition names the active version of `at`, which makes a put there a check-and-set.
 pub(super) fn is_check_and_set(preconditions: &[Precondition], at: Place) -> bool {
     let is_one = |precondition: &Precondition| matches!(precondition, Precondition::ActiveIs { place, .. } if *place == at);
     preconditions.iter().any(is_one)

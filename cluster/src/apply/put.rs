@@ -1,4 +1,4 @@
-//! A new version.
+//! The `Put` operation: adds a version to a secret.
 
 use super::{
     kept, lingering,
@@ -16,10 +16,11 @@ use crate::{
 };
 use std::ops::ControlFlow;
 
-/// The most rows of destroyed versions beside them, so that no put has to look through more of them.
+/// Maximum number of rows of destroyed versions per secret, which bounds the scans of a put.
 const DESTROYED_MAX: u32 = 1024;
 
-/// Adds a version, and makes the secret where the put says so. `is_checked`: a precondition named the active version.
+/// Adds a version, and creates the secret if the put allows that. `is_checked`: a precondition named the
+/// active version.
 pub(super) fn put(
     machine: &mut Machine<'_, '_>,
     put: &Put,
@@ -83,7 +84,8 @@ pub(super) fn put(
     })
 }
 
-/// Answers with a version that has the value already. By later rules it becomes active where a new one would.
+/// Returns an existing version that has the same value. From state machine version 7, activates it if a new
+/// version would be activated.
 fn keep(
     machine: &mut Machine<'_, '_>,
     put: &Put,
@@ -115,8 +117,8 @@ fn activates(machine: &Machine<'_, '_>, put: &Put, secret: &SecretRecord) -> Res
     })
 }
 
-/// The latest is the highest number that the secret ever used, also if that was destroyed since:
-/// whoever names it has seen every version.
+/// Compares with the highest number that the secret ever used, even if that version is destroyed: a caller
+/// that names it has seen every version.
 fn check_and_set(put: &Put, required: bool, existing: Option<&SecretRecord>) -> Result<(), Refusal> {
     let latest = existing
         .and_then(|secret| secret.used.highest())
@@ -128,15 +130,15 @@ fn check_and_set(put: &Put, required: bool, existing: Option<&SecretRecord>) -> 
     }
 }
 
-/// The active version if it has the same value, else the latest if that has it. Only versions that
-/// can be disclosed count: answering with another would lose the value.
+/// The active version if it has the same value, otherwise the latest if that has it. Only readable versions
+/// match, because returning another would lose the value.
 fn version_of_same_value(
     machine: &Machine<'_, '_>,
     put: &Put,
     secret: &SecretRecord,
 ) -> Result<Option<Version>, Stop> {
     let is_same = |version: &VersionRecord| {
-        // Equal keys as well: digests under different keys are never compared.
+        // This compares the digest's key too: digests under different keys never match.
         version.is_available(machine.now_ms()) && version.digest == Some(put.digest)
     };
     if let Some(active) = secret.active
@@ -198,8 +200,8 @@ fn store(machine: &mut Machine<'_, '_>, put: &Put, secret: &SecretRecord, number
     machine.put_new_version(put.secret, number, &version, &value);
 }
 
-/// By earlier rules: destroys the oldest versions until `keep` are left, but neither the active one nor the new one.
-/// Their rows go as well: there would be no end of them.
+/// The version limit before state machine version 7: destroys the oldest versions until `keep` remain, except
+/// the active and the new one. Deletes their rows too, which would otherwise accumulate.
 fn destroy_oldest(
     machine: &mut Machine<'_, '_>,
     id: SecretId,
@@ -232,7 +234,7 @@ fn destroy_oldest(
     Ok(())
 }
 
-/// Refuses a version too many. The rows of destroyed versions go when they are many.
+/// Enforces `VERSIONS_MAX`, and deletes the rows of destroyed versions once there are too many.
 fn bound_versions(machine: &mut Machine<'_, '_>, id: SecretId, count: &mut VersionCount) -> Result<(), Stop> {
     if count.values > VERSIONS_MAX {
         return Err(Refusal::TooManyVersions { limit: VERSIONS_MAX }.into());

@@ -1,5 +1,7 @@
-//! Audit records: what happened in clear, who and whence sealed, chained per place, bounded in
-//! bytes, and in age where that is wanted.
+//! Writes, indexes and prunes audit entries (rule 13).
+//!
+//! The action and outcome are in plaintext; the caller and its address are encrypted. The entries of one name
+//! key form a hash chain. The log is limited in size, and optionally in age.
 
 use super::{
     machine::Machine,
@@ -17,44 +19,44 @@ use crate::{
 use conclave_raft::{codec, identity::RaftId};
 use std::{collections::BTreeMap, io, ops::ControlFlow};
 
-/// The least limit of the audit in bytes.
+/// The lowest allowed size limit of the audit log.
 pub const AUDIT_LIMIT_BYTES_MIN: u64 = 16 * 1024;
 
-/// Once the limit is reached, the audit is pruned until this part of the limit is free again, so
-/// that gaps are few and large.
+/// At the limit, pruning frees 1/`FREE_PART` of it, so that gaps are few and large.
 const FREE_PART: u64 = 16;
-/// So often it is looked for records that are too old, so that gaps are few and large for them too.
+/// How often entries are pruned by age. The long interval keeps gaps few and large.
 const LOOK_EVERY_MS: u64 = 60 * 60 * 1000;
 
-/// Where disclosures are refused at the limit, so much room is left above it for the records of everything
-/// else (a part of the limit each).
+/// Headroom above the limit while secret reads are rejected. Each is a divisor of the limit: rejections,
+/// changes and reads for archiving are audited up to that much more.
 const ROOM_FOR_REFUSALS: u64 = 8;
 const ROOM_FOR_CHANGES: u64 = 4;
 const ROOM_FOR_ARCHIVING: u64 = 2;
 
-/// Whether the audit is at its limit, and disclosures are to be refused there.
+/// Whether secret reads are rejected because the audit log is full.
 pub(super) fn refuses_disclosures(machine: &Machine<'_, '_>) -> io::Result<bool> {
     is_above(machine, None)
 }
 
-/// Whether what was refused for the audit's limit is still recorded.
+/// Whether there is still space to audit reads that were rejected because the log is full.
 pub(super) fn records_refused(machine: &Machine<'_, '_>) -> io::Result<bool> {
     Ok(!is_above(machine, Some(ROOM_FOR_REFUSALS))?)
 }
 
-/// Whether nothing more is recorded, and so nothing more done that has to be, but for a change of
-/// the limit itself.
+/// Whether the headroom for changes is used up too. Audited operations then fail, except those that free
+/// space.
 pub(super) fn is_exhausted(machine: &Machine<'_, '_>) -> io::Result<bool> {
     is_above(machine, Some(ROOM_FOR_CHANGES))
 }
 
-/// Whether the audit can still be read, which is recorded, so that what is archived makes room.
+/// Whether there is still space to audit reads of the audit log, which archiving needs in order to free
+/// space.
 pub(super) fn can_be_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
     Ok(machine.meta.retention.at_limit == AtAuditLimit::PruneArchived
         && !is_above(machine, Some(ROOM_FOR_ARCHIVING))?)
 }
 
-/// Whether there is more than the limit and this part of it, and no room is made by itself.
+/// Whether the log has reached its limit plus 1/`part` of it, and pruning cannot free space.
 fn is_above(machine: &Machine<'_, '_>, part: Option<u64>) -> io::Result<bool> {
     let (audit, retention) = (machine.meta.audit, machine.meta.retention);
     let limit_bytes = retention.limit_bytes;
@@ -65,12 +67,13 @@ fn is_above(machine: &Machine<'_, '_>, part: Option<u64>) -> io::Result<bool> {
     Ok(match retention.at_limit {
         AtAuditLimit::PruneOldest => false,
         AtAuditLimit::RefuseDisclosures => true,
-        // After the limit was lowered there may be far more than one entry prunes. Each prunes more than it records.
+        // After the limit was lowered, pruning may take many Raft entries. Each prunes more than it adds, so
+        // reads can continue.
         AtAuditLimit::PruneArchived => !has_archived(machine)?,
     })
 }
 
-/// Whether the oldest record that is left is archived.
+/// Whether the oldest remaining audit entry is archived.
 fn has_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
     let archived_before = keeping(machine)?.archived_before;
     let mut is_archived = false;
@@ -86,7 +89,7 @@ fn has_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
     Ok(is_archived)
 }
 
-/// Writes the record of one step.
+/// Writes the audit entry of one step.
 pub(super) fn record(
     machine: &mut Machine<'_, '_>,
     (position, step): (u32, u16),
@@ -125,14 +128,14 @@ pub(super) fn record(
     append(machine, key, record)
 }
 
-/// What is kept beside the limit in bytes.
+/// The age limit and archive progress of the audit log.
 pub(super) fn keeping(machine: &Machine<'_, '_>) -> io::Result<AuditKeeping> {
     let keeping = machine.rows.get(Table::Meta, AUDIT_KEEPING_KEY)?;
     Ok(keeping.unwrap_or_default())
 }
 
-/// Prunes the oldest records when the audit is at its limit, or they are too old, and records the gap.
-/// `recorded_bytes` is what the current entry added to the audit log.
+/// Prunes the oldest audit entries if the log is at its size limit or they are too old, and writes a gap
+/// entry. `recorded_bytes` is what the current Raft entry added to the audit log.
 pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::Result<()> {
     let (now_ms, entry_index) = (machine.now_ms(), machine.position.index);
     let keeping = keeping(machine)?;
@@ -144,14 +147,14 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     if excess_bytes == 0 && kept_from_ms.is_none() {
         return Ok(());
     }
-    // An entry's own records are left to a later one.
+    // A Raft entry never prunes its own audit entries.
     let first_kept = match machine.meta.retention.at_limit {
         AtAuditLimit::PruneArchived => entry_index.min(keeping.archived_before),
         AtAuditLimit::PruneOldest | AtAuditLimit::RefuseDisclosures => entry_index,
     };
     let rules = machine.meta.rules_version;
     let portion = Portions::of(rules).pruned + 2 * machine.recorded;
-    // New records may be far larger than old ones, so a small portion must also keep up in bytes.
+    // New audit entries may be far larger than old ones, so a small portion must also keep up in bytes.
     let portion_bytes = if rules >= CHECKED_RETENTION {
         2 * recorded_bytes
     } else {
@@ -169,7 +172,8 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
             let key = AuditKey::from_key(key)
                 .ok_or_else(|| machine.rows.damage(Table::Audit, "a key is malformed"))?;
             let record: AuditRecord = machine.rows.decode(Table::Audit, row)?;
-            // An entry's records go together: the indexes name entries.
+            // The audit entries of one Raft entry are pruned together, because the indexes refer to Raft
+            // entries.
             let begins_entry = pruned.last().is_none_or(|(last, ..)| last.index != key.index);
             let is_young = kept_from_ms.is_none_or(|from_ms| record.time_ms >= from_ms);
             let is_enough = (excess_bytes == 0 && is_young) || is_portion_done(pruned.len(), pruned_bytes);
@@ -183,7 +187,7 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
         },
     )?;
     let is_all = !is_portion_done(pruned.len(), pruned_bytes);
-    // For its age a record of a gap goes only with others: else the one that takes its place would go next.
+    // Gap entries alone are not pruned by age: each would be replaced by a new one, endlessly.
     if is_all && excess_at_first == 0 && pruned.iter().all(|(_, record, _)| record.action == Action::Prune) {
         pruned.clear();
     }
@@ -194,7 +198,7 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     }
     machine.meta.audit.pruning = excess_bytes > 0;
     machine.growth.pruned_until_ms = pruned.last().map(|(_, record, _)| record.time_ms);
-    // A gap that is pruned itself becomes part of the new one.
+    // A pruned gap entry's count carries over to the new one.
     let mut gap: u32 = 0;
     let mut last_pruned = BTreeMap::new();
     for (key, record, size_bytes) in &pruned {
@@ -225,14 +229,14 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     }
 }
 
-/// How many bytes are to go: none before the audit is at its limit, and then so many that a part of it is free.
+/// How many bytes to prune: none below the limit, then enough to free 1/`FREE_PART` of it.
 fn excess_bytes(meta: &Meta) -> u64 {
     let (audit, limit_bytes) = (meta.audit, meta.retention.limit_bytes);
     let part_bytes = limit_bytes / FREE_PART;
     let full_bytes = match meta.retention.at_limit {
         AtAuditLimit::RefuseDisclosures => return 0,
         AtAuditLimit::PruneOldest => limit_bytes,
-        // Before disclosures are refused, which is at the limit itself.
+        // Start pruning early, because secret reads are rejected at the limit itself.
         AtAuditLimit::PruneArchived => limit_bytes - part_bytes,
     };
     if audit.pruning || audit.bytes > full_bytes {
@@ -302,7 +306,7 @@ fn append(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord)
     for (table, index_key) in by_place.into_iter().chain(by_lease) {
         machine.rows.put_new_bytes(table, &index_key, &[]);
     }
-    // Most records of an entry share these.
+    // Most audit entries of one Raft entry share these fields, and thus their index keys.
     let kind = (record.principal, record.action, record.outcome);
     if machine.last_indexed.replace(kind) != Some(kind) {
         for (table, index_key) in entry_index_keys(key, &record) {
@@ -317,7 +321,7 @@ fn append(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord)
     Ok(())
 }
 
-/// All keys that a record may have in the indexes.
+/// All index keys that an audit entry may have.
 fn index_keys(key: AuditKey, record: &AuditRecord) -> impl Iterator<Item = (Table, Vec<u8>)> {
     let by_place = record.place.map(|place| place_index_key(key, place));
     let by_lease = record.lease().map(|lease| lease_index_key(key, lease));
@@ -325,7 +329,7 @@ fn index_keys(key: AuditKey, record: &AuditRecord) -> impl Iterator<Item = (Tabl
     by_place.into_iter().chain(by_lease).chain(of_entry)
 }
 
-/// By later rules few records have one.
+/// From state machine version 8, only one audit entry in eight has this key.
 fn place_index_key(key: AuditKey, place: Place) -> (Table, Vec<u8>) {
     let prefix = keys::audit_place_prefix(&place);
     (Table::AuditByPlace, [&prefix[..], &key.to_key()].concat())
@@ -336,7 +340,8 @@ fn lease_index_key(key: AuditKey, lease: LeaseId) -> (Table, Vec<u8>) {
     (Table::AuditByLease, [&prefix[..], &key.to_key()].concat())
 }
 
-/// By principal and kind only the entry is named: many of its records share those, and few a place or a lease.
+/// The indexes by principal and by kind refer only to the Raft entry, because many of its audit entries share
+/// those fields. Few share a name key or a lease.
 fn entry_index_keys(key: AuditKey, record: &AuditRecord) -> [(Table, Vec<u8>); 2] {
     let entry = key.index.to_be_bytes();
     let of_principal = keys::audit_principal_prefix(record.principal);

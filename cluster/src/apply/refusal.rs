@@ -1,4 +1,4 @@
-//! Builds refusals, and classifies them for the audit log.
+//! Builds rejections and classifies them for the audit log.
 
 use super::rules::DESTROYED_IS_NOT_FOUND;
 use crate::{
@@ -17,11 +17,11 @@ pub(super) fn malformed_refusal(what: &str) -> Refusal {
     Refusal::Malformed(what.to_owned())
 }
 
-/// How a refusal is recorded.
+/// The audited outcome of a rejection.
 pub(super) fn kind_of(refusal: &Refusal, rules: u32) -> OutcomeKind {
     match refusal {
         Refusal::NotFound | Refusal::VersionNotFound => OutcomeKind::NotFound,
-        // What is destroyed never comes back: a caller is told that there is no such version.
+        // A destroyed version never comes back, so the caller is told that it does not exist.
         Refusal::NotAvailable {
             state: VersionState::Destroyed,
             ..

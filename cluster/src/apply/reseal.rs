@@ -1,5 +1,5 @@
-//! The same plaintext, sealed under another key term. Also for secrets that are deleted
-//! recoverably: their bytes must outlive the old term as well.
+//! Re-encryption after a key rotation: replaces a ciphertext with one under a newer key. It applies to
+//! soft-deleted secrets too, because they must outlive the old key.
 
 use super::{
     machine::{Machine, Stop},
@@ -12,7 +12,7 @@ use crate::{
     state::StoredValue,
 };
 
-/// Replaces sealed bytes. Times stay: nothing changed that anyone could see.
+/// Replaces one ciphertext. Timestamps stay, because nothing visible changes.
 pub(super) fn reseal(
     machine: &mut Machine<'_, '_>,
     id: SecretId,
@@ -26,7 +26,7 @@ pub(super) fn reseal(
         SealedPart::Metadata => secret.metadata = Some(replacement.clone()),
         SealedPart::Value(number) => replace(machine, (id, &secret), number, replacement, None)?,
         SealedPart::VersionMetadata(number) => {
-            // Also of a destroyed version: its metadata is still there.
+            // A destroyed version can still have metadata.
             let mut version = resolve::version(machine, (id, &secret), number)?;
             if version.metadata.is_none() {
                 return Err(Refusal::NotFound.into());
@@ -39,8 +39,8 @@ pub(super) fn reseal(
     Ok(Done::Done)
 }
 
-/// Replaces a value together with its digest, which is of the same value under a later key. Under the same key it could be
-/// another version's, which nobody without keys may put in this one's place.
+/// Replaces a value and its digest, which must use a newer key. With the same key, an attacker who has no
+/// keys could substitute another version's value and digest.
 pub(super) fn reseal_value(
     machine: &mut Machine<'_, '_>,
     id: SecretId,
@@ -58,7 +58,7 @@ pub(super) fn reseal_value(
     Ok(Done::Done)
 }
 
-/// A secret with the revisions that it has afterwards.
+/// Loads a secret and increments both its revisions.
 fn resealed_secret(machine: &Machine<'_, '_>, id: SecretId) -> Result<SecretRecord, Stop> {
     let mut secret = machine.secret(id)?.ok_or(Refusal::NotFound)?;
     secret.revision += 1;

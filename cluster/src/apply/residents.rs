@@ -1,8 +1,9 @@
-//! Places, secrets and versions as they are read and written. By later rules, what a put changes of a secret lies in the row
-//! of its place ([`Resident`]).
+//! Reads and writes the rows of name keys, secrets and versions. From state machine version 8, the fields of
+//! a secret that a put changes are stored inline in its name key's row ([`Resident`]).
 //!
-//! Invariants: copies of versions there say what the versions' own rows say, and where there is a resident, no other row has
-//! the count of its versions. A secret that leaves its place takes all of that with it.
+//! Invariants: inline copies of versions equal the versions' own rows, and a secret with inline fields has no
+//! separate version count row. When a secret leaves its name key, the inline fields move back to its own
+//! rows.
 
 use super::{machine::Machine, rules::RESIDENTS};
 use crate::{
@@ -14,17 +15,17 @@ use std::{
     io,
 };
 
-/// What was read or written last, as the rows are: a command asks for the same again and again.
+/// Cache of the name key and the secret last read or written. A command reads the same ones repeatedly.
 #[derive(Default)]
 pub(super) struct LastRead {
     place: RefCell<Option<(Place, PlaceRow)>>,
     secret: RefCell<Option<Known>>,
 }
 
-/// What the rows say of a secret.
+/// A cached secret.
 struct Known {
     id: SecretId,
-    /// By its own row.
+    /// The secret's own row, without the inline fields applied.
     stored: SecretRecord,
     resident: Option<Resident>,
 }
@@ -34,7 +35,7 @@ impl Machine<'_, '_> {
         Ok(self.place_row(at)?.record.clone())
     }
 
-    /// A place's row. Nobody may ask for another meanwhile.
+    /// A name key's row. Drop the `Ref` before reading another name key.
     fn place_row(&self, at: Place) -> io::Result<Ref<'_, PlaceRow>> {
         let is_last = matches!(&*self.last_read.place.borrow(), Some((last, _)) if *last == at);
         if !is_last {
@@ -45,7 +46,7 @@ impl Machine<'_, '_> {
         Ok(Ref::map(last, |last| &last.as_ref().expect("it was just read").1))
     }
 
-    /// A place's row, to be changed and written.
+    /// A name key's row, taken out of the cache to be changed and written.
     pub(super) fn take_place_row(&mut self, at: Place) -> io::Result<PlaceRow> {
         match self.last_read.place.take() {
             Some((last, row)) if last == at => Ok(row),
@@ -53,7 +54,7 @@ impl Machine<'_, '_> {
         }
     }
 
-    /// Writes what is known of a place.
+    /// Writes a name key's record.
     pub(super) fn put_place(&mut self, at: Place, record: PlaceRecord) -> io::Result<()> {
         let mut row = self.take_place_row(at)?;
         if row.record.secret != record.secret {
@@ -64,7 +65,7 @@ impl Machine<'_, '_> {
         Ok(())
     }
 
-    /// Writes a place's row, in which the same secret lies as before.
+    /// Writes a name key's row. It must still point to the same secret.
     pub(super) fn put_place_row(&mut self, at: Place, row: PlaceRow) {
         self.rows
             .put_with(Table::Place, &at.to_key(), |encoded| row.encode_into(encoded));
@@ -82,7 +83,7 @@ impl Machine<'_, '_> {
         }))
     }
 
-    /// Counts a change and writes the record.
+    /// Increments the revision, sets the change time and writes the record.
     pub(super) fn put_changed_secret(&mut self, id: SecretId, record: &mut SecretRecord) -> io::Result<()> {
         record.revision += 1;
         record.changed_ms = self.now_ms();
@@ -150,7 +151,7 @@ impl Machine<'_, '_> {
         Ok(())
     }
 
-    /// How many versions a secret has, where that is stored.
+    /// A secret's version count, if it is stored.
     pub(super) fn version_count(&self, id: SecretId) -> io::Result<Option<VersionCount>> {
         if self.learn(id)?
             && let Some(known) = &*self.last_read.secret.borrow()
@@ -175,7 +176,7 @@ impl Machine<'_, '_> {
         Ok(())
     }
 
-    /// Looks a secret up, unless it was the last. Answers whether there is one.
+    /// Loads a secret into the cache. Returns whether it exists.
     fn learn(&self, id: SecretId) -> io::Result<bool> {
         let last = self.last_read.secret.borrow().as_ref().map(|known| known.id);
         if last == Some(id) {
@@ -194,7 +195,7 @@ impl Machine<'_, '_> {
         Ok(true)
     }
 
-    /// Writes into its place's row what a put changes of a secret, if it lies at one and that is not too much.
+    /// Stores a secret's inline fields in its name key's row, if it has a name key and they fit.
     fn lodge(
         &mut self,
         id: SecretId,
@@ -239,8 +240,8 @@ impl Machine<'_, '_> {
         self.write_resident(id, at, resident)
     }
 
-    /// Changes what lies in its place's row of a secret. `change` answers whether it did; so does this, and `false` where
-    /// nothing lies there.
+    /// Changes a secret's inline fields. `change` returns whether it changed anything; this returns the same,
+    /// or `false` if the secret has no inline fields.
     fn change_resident(
         &mut self,
         id: SecretId,
@@ -273,7 +274,8 @@ impl Machine<'_, '_> {
         Ok(is_changed)
     }
 
-    /// `None` if it is too large: then the secret's own row has to say all.
+    /// Returns `None` if the inline fields are too large. The caller must then write the secret's own row in
+    /// full.
     fn write_resident(
         &mut self,
         id: SecretId,
@@ -289,7 +291,8 @@ impl Machine<'_, '_> {
         Ok(fits.then_some(resident))
     }
 
-    /// The secret that lies at a place leaves it. What its record does not say goes back to a row of its own.
+    /// Clears the inline fields of a secret that leaves its name key, and moves its version count back to its
+    /// own row.
     fn dislodge(&mut self, row: &mut PlaceRow) -> io::Result<()> {
         self.last_read.secret.take();
         if let Some(resident) = row.resident(&*self.rows)?

@@ -1,4 +1,4 @@
-//! Which secret and which version are meant.
+//! Finds the secret and the version that an operation addresses.
 
 use super::{
     machine::{Machine, Stop},
@@ -11,7 +11,7 @@ use crate::{
 };
 use std::io;
 
-/// The secret that is meant, also while it is deleted recoverably if it is named by its id.
+/// The addressed secret. A lookup by ID also finds a soft-deleted one.
 pub(super) fn secret(machine: &Machine<'_, '_>, at: Expected) -> Result<(SecretId, SecretRecord), Stop> {
     let (id, record) = match at {
         Expected::At(place) => match machine.place(place)?.secret {
@@ -30,7 +30,7 @@ pub(super) fn secret(machine: &Machine<'_, '_>, at: Expected) -> Result<(SecretI
     Ok((id, record.ok_or(Refusal::NotFound)?))
 }
 
-/// The secret that is meant, unless it is deleted.
+/// The addressed secret, unless it is soft-deleted.
 pub(super) fn living_secret(
     machine: &Machine<'_, '_>,
     at: Expected,
@@ -42,7 +42,7 @@ pub(super) fn living_secret(
     Ok((id, record))
 }
 
-/// A version that has a row. A number that was used and has none is of a destroyed version.
+/// A version's record. A number that was used but has no row is a destroyed version.
 pub(super) fn version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
@@ -77,7 +77,8 @@ pub(super) fn version_with_value(
     .into())
 }
 
-/// The active version, unless it was deleted or has ended: then it counts as none. By earlier rules it always counted.
+/// The active version, or `None` if it is deleted, expired or used up. Before state machine version 7, its
+/// state is ignored.
 pub(super) fn standing_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
@@ -92,7 +93,7 @@ pub(super) fn standing_version(
     Ok(machine.version(id, active)?.is_some_and(stands).then_some(active))
 }
 
-/// The version that is wanted, if it is available.
+/// The requested version, if it is available.
 pub(super) fn available_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
@@ -110,7 +111,7 @@ pub(super) fn available_version(
     Ok((number, record))
 }
 
-/// The version that is wanted, whatever became of it.
+/// The requested version, in any state.
 pub(super) fn wanted_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),

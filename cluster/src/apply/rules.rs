@@ -1,35 +1,36 @@
-//! The versions of apply's rules, and what each brought. What commands did by earlier ones they do for ever: a node
-//! that was killed applies them again.
+//! The state machine versions ("rules") and what each introduced. The behavior of an old version must never
+//! change, because a restarted node replays entries under it.
 
-/// The newest version of apply's rules that this build knows. A leader must not propose a higher
-/// one: it could not apply what it proposed.
+/// The newest state machine version that this build supports. A leader must not propose a higher one, which
+/// it could not apply.
 pub const NEWEST_RULES: u32 = CHECKED_RETENTION;
 
-/// From these rules on, what asks for a destroyed version is recorded as not found. Before, it was recorded
-/// as refused.
+/// From this version, a request for a destroyed version is audited as not found instead of rejected.
 pub(super) const DESTROYED_IS_NOT_FOUND: u32 = 2;
 
-/// From these rules on, each audit record is a leaf of a Merkle tree, and places are chained by those leaves.
+/// From this version, each audit entry is a leaf of a Merkle tree, and the per-name hash chains link those
+/// leaves.
 pub(super) const AUDIT_TREE: u32 = 3;
 
-/// From these rules on, audit records may be pruned for their age, and only once they are archived.
+/// From this version, audit entries can be pruned by age, and pruning can be limited to archived entries.
 pub(super) const AUDIT_AGE: u32 = 4;
 
-/// From these rules on, something is kept of the last record about each place that was pruned, and versions' numbers jump
-/// where a cluster was founded on this state.
+/// From this version, the leaf preimage of each name key's last pruned audit entry is stored, and version
+/// numbers jump after a restore or recovery.
 pub(crate) const LAST_PRUNED: u32 = 5;
 
-/// From these rules on, how many versions a secret has is stored where they are many, and few rows of destroyed ones
-/// are kept.
+/// From this version, large version counts are stored, and few rows of destroyed versions are retained.
 pub(super) const COUNTED_VERSIONS: u32 = 6;
 
-/// From these rules on, there are leases, [`crate::command::Operation::Fetch`] and what else says so; the end of a version's
-/// lifetime stays, whatever is changed afterwards; what is done has to fit the action that its record names; and in the
-/// system's namespace little goes unrecorded.
+/// From this version:
+/// - leases, [`crate::command::Operation::Fetch`] and the other operations marked so exist;
+/// - an expired version stays expired when its limits change;
+/// - an operation must match its audited action;
+/// - most changes in the system namespace need an audit entry.
 pub const FETCH: u32 = 7;
 
-/// From these rules on, what a put changes of a secret lies in the row of its place, and so do the last records about it,
-/// before some are indexed together. More places may wait for the audit's map.
+/// From this version, a name key's row holds the fields of its secret that a put changes, and its latest
+/// audit entries until they are indexed as a group. More name keys may be out of date in the Merkle map.
 pub(super) const RESIDENTS: u32 = 8;
 
 /// From this version on, retention respects protected secrets, and apply does its maintenance in small portions.

@@ -1,4 +1,4 @@
-//! Making, deleting, restoring, moving and configuring whole secrets.
+//! Operations on whole secrets: create, delete, restore, move and configure.
 
 use super::{
     kept, lingering,
@@ -13,7 +13,7 @@ use crate::{
     state::Table,
 };
 
-/// Makes a secret without a version.
+/// Creates a secret without a version.
 pub(super) fn create(
     machine: &mut Machine<'_, '_>,
     place: Place,
@@ -31,10 +31,10 @@ pub(super) fn create(
     Ok(Done::Done)
 }
 
-/// Takes a place, which is free, for a new secret. The caller completes and writes the record: its
-/// revisions begin with 1 once it does.
+/// Assigns a free name key to a new secret. The caller completes and writes the record, which brings its
+/// revisions to 1.
 ///
-/// Refused when the id was ever used: the secret that a value was sealed for is not there any more.
+/// Rejected if the ID was ever used: the secret that the value was encrypted for has been moved or deleted.
 pub(super) fn make(
     machine: &mut Machine<'_, '_>,
     place: Place,
@@ -62,7 +62,7 @@ pub(super) fn make(
     })
 }
 
-/// Deletes the whole secret, for good or for a time.
+/// Destroys a secret, or soft-deletes it for `recoverable_ms`.
 pub(super) fn delete(
     machine: &mut Machine<'_, '_>,
     at: Expected,
@@ -79,7 +79,7 @@ pub(super) fn delete(
     Ok(Done::Done)
 }
 
-/// Puts a recoverably deleted secret back at the place that it left.
+/// Restores a soft-deleted secret under its former name key.
 pub(super) fn restore(machine: &mut Machine<'_, '_>, id: SecretId, place: Place) -> Result<Done, Stop> {
     let mut secret = machine.secret(id)?.ok_or(Refusal::NotFound)?;
     let deletion = secret.deleted.ok_or(Refusal::AlreadyExists)?;
@@ -101,7 +101,7 @@ pub(super) fn restore(machine: &mut Machine<'_, '_>, id: SecretId, place: Place)
     Ok(Done::Done)
 }
 
-/// Moves a secret to another place under another sealed name, or only renames it where it lies.
+/// Moves a secret to the name key `to`, which may be its current one, and replaces its encrypted name.
 pub(super) fn relocate(
     machine: &mut Machine<'_, '_>,
     at: Expected,
@@ -133,7 +133,7 @@ pub(super) fn relocate(
     Ok(Done::Done)
 }
 
-/// Replaces what is given of a secret's metadata and settings.
+/// Replaces a secret's metadata and settings; `None` leaves one unchanged.
 pub(super) fn configure(
     machine: &mut Machine<'_, '_>,
     at: Expected,
@@ -181,7 +181,7 @@ fn delete_recoverably(
     mut secret: SecretRecord,
     recoverable_ms: u64,
 ) -> Result<(), Stop> {
-    // Deleted already: nothing lies there.
+    // A secret without a name key is already soft-deleted.
     let place = secret.place.ok_or(Refusal::NotFound)?;
     let now_ms = machine.now_ms();
     let mut record = machine.place(place)?;

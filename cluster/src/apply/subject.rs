@@ -1,4 +1,4 @@
-//! What a step was about, for its audit record.
+//! The target of a step (name key, secret and version), as its audit entry records it.
 
 use super::machine::Machine;
 use crate::{
@@ -7,22 +7,22 @@ use crate::{
 };
 use std::io;
 
-/// What a step was about.
+/// The audit entry's fields that apply determines while it executes a step.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Subject {
     pub(super) place: Option<Place>,
     pub(super) secret: Option<SecretId>,
     pub(super) version: Option<Version>,
-    /// For how many attempts the record stands.
+    /// Number of attempts that the audit entry represents.
     pub(super) attempts: u32,
-    /// What its record says if the step is done.
+    /// The audited outcome if the step succeeds.
     pub(super) outcome: OutcomeKind,
-    /// False where the step leaves no record.
+    /// False if the step writes no audit entry.
     pub(super) is_recorded: bool,
 }
 
 impl Subject {
-    /// What can be said before the step is performed.
+    /// The subject as far as it is known before the step runs.
     pub(super) fn of(machine: &Machine<'_, '_>, operation: &Operation) -> io::Result<Self> {
         let Named {
             at,
@@ -31,7 +31,7 @@ impl Subject {
         } = operation.names();
         let (place, secret) = match (operation, at) {
             (_, None) => (None, operation.lease().map(|LeaseId(id)| SecretId(id))),
-            // These are about the place, whatever lies there.
+            // These refer to the name key, not to the secret that it points to.
             (Operation::Look(Look::Store(place)), _) => (Some(*place), None),
             (Operation::Refuse(refusing), _) => (refusing.place, None),
             (_, Some(at)) => whereabouts(machine, at)?,
@@ -50,7 +50,7 @@ impl Subject {
     }
 }
 
-/// Where the secret lies, or lay when it was deleted recoverably, and which it is.
+/// A secret's name key (its former one, if it is soft-deleted) and ID.
 pub(super) fn whereabouts(
     machine: &Machine<'_, '_>,
     at: Expected,

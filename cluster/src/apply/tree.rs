@@ -1,9 +1,8 @@
-//! The audit's Merkle tree grows with each record, and the map of places with it; both roots are kept where
-//! that is asked for.
+//! Updates the audit log's Merkle tree and the Merkle map of name keys, and saves both roots on request.
 //!
-//! The map is brought up to date a little in each entry, and wholly only where its root is wanted: most records
-//! are about the same few places. What is not in it yet is noted, and bounded. Whoever wants its root lets many places
-//! be brought up to date in some entries before, so that no node stands still for all of them.
+//! The map is updated lazily, because most audit entries concern the same few name keys. The set of outdated
+//! name keys is stored and bounded, and the map is fully updated only when its root is saved. To keep that
+//! from stalling every node, the requester first spreads the updates over several Raft entries (`MapPlaces`).
 
 use super::{
     machine::Machine,
@@ -21,18 +20,18 @@ use crate::{
 use std::{collections::BTreeMap, io, ops::ControlFlow};
 use tlog_tiles::Tile;
 
-/// An audit of so many bytes or fewer is taken into the tree whole when that begins, so that a new cluster's
-/// first records are in it. What an older cluster recorded before is as if it had been pruned.
+/// An audit log up to this size is added to the tree when the tree starts, so that it covers a new cluster's
+/// first entries. A larger log is treated as pruned.
 const YOUNG_AUDIT_BYTES: u64 = 4 * 1024 * 1024;
-/// So many places at most have records that the map does not have: from these rules on.
+/// Maximum number of outdated name keys in the map, by the state machine version from which it applies.
 const CHANGED_PLACES_MAX: [(u32, u64); 3] = [(RESIDENTS, 24 * 1024), (FETCH, 16 * 1024), (AUDIT_TREE, 1024)];
-/// So many pairs of roots are kept.
+/// Number of saved pairs of roots.
 const ROOTS_KEPT: u64 = 1024;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-/// Leaves of pruned records are removed once there are this many.
+/// The leaves of pruned audit entries are deleted once there are this many.
 const PRUNED_LEAVES: u64 = 16 * TILE_HASHES;
 
-/// Begins the tree, with what a young audit holds already.
+/// Starts the tree, with the existing audit entries if there are few.
 pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let mut tree = AuditTreeMeta::default();
     let audit = machine.meta.audit;
@@ -53,7 +52,7 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
             },
         )?;
     }
-    // Until now a place's records were chained by other hashes.
+    // Before the tree, the per-name chains used a different hash, so they are rebuilt.
     let mut last_leaves: BTreeMap<Place, [u8; HASH_BYTES]> = BTreeMap::new();
     for records in records.chunk_by_mut(|(one, _), (next, _)| one.index == next.index) {
         let mut leaves = Vec::with_capacity(records.len());
@@ -68,7 +67,7 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         }
         let entry = records[0].0.index;
         if entry == machine.position.index {
-            // More may follow.
+            // The current Raft entry may add more leaves.
             machine.growth.leaves = leaves;
         } else {
             add_leaves(machine, &mut tree, entry, &leaves)?;
@@ -86,7 +85,7 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Adds the leaf of a record that is being written.
+/// Queues the leaf of a new audit entry.
 pub(super) fn add(
     machine: &mut Machine<'_, '_>,
     leaf: [u8; HASH_BYTES],
@@ -96,7 +95,7 @@ pub(super) fn add(
     place.map_or(Ok(()), |place| note_changed(machine, place))
 }
 
-/// Ends an entry: what it adds becomes part of the tree and of the map.
+/// Applies the pending changes to the tree and the map at the end of a Raft entry.
 pub(super) fn grow(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let growth = std::mem::take(&mut machine.growth);
     let is_asked = growth.keep_roots || growth.map_places > 0;
@@ -120,7 +119,7 @@ pub(super) fn grow(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         let asked = (growth.map_places * portion).min(MAPPED_PER_ENTRY_MAX);
         excess.max(asked).min(tree.changed_places)
     };
-    // A hash begins anywhere, so that places with a record in every entry are not the first each time.
+    // Start at a pseudorandom path, so that hot name keys are not always the ones updated.
     let from = growth.leaves.last().copied().unwrap_or_default();
     update_places(machine, &mut tree, due, from)?;
     if let Some(pruned_until_ms) = growth.pruned_until_ms {
@@ -173,7 +172,7 @@ fn add_leaves(
     Ok(())
 }
 
-/// Brings so many places up to date in the map, from a path on.
+/// Updates up to `most` outdated name keys in the map, starting at the path `from`.
 fn update_places(
     machine: &mut Machine<'_, '_>,
     tree: &mut AuditTreeMeta,
@@ -237,8 +236,8 @@ fn keep_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Re
     Ok(())
 }
 
-/// Forgets a pair of roots, and the tile that was kept for it alone. Of those of one day the last stays longest,
-/// so that whoever asks for many does not push out what auditors hold.
+/// Deletes one saved pair of roots, and the tile that only it needed. The last pair of each day stays
+/// longest, so that a flood of requests cannot evict the checkpoints that auditors hold.
 fn forget_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
     let kept = kept_roots(machine)?;
     let day = |position: usize| kept[position].1.time_ms / DAY_MS;
@@ -256,8 +255,8 @@ fn forget_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::
     Ok(())
 }
 
-/// Removes leaves of pruned records that no proof about what is left needs: all before the tile of the first
-/// that is left. Tiles within which a kept tree ends stay, so that the present one can be proven to continue it.
+/// Deletes the leaves before the tile of the first remaining audit entry, which no proof needs. A tile in
+/// which a saved tree ends stays, for consistency proofs.
 fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
     let Some(pruned_through) = machine.meta.audit.pruned_through else {
         return Ok(());
@@ -267,7 +266,7 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
     if first_left < tree.first_leaf + PRUNED_LEAVES {
         return Ok(());
     }
-    // Only the oldest tile goes each time. All of them together would be thousands of rows in one entry.
+    // Delete only the oldest tile. All of them would be thousands of rows in one Raft entry.
     let first_left = if machine.meta.rules_version >= CHECKED_RETENTION {
         first_left - (PRUNED_LEAVES - TILE_HASHES)
     } else {
@@ -294,7 +293,7 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
     Ok(())
 }
 
-/// The kept roots, the oldest first, with their keys.
+/// The saved roots with their keys, oldest first.
 fn kept_roots(machine: &Machine<'_, '_>) -> io::Result<Vec<(Vec<u8>, KeptRoots)>> {
     let (rows, mut kept) = (&machine.rows, Vec::new());
     rows.scan(
@@ -309,7 +308,7 @@ fn kept_roots(machine: &Machine<'_, '_>) -> io::Result<Vec<(Vec<u8>, KeptRoots)>
     Ok(kept)
 }
 
-/// How many tiles of the level below are full in a tree of this size.
+/// Number of full tiles at `level - 1` in a tree of this size.
 fn full_tiles(size: u64, level: u8) -> u64 {
     size.checked_shr(u32::from(level) * TILE_HASHES.ilog2())
         .unwrap_or(0)

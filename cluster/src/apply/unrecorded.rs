@@ -1,12 +1,14 @@
-//! What may be done without an audit record.
+//! Decides which steps may run without an audit entry.
 //!
-//! Invariant: whatever touches a client's secret brings a stub, and so leaves a record, also where a
-//! stolen node certificate proposed it. Without one go the cluster's own operations (each alone in
-//! its command, which only a leader proposes for itself), re-sealing, which changes nothing that
-//! anyone could see, and what the edge does to the keyring, before which there are no keys to seal a record
-//! with, and to the audit's signatures, of which each record would need another. What is done to revoked
-//! certificates the core records by itself. Leases with an [unaudited ID](crate::model::LeaseId::unaudited) need
-//! no stub either: they count failed logins, which anyone can cause.
+//! Invariant: every step on a client's secret carries an audit stub and so is audited, even if a stolen node
+//! certificate proposed it. These need no stub:
+//! - internal operations, which only a leader proposes, each alone in its command;
+//! - re-encryption, which changes nothing visible;
+//! - steps on the keyring, because no key exists yet to encrypt an audit entry with;
+//! - steps on the audit log's signatures, because each audit entry would need another signature;
+//! - steps on revoked certificates, which the state machine audits itself;
+//! - leases with an [unaudited ID](crate::model::LeaseId::unaudited), which count failed logins that anyone
+//!   can cause.
 
 use super::{
     action,
@@ -23,8 +25,8 @@ use crate::{
 };
 use std::borrow::Cow;
 
-/// Refuses a step that should leave a record and brings none, or another's, an operation of the cluster's own that
-/// is not alone, and, with a record or without, what could use up the numbers of the system's places.
+/// Rejects an internal operation that is not alone, a step whose audit stub is missing or names the wrong
+/// action, and a step that could exhaust version numbers in the system namespace.
 pub(super) fn check(machine: &Machine<'_, '_>, command: &Command, step: &Step) -> Result<(), Stop> {
     let is_own = matches!(
         step.operation,
@@ -46,8 +48,8 @@ pub(super) fn check(machine: &Machine<'_, '_>, command: &Command, step: &Step) -
     Ok(())
 }
 
-/// In the system's namespace a put must never be refused for want of a number: whoever could use them
-/// up could keep the edge from ever putting a keyring back.
+/// A put in the system namespace must never run out of version numbers. An attacker could otherwise prevent
+/// the API layer from ever rewriting the keyring.
 fn may_use_up_numbers(operation: &Operation) -> bool {
     match operation {
         Operation::Put(put) => is_the_systems(put.place) && matches!(put.number, NumberChoice::Exactly(_)),
@@ -57,14 +59,14 @@ fn may_use_up_numbers(operation: &Operation) -> bool {
     }
 }
 
-/// The stub that a step brings. One that says nothing is none.
+/// A step's audit stub. One with an empty ciphertext counts as missing.
 pub(super) fn stub_of(step: &Step) -> Option<&AuditStub> {
     step.audit
         .as_ref()
         .filter(|stub| !stub.sealed.ciphertext.is_empty())
 }
 
-/// What is recorded of a step: what its own stub says, or else the core, of how much audit is kept and of revoked
+/// The stub to audit a step with: its own, or a generated one for changes of audit retention and of revoked
 /// certificates.
 pub(super) fn recorded<'s>(step: &'s Step, subject: &Subject, rules: u32) -> Option<Cow<'s, AuditStub>> {
     if let Some(stub) = stub_of(step) {
@@ -100,7 +102,7 @@ fn may_go_unrecorded(
         | Operation::ResealValue { .. }
         | Operation::Refill { .. }
         | Operation::MapPlaces => true,
-        // A new cluster's leader sets it once, and the core records that by itself.
+        // A new cluster's leader sets it once, and the state machine audits that itself.
         Operation::SetAuditRetention(_) => {
             command.is_the_clusters_own() && machine.meta.retention == Meta::default().retention
         }
@@ -132,8 +134,8 @@ fn may_go_unrecorded(
     })
 }
 
-/// Whether steps about what lies here may come without a stub. What else lies in the system's namespace decides what
-/// happens to clients' secrets, and who may do what: nobody changes that unseen.
+/// Whether steps on this name key need no stub. The rest of the system namespace holds permissions and
+/// settings for clients' secrets, so changes to it are audited.
 fn needs_no_stub(rules: u32, place: Place) -> bool {
     let is_excepted =
         place == Place::KEYRING || place.store == Token::AUDIT_SIGNATURES || is_revocation(place);

@@ -1,6 +1,7 @@
-//! How many versions a secret has, without looking through them at each put.
+//! The stored count of a secret's versions, which saves a scan on each put.
 //!
-//! The invariant: where a count is stored, it is that of the rows. Few versions are counted anew each time.
+//! Invariant: a stored count matches the rows. A secret with few versions has none and is recounted each
+//! time.
 
 use super::{
     machine::Machine,
@@ -12,23 +13,24 @@ use crate::{
 };
 use std::{io, ops::ControlFlow};
 
-/// The most versions of one secret that have a value, so that a look at it has an end.
+/// Maximum number of versions with a value per secret, which bounds a metadata read.
 pub const VERSIONS_MAX: u32 = 16 * 1024;
 
-/// Up to so many versions are counted each time. A part of the rules: nodes with another number would store other
-/// rows.
+/// Up to this many versions, no count is stored. Changing it needs a new state machine version, because it
+/// decides which rows exist.
 pub(super) const COUNTED_EACH_TIME: u32 = 64;
-/// The same, here: tests make few.
+/// [`COUNTED_EACH_TIME`], lowered in tests.
 const FEW: u32 = if cfg!(test) { 2 } else { COUNTED_EACH_TIME };
 
-/// How many there are with one more, whose row is written already. `None` if the secret cannot have too many.
+/// The count including a new version whose row is already written. `None` if the secret cannot exceed a
+/// limit.
 pub(super) fn with_new(
     machine: &Machine<'_, '_>,
     id: SecretId,
     secret: &SecretRecord,
 ) -> io::Result<Option<VersionCount>> {
     let few = if is_stored(machine) { FEW } else { VERSIONS_MAX };
-    // By later rules `kept` sees to it that no more are left.
+    // From state machine version 7, `kept` enforces the version limit.
     let is_trimmed_here = secret.settings.keep_versions.is_some() && machine.meta.rules_version < FETCH;
     if !is_trimmed_here && secret.used.count() <= u64::from(few) {
         return Ok(None);
@@ -43,7 +45,7 @@ pub(super) fn with_new(
     Ok(Some(count))
 }
 
-/// Stores the count if there are many. Once it is stored it has to stay right, also where few are left.
+/// Stores the count if it is large. A count that is already stored is updated even if it is small.
 pub(super) fn store(machine: &mut Machine<'_, '_>, id: SecretId, count: VersionCount) -> io::Result<()> {
     if is_stored(machine) && (count.rows > FEW || machine.version_count(id)?.is_some()) {
         machine.put_version_count(id, Some(count))?;
@@ -51,7 +53,7 @@ pub(super) fn store(machine: &mut Machine<'_, '_>, id: SecretId, count: VersionC
     Ok(())
 }
 
-/// So many of them lost their values.
+/// Subtracts `values` destroyed values from the stored count.
 pub(super) fn without_values(machine: &mut Machine<'_, '_>, id: SecretId, values: u32) -> io::Result<()> {
     if let Some(mut count) = machine.version_count(id)? {
         let too_few = || {
@@ -65,7 +67,7 @@ pub(super) fn without_values(machine: &mut Machine<'_, '_>, id: SecretId, values
     Ok(())
 }
 
-/// Forgets the count of a secret whose versions go, or are few from here on.
+/// Deletes the stored count of a secret that is destroyed or trimmed to few versions.
 pub(super) fn forget(machine: &mut Machine<'_, '_>, id: SecretId, secret: &SecretRecord) -> io::Result<()> {
     let may_have_many = secret.used.count() > u64::from(FEW);
     if may_have_many && machine.version_count(id)?.is_some() {
@@ -74,7 +76,7 @@ pub(super) fn forget(machine: &mut Machine<'_, '_>, id: SecretId, secret: &Secre
     Ok(())
 }
 
-/// Whether counts are stored, by the rules in force.
+/// Whether the current state machine version stores counts.
 pub(super) fn is_stored(machine: &Machine<'_, '_>) -> bool {
     machine.meta.rules_version >= COUNTED_VERSIONS
 }

@@ -1,4 +1,4 @@
-//! Activation, and the states of versions: enabled, disabled, deleted, destroyed.
+//! Operations on versions: activate, enable, disable, delete, destroy and set limits.
 
 use super::{
     kept, lingering,
@@ -15,7 +15,7 @@ use crate::{
 };
 use std::io;
 
-/// The most versions that one step changes.
+/// Maximum number of versions that one step changes.
 pub const CHANGED_VERSIONS_MAX: usize = 4096;
 
 /// Makes an available version the active one.
@@ -30,17 +30,17 @@ pub(super) fn activate(machine: &mut Machine<'_, '_>, at: Expected, version: Ver
     Ok(Done::Done)
 }
 
-/// Which versions refuse the whole change.
+/// Which kinds of version make the whole change fail.
 #[derive(Clone, Copy)]
 pub(super) struct Refused {
     pub(super) active: bool,
-    /// Those that are destroyed already, where the change would leave them so.
+    /// Versions that are already destroyed, even if the change would leave them so.
     pub(super) destroyed: bool,
-    /// Those that are not there, or cannot be changed so. Else they are left out.
+    /// Versions that do not exist or whose state does not allow the change. If false, they are skipped.
     pub(super) unfit: bool,
 }
 
-/// Changes the state of versions. Those that are already so stay as they are.
+/// Changes the state of versions. Those already in the target state are left alone.
 pub(super) fn change(
     machine: &mut Machine<'_, '_>,
     at: Expected,
@@ -96,13 +96,13 @@ pub(super) fn change(
             machine.put_changed_secret(id, &mut secret)?;
         }
     } else if !refused.unfit {
-        // Nobody is to be told of a change that there was not.
+        // Nothing changed, so the audit entry must not report a change.
         subject.outcome = unchanged;
     }
     Ok(Done::Done)
 }
 
-/// Whether it was another state before. What is refused is not changed.
+/// Changes one version and returns whether its state changed. A rejection leaves it untouched.
 fn change_one(
     machine: &mut Machine<'_, '_>,
     (id, secret): (SecretId, &mut SecretRecord),
@@ -112,7 +112,7 @@ fn change_one(
 ) -> Result<bool, Stop> {
     let mut version = match resolve::version(machine, (id, secret), number) {
         Ok(version) => version,
-        // Its row is gone with it.
+        // The version is destroyed and its row deleted.
         Err(Stop::Refused(Refusal::NotAvailable { .. })) if takes_away(change) && !refuse_destroyed => {
             return Ok(false);
         }
@@ -142,11 +142,11 @@ fn change_one(
     {
         version.expires_ms = lifetime_ms.map(|lifetime_ms| now_ms.saturating_add(lifetime_ms));
         if lifetime_ms.is_some() && version.on_end == EndAction::Disable {
-            // So that what the new end does can be undone in the same way.
+            // Make the new expiry reversible by another undelete.
             version.on_end = EndAction::Delete;
         }
         if was_enabled && (version.state == VersionState::Disabled || version.expires_ms != expires_ms) {
-            // Only its end had disabled it, or that is still to come and called off.
+            // The version was disabled only by its expiry, or a future expiry is being replaced.
             state = Some(VersionState::Enabled);
         }
     }
@@ -166,14 +166,14 @@ fn change_one(
     Ok(true)
 }
 
-/// New limits of a version; outer `None` leaves one as it is.
+/// New limits of a version. An outer `None` leaves a limit unchanged.
 pub(super) struct Limits {
     pub(super) lifetime_ms: Option<Option<u64>>,
     pub(super) disclosures_left: Option<Option<u32>>,
     pub(super) on_end: Option<EndAction>,
 }
 
-/// Replaces what is given of a version's metadata and limits.
+/// Replaces a version's metadata and limits; `None` leaves one unchanged.
 pub(super) fn configure(
     machine: &mut Machine<'_, '_>,
     at: Expected,
@@ -204,7 +204,7 @@ pub(super) fn configure(
     Ok(Done::Done)
 }
 
-/// Sets the moment at which a version's lifetime ends.
+/// Sets a version's expiry time.
 pub(super) fn set_expiry(
     machine: &mut Machine<'_, '_>,
     at: Expected,
@@ -224,8 +224,8 @@ pub(super) fn set_expiry(
     Ok(Done::Done)
 }
 
-/// Destroys a version: its digest and its metadata go, and its value once no outcome needs it any more.
-/// What is left is small, so that a full disk has room for many. Whoever asks for it counts the values that are left.
+/// Destroys a version: drops its digest and metadata, and schedules the deletion of its value. The remaining
+/// row is small, so that destroying works on a nearly full disk. The caller updates the version count.
 pub(super) fn destroy(
     machine: &mut Machine<'_, '_>,
     (id, secret): (SecretId, &mut SecretRecord),
@@ -238,19 +238,20 @@ pub(super) fn destroy(
     version.metadata = None;
     version.changed_ms = machine.now_ms();
     machine.put_version(id, number, version)?;
-    // By later rules its number stays: whoever names it in a check-and-set has seen all that there was.
+    // From state machine version 7, it stays the active version, so that a check-and-set can still name it.
     if machine.meta.rules_version < FETCH {
         secret.active = secret.active.filter(|&active| active != number);
     }
     Ok(())
 }
 
-/// Whether a version keeps the state that its end led to, whatever is changed afterwards, by the rules in force.
+/// Whether, at the current state machine version, an expired or used-up version keeps the resulting state
+/// when its limits change.
 fn ends_stay(machine: &Machine<'_, '_>) -> bool {
     machine.meta.rules_version >= FETCH
 }
 
-/// Before a version is changed, what its end led to is made its state, if it has ended.
+/// Stores the state that expiry or the last read led to. Call it before changing a version.
 fn settle(machine: &Machine<'_, '_>, version: &mut VersionRecord) {
     if ends_stay(machine) {
         version.state = version.state_at(machine.now_ms());
@@ -323,10 +324,10 @@ fn has_version(machine: &Machine<'_, '_>, id: SecretId, at_least: Availability) 
     Ok(machine.highest_version(id, qualifies)?.is_some())
 }
 
-/// There is no such change from this state.
+/// The state does not allow the change.
 struct NoSuchChange;
 
-/// The state after a change; `None` where it stays.
+/// The state after a change, or `None` if it stays the same.
 fn state_after(
     state: VersionState,
     change: VersionChange,

@@ -1,15 +1,14 @@
-//! Each proposal once: outcomes are remembered for a bounded window of replicated time, and a copy
-//! that comes later than that is refused.
+//! The retry window, which applies each proposal once (rule 5). Outcomes are stored for a bounded span of
+//! state time. A duplicate within it gets the first outcome, and a later one is rejected.
 //!
-//! The rule: when outcomes up to the index `floor` have been forgotten, a proposal that was made
-//! before `floor` was applied is refused, because a forgotten copy of it may have been applied
-//! there. One made later cannot have been.
+//! Once outcomes up to the log index `floor` are dropped, a proposal created before its node applied `floor`
+//! is rejected, because it may have been applied already. A proposal created later cannot have been.
 //!
-//! The window keeps outcomes, never values. The answer to a disclosure is put together again from
-//! the stored value, and a value that no version shows any more lingers until every outcome up to
-//! then has left the window. Metadata that was fetched with a value is answered again as it is then. What a look saw of versions is not kept either, as there can be many: a
-//! copy sees the secret as it is when the copy is applied, or that it is gone, which its caller cannot
-//! tell from a later first try. It never sees some of what was then and some of what is now.
+//! The window stores no values. The response to a repeated read is rebuilt from the stored value, whose
+//! deletion is deferred until all earlier outcomes have left the window. Metadata fetched with a value is
+//! returned as it is at the time of the retry. A metadata read's version list is not stored either, because
+//! it can be long. Its duplicate sees the current secret, or that it is gone, as a delayed first attempt
+//! would; it never sees a mix of old and new.
 
 use super::{
     answers::CommandAnswers,
@@ -26,16 +25,16 @@ use bytes::Bytes;
 use conclave_raft::codec;
 use std::{io, ops::ControlFlow};
 
-/// How long an outcome is remembered, in milliseconds of state time.
+/// How long an outcome stays in the window, in state time.
 pub const WINDOW_MS: u64 = 60_000;
-/// The most outcomes that are remembered.
+/// Maximum number of outcomes in the window.
 pub const WINDOW_OUTCOMES: u64 = 1 << 20;
-/// The most bytes of outcomes that are remembered.
+/// Maximum total size of the outcomes in the window.
 pub const WINDOW_BYTES: u64 = 256 * 1024 * 1024;
 
-/// So many bytes of outcomes one row has at most, or one outcome.
+/// Maximum size of the outcomes in one row. A single outcome may exceed it.
 const ROW_BYTES: usize = 64 * 1024;
-/// So many outcomes are forgotten in one entry, then as many more as the entry of the last has.
+/// Outcomes dropped per Raft entry, rounded up to whole entries.
 const FORGOTTEN_PER_ENTRY: usize = 4096;
 
 const UNDECODABLE: &str = "the command cannot be decoded";
@@ -63,13 +62,13 @@ pub(super) fn apply_once(
     }
     let outcome = match codec::decode::<Command>(&proposal.command) {
         _ if proposal.made_at_index >= machine.position.index => malformed("made after it was appended"),
-        // The decoder's words may change with its version; the outcome must not.
+        // The decoder's error text may differ between builds; the outcome must not.
         Err(_) => malformed(UNDECODABLE),
-        // As on nodes that do not know it yet.
+        // Same outcome as on older nodes, which cannot decode the command.
         Ok(command) if cluster::first_rules_of_command(&command) > machine.meta.rules_version => {
             malformed(UNDECODABLE)
         }
-        // It may be applied any number of times, and must not keep the window from emptying.
+        // A tick is idempotent, and storing its outcome would keep the window from emptying.
         Ok(command) if is_tick(&command) => return Ok(Outcome::Done(vec![Done::Done; command.steps.len()])),
         Ok(command) => command::perform(machine, position, proposal.node, &command)?,
     };
@@ -77,7 +76,7 @@ pub(super) fn apply_once(
     Ok(outcome)
 }
 
-/// Forgets what has left the window, and removes values that lingered for it.
+/// Drops outcomes that have left the window, and deletes the values that were retained for them.
 pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     forget_outcomes(machine);
     lingering::remove(machine)
@@ -106,7 +105,7 @@ fn recall(machine: &Machine<'_, '_>, id: ProposalId) -> io::Result<Option<Outcom
 fn complete(machine: &Machine<'_, '_>, answer: Done) -> Result<Done, Stop> {
     Ok(match answer {
         Done::Disclosed(mut disclosed) => {
-            // Re-sealed meanwhile, it is the same plaintext under another term.
+            // If the value was re-encrypted since, this is the same plaintext under a newer key.
             let StoredValue {
                 sealed,
                 sealed_revision,
@@ -134,7 +133,7 @@ fn complete(machine: &Machine<'_, '_>, answer: Done) -> Result<Done, Stop> {
         },
         Done::Lease(mut view) => {
             let again = leases::content_again(machine, view.lease)?;
-            // It is gone only where a cluster was founded on this state since, and then it lives no more.
+            // Only a restore or recovery removes a lease this early, and that revokes it.
             let (content, revision) = again.ok_or(Refusal::LeaseEnded { lease: view.lease })?;
             view.content = content;
             view.revision = revision;
@@ -144,7 +143,7 @@ fn complete(machine: &Machine<'_, '_>, answer: Done) -> Result<Done, Stop> {
     })
 }
 
-/// What a copy of a look sees of a secret that has left the place where it was seen, or was destroyed.
+/// The response to a repeated metadata read of a secret that has since left its name key or was destroyed.
 fn gone(seen: SecretView) -> SecretView {
     SecretView {
         place: None,
@@ -153,7 +152,7 @@ fn gone(seen: SecretView) -> SecretView {
     }
 }
 
-/// Leaves out what the state holds anyway, so that no outcome is large.
+/// Strips what can be reloaded from the state, so that stored outcomes stay small.
 fn shorten(outcome: &Outcome) -> Outcome {
     let mut outcome = outcome.clone();
     if let Outcome::Done(answers) = &mut outcome {
@@ -236,7 +235,7 @@ fn remember(machine: &mut Machine<'_, '_>, position: u32, id: ProposalId, outcom
     machine.rows.note_remembered(id, machine.position.index);
 }
 
-/// Writes the outcomes that no row has yet.
+/// Writes the pending outcomes as one row.
 pub(super) fn write_outcomes(machine: &mut Machine<'_, '_>) {
     let NewOutcomes {
         first_position,
@@ -268,7 +267,7 @@ fn forget_outcomes(machine: &mut Machine<'_, '_>) {
     let window = &mut machine.meta.window;
     let mut forgotten = 0;
     while let Some(oldest) = machine.rows.oldest_outcomes() {
-        // An entry's outcomes are forgotten together, so that the floor says all.
+        // Drop the outcomes of a Raft entry together, so that the floor index alone tells which are gone.
         if oldest.index != window.floor_index {
             let is_old = oldest.time_ms.saturating_add(WINDOW_MS) <= now_ms;
             let is_full = window.outcomes > WINDOW_OUTCOMES || window.bytes > WINDOW_BYTES;

@@ -1,7 +1,8 @@
-//! A record as a leaf of the audit tree: what apply knows of it in clear, and the commitment to the rest.
+//! Encodes an audit entry as a leaf of the Merkle tree: its plaintext fields and the commitment to its
+//! encrypted details.
 //!
-//! The layout is fixed, so that whoever verifies a record needs none of our code. The sealed part is no
-//! part of it: it can be sealed again under another key, and the commitment binds what it says.
+//! The layout is fixed, so that third parties can verify entries without this code. The ciphertext is not
+//! part of the leaf, so it can be re-encrypted; the commitment binds its content.
 
 use crate::model::{Action, AuditKey, AuditRecord, OutcomeKind, Place, Sealed, SecretId, Token, Version};
 use conclave_raft::identity::RaftId;
@@ -11,37 +12,37 @@ use sha2::{Digest, Sha256};
 /// Bytes of a leaf's preimage.
 pub const PREIMAGE_BYTES: usize = 194;
 
-/// What is kept of the last record about a place that was pruned: the preimage of its leaf. The next record about the
-/// place names that leaf, so that it is proven which ones were pruned and which left out.
+/// The leaf preimage of a name key's last pruned audit entry. The next entry refers to that leaf, so a
+/// verifier can tell pruned entries from omitted ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PrunedRecord(#[serde(with = "serde_bytes")] pub [u8; PREIMAGE_BYTES]);
 
-/// Bits of the byte that says which of the optional fields are there. Those that are not are zeroes.
+/// Flags for the optional fields. An absent field is all zeros.
 const HAS_PLACE: u8 = 1;
 const HAS_SECRET: u8 = 2;
 const HAS_VERSION: u8 = 4;
 
-/// What a record's leaf is the hash of. Integers are big-endian.
+/// The bytes that are hashed to give an audit entry's leaf. Integers are big-endian.
 ///
-/// | bytes | field                                                                |
-/// |-------|----------------------------------------------------------------------|
-/// | 1     | format: 1                                                            |
-/// | 8     | index of the log's entry                                             |
-/// | 4     | position of the command in the entry                                 |
-/// | 2     | step of the command                                                  |
-/// | 8     | time in milliseconds                                                 |
-/// | 1     | action                                                               |
-/// | 1     | outcome                                                              |
-/// | 1     | which of the next three are there: 1 place, 2 secret, 4 version      |
-/// | 48    | place: tokens of namespace, store, name                              |
-/// | 16    | the secret's id                                                      |
-/// | 4     | version                                                              |
-/// | 8     | Raft id of the proposing node                                        |
-/// | 16    | token of the principal                                               |
-/// | 4     | for how many attempts it stands                                      |
-/// | 8     | this place's running count                                           |
-/// | 32    | leaf hash of this place's previous record                            |
-/// | 32    | commitment to the sealed part                                        |
+/// | bytes | field |
+/// |---|---|
+/// | 1 | format: 1 |
+/// | 8 | Raft log index |
+/// | 4 | position of the command in the Raft entry |
+/// | 2 | step of the command |
+/// | 8 | time in milliseconds |
+/// | 1 | action |
+/// | 1 | outcome |
+/// | 1 | which of the next three are present: 1 name key, 2 secret, 4 version |
+/// | 48 | name key: HMACs of the namespace, store and name |
+/// | 16 | secret ID |
+/// | 4 | version |
+/// | 8 | Raft ID of the proposing node |
+/// | 16 | HMAC of the principal |
+/// | 4 | number of attempts that the entry represents |
+/// | 8 | running count of this name key's audit entries |
+/// | 32 | leaf hash of this name key's previous audit entry |
+/// | 32 | commitment to the encrypted details |
 pub fn preimage(key: AuditKey, record: &AuditRecord) -> [u8; PREIMAGE_BYTES] {
     let mut presence = 0;
     for (is_there, bit) in [
@@ -78,7 +79,7 @@ pub fn preimage(key: AuditKey, record: &AuditRecord) -> [u8; PREIMAGE_BYTES] {
     preimage
 }
 
-/// The inverse of [`preimage`], as far as it says; `None` for what it cannot have made.
+/// The inverse of [`preimage`], without the encrypted details. `None` if the bytes are not a valid preimage.
 pub fn read_preimage(bytes: &[u8]) -> Option<(AuditKey, AuditRecord)> {
     let mut rest = bytes;
     let [_format] = take(&mut rest)?;
@@ -135,7 +136,7 @@ mod tests {
         );
     }
 
-    /// A change here makes every tree and every proof that was given out wrong.
+    /// Changing the layout would invalidate every existing tree and proof.
     #[test]
     fn the_preimage_is_fixed() {
         let key = AuditKey {

@@ -1,19 +1,19 @@
-//! Audit records in order, filtered and in pages.
+//! Reads of the audit log: filtered, paginated queries and Merkle proofs. Audit entries are still encrypted
+//! here.
 //!
-//! Records are stored by time (the key). Four indexes tell which records are about a place or a lease, and which
-//! entries have records of a principal, of an action and outcome. A filter that names several of them is
-//! answered by leaping from one to the next, and looking through the entries that all of them name, so that
-//! a page costs about as much as its answer, not as the audit is long. State time never goes back, so that a
-//! time is found by bisection.
+//! Audit entries are stored in log order. Two indexes list the audit entries of a name key and of a lease.
+//! Two more list the Raft entries that have audit entries of a principal, and of an action and outcome. A
+//! query intersects the indexes with a leapfrog join, so a page costs about as much as its result, however
+//! long the log is. State time never decreases, so a time is found by binary search.
 //!
-//! | file     | idea                                                                   |
-//! |----------|------------------------------------------------------------------------|
-//! | `query`  | a filter answered from the indexes                                     |
-//! | `place_records` | which records are about a place                                 |
-//! | `leaf`   | a record as a leaf of the tree: the layout that verifiers know         |
-//! | `tree`   | the Merkle tree over every record, its roots and proofs                |
-//! | `places` | the map from each place to its last record, and proofs that it is      |
-//! | `roots`  | both roots after one entry: what a checkpoint is about                 |
+//! | module | purpose |
+//! |---|---|
+//! | `query` | runs a filter against the indexes |
+//! | `place_records` | the index of audit entries by name key |
+//! | `leaf` | the published layout of a Merkle leaf |
+//! | `tree` | the Merkle tree over all audit entries, with roots and proofs |
+//! | `places` | the Merkle map from each name key to its last audit entry, with proofs |
+//! | `roots` | the saved roots that an audit checkpoint signs |
 
 mod leaf;
 mod place_records;
@@ -31,27 +31,27 @@ pub(crate) use tree::KEPT_TILE;
 
 use crate::model::{Action, AuditKey, AuditRecord, LeaseId, OutcomeKind, Place, Token};
 
-/// Which audit records are wanted; `None` leaves a field open. Tokens and kinds are in clear here.
+/// A filter on the unencrypted fields of audit entries. `None` matches anything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditFilter {
-    /// State time in milliseconds, included.
+    /// Start of the time range in state time, inclusive.
     pub since_ms: Option<u64>,
-    /// State time in milliseconds, excluded.
+    /// End of the time range in state time, exclusive.
     pub until_ms: Option<u64>,
-    /// Records about this place.
+    /// Only entries about this name key.
     pub place: Option<Place>,
-    /// Records about this lease.
+    /// Only entries about this lease.
     pub lease: Option<LeaseId>,
-    /// Records of this principal.
+    /// Only entries of the principal with this HMAC.
     pub principal: Option<Token>,
-    /// Records of these actions (empty: all).
+    /// Only entries with one of these actions. Empty matches all.
     pub actions: Vec<Action>,
-    /// Records with this outcome.
+    /// Only entries with this outcome.
     pub outcome: Option<OutcomeKind>,
 }
 
 impl AuditFilter {
-    /// Whether a record is wanted, whenever it was written.
+    /// Whether an audit entry matches, ignoring the time range.
     fn matches(&self, record: &AuditRecord) -> bool {
         self.place.is_none_or(|place| record.place == Some(place))
             && self.lease.is_none_or(|lease| record.lease() == Some(lease))
@@ -63,10 +63,10 @@ impl AuditFilter {
     }
 }
 
-/// One page of audit records.
+/// One page of audit entries.
 #[derive(Clone, Debug)]
 pub struct AuditPage {
-    /// In the order asked for. May be fewer than asked for, also when there are more.
+    /// The entries, in the requested order. A page can be short even if more follow.
     pub records: Vec<(AuditKey, AuditRecord)>,
     /// Where the next page starts; `None` at the end.
     pub next: Option<AuditKey>,

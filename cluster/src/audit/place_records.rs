@@ -1,7 +1,8 @@
-//! Which records are about a place.
+//! Reads the index of audit entries by name key.
 //!
-//! By earlier rules a row of the index names each. By later ones the last few stand in the row of the place, which is written
-//! for each record anyway, and once they are some, one row of the index names them all. Its key is that of the last.
+//! Before state machine version 8, each audit entry has an index row. From version 8, the latest entries are
+//! listed in the name key's row, which each entry rewrites anyway. Once there are eight, they move to one
+//! index row, keyed by the last of them.
 
 use crate::{
     model::{AuditKey, Place},
@@ -9,13 +10,13 @@ use crate::{
 };
 use std::io;
 
-/// The records about one place, found from anywhere.
+/// A seekable cursor over the audit entries of one name key.
 pub(super) struct PlaceRecords<'v> {
     view: &'v StateView,
     prefix: Vec<u8>,
     forwards: Cursor<'v>,
     backwards: Cursor<'v>,
-    /// Those that no row of the index names: the last ones.
+    /// The latest entries, which are not in an index row yet.
     last: Vec<AuditKey>,
 }
 
@@ -32,7 +33,7 @@ impl<'v> PlaceRecords<'v> {
         })
     }
 
-    /// The first record at or beyond a key.
+    /// The first audit entry at or beyond `target`.
     pub(super) fn seek(&mut self, target: AuditKey, direction: Direction) -> io::Result<Option<AuditKey>> {
         let is_beyond = |key: &AuditKey| match direction {
             Direction::Ascending => *key >= target,
@@ -60,7 +61,7 @@ impl<'v> PlaceRecords<'v> {
     }
 }
 
-/// The records that a row of the index names.
+/// The audit entries that an index row lists.
 fn named(view: &StateView, key: &[u8], row: &[u8]) -> io::Result<Vec<AuditKey>> {
     let all = if row.is_empty() { key } else { row };
     read_all(view, Table::AuditByPlace, all)

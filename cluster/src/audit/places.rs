@@ -1,12 +1,13 @@
-//! The map from each place to how many records are about it and the last of them, as a Merkle tree, so that
-//! "these are all the records about this secret" can be proven.
+//! The Merkle map from each name key to the count and the last of its audit entries. It proves that a list of
+//! a secret's audit entries is complete.
 //!
-//! A place's path is the SHA-256 of its three tokens. Its leaf is the hash of 0, the path, the count (8 bytes,
-//! big-endian) and the last record's leaf hash. A subtree with one place in it is that place's leaf, however
-//! high it begins; one without any is 32 zeroes; any other is the hash of 1 and its two halves, the left one
-//! for a path whose next bit is 0. So a place has one position only, and its siblings prove what lies there.
+//! A name key's path is the SHA-256 of its three HMACs. Its leaf is the hash of 0, the path, the count (8
+//! bytes, big-endian) and the last audit entry's leaf hash. A subtree with one name key hashes to that leaf,
+//! at any height. An empty subtree is 32 zero bytes. Any other is the hash of 1 and its two halves, where the
+//! left half has the paths whose next bit is 0. So each name key has exactly one position, and the siblings
+//! along its path prove what is there.
 //!
-//! Stored are branches of sixteen subtrees each, by the next four bits of the path.
+//! The map is stored as branches of sixteen subtrees, selected by four bits of the path.
 
 use super::tree::HASH_BYTES;
 use crate::{
@@ -18,32 +19,32 @@ use sha2::{Digest, Sha256};
 use std::io;
 use tlog_tiles::Hash;
 
-/// Bits of the path that one branch decides.
+/// Bits of the path that one branch consumes.
 const BRANCH_BITS: usize = 4;
 const BRANCHES: usize = 1 << BRANCH_BITS;
-/// What stands for a subtree without a place.
+/// The hash of an empty subtree.
 const NOTHING: [u8; HASH_BYTES] = [0; HASH_BYTES];
 
-/// Where a place lies in the map.
+/// A name key's path in the Merkle map.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct PlacePath(#[serde(with = "serde_bytes")] pub [u8; HASH_BYTES]);
 
-/// What the map says of a place, or of none.
+/// A name key's leaf in the Merkle map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PlaceLeaf {
-    /// Where it lies.
+    /// The leaf's position.
     pub path: PlacePath,
-    /// The hash of its path, count and last record.
+    /// The hash of the path, the count and the last audit entry's leaf hash.
     #[serde(with = "serde_bytes")]
     pub hash: [u8; HASH_BYTES],
 }
 
-/// Proof of what the map says of a path.
+/// A proof of inclusion or absence for a path.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PlaceProof {
-    /// The other half at each bit of the path, from the root down.
+    /// The sibling hash at each bit of the path, from the root down.
     pub siblings: Vec<[u8; HASH_BYTES]>,
-    /// What lies there: the place, another one alone, or nothing.
+    /// The leaf where the path ends: the name key's own, another name key's, or none.
     pub found: Option<PlaceLeaf>,
 }
 
@@ -51,24 +52,24 @@ pub struct PlaceProof {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Branch(Vec<Subtree>);
 
-/// What lies below a point of the map.
+/// A subtree of the map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) enum Subtree {
     #[default]
     Nothing,
-    /// One place.
+    /// Exactly one name key.
     One(PlaceLeaf),
-    /// Several, and the hash of them.
+    /// Several name keys, represented by the subtree's hash.
     Several(#[serde(with = "serde_bytes")] [u8; HASH_BYTES]),
 }
 
 impl PlacePath {
-    /// The path of a place.
+    /// The path of a name key.
     pub fn of(place: Place) -> Self {
         Self(Sha256::digest(place.to_key()).into())
     }
 
-    /// The bits that a branch at this depth decides.
+    /// The index of this path's subtree in the branch at `depth`.
     fn turn(self, depth: usize) -> usize {
         let byte = self.0[depth / 2];
         usize::from(if depth.is_multiple_of(2) {
@@ -82,7 +83,7 @@ impl PlacePath {
         self.0[number / 8] >> (7 - number % 8) & 1 == 1
     }
 
-    /// The key of the branch at this depth on the way.
+    /// The storage key of the branch at `depth` on this path.
     fn branch_key(self, depth: usize) -> Vec<u8> {
         let (bytes, is_half) = (depth / 2, !depth.is_multiple_of(2));
         let mut key = vec![depth as u8];
@@ -95,7 +96,7 @@ impl PlacePath {
 }
 
 impl PlaceLeaf {
-    /// The leaf of a place with so many records, and this leaf hash of the last.
+    /// The leaf of a name key that has `records` audit entries, the last with the leaf hash `last_record`.
     pub fn new(path: PlacePath, records: u64, last_record: &[u8; HASH_BYTES]) -> Self {
         let hash = Sha256::new()
             .chain_update([0])
@@ -110,7 +111,7 @@ impl PlaceLeaf {
 }
 
 impl PlaceProof {
-    /// The root that follows from it for a path; `None` where what was found cannot lie there.
+    /// The root that the proof implies for `path`, or `None` if `found` is not on that path.
     pub fn root(&self, path: PlacePath) -> Option<[u8; HASH_BYTES]> {
         let depth = self.siblings.len();
         let is_below = |leaf: &PlaceLeaf| (0..depth).all(|bit| leaf.path.bit(bit) == path.bit(bit));
@@ -138,7 +139,7 @@ impl Subtree {
         }
     }
 
-    /// Several subtrees beside one another, as one. Their number is a power of two.
+    /// Combines adjacent subtrees, whose number must be a power of two.
     fn join(subtrees: &[Self]) -> Self {
         if let [one] = subtrees {
             return *one;
@@ -157,7 +158,7 @@ pub(crate) fn root<R: Rows>(rows: &R) -> io::Result<[u8; HASH_BYTES]> {
     Ok(Subtree::join(&subtrees(rows, PlacePath(NOTHING), 0)?).hash())
 }
 
-/// What the map says of a path.
+/// Builds the proof for a path.
 pub(crate) fn prove<R: Rows>(rows: &R, path: PlacePath) -> io::Result<PlaceProof> {
     let mut siblings = Vec::new();
     let mut here = subtrees(rows, path, 0)?;
@@ -188,7 +189,7 @@ pub(crate) fn prove<R: Rows>(rows: &R, path: PlacePath) -> io::Result<PlaceProof
     }
 }
 
-/// Writes leaves, which are in order of their paths.
+/// Writes leaves, which must be sorted by path.
 pub(crate) fn write(rows: &mut Transaction<'_>, leaves: &[PlaceLeaf]) -> io::Result<()> {
     if !leaves.is_empty() {
         write_below(rows, 0, leaves)?;
@@ -196,7 +197,7 @@ pub(crate) fn write(rows: &mut Transaction<'_>, leaves: &[PlaceLeaf]) -> io::Res
     Ok(())
 }
 
-/// Writes them below the branch at `depth` on their common way. Each branch is read, hashed and written once.
+/// Writes leaves below their common branch at `depth`. Each branch is read, hashed and written once.
 fn write_below(rows: &mut Transaction<'_>, depth: usize, leaves: &[PlaceLeaf]) -> io::Result<Subtree> {
     let way = leaves[0].path;
     let mut branch = Branch(subtrees(rows, way, depth)?);
@@ -219,7 +220,7 @@ fn write_below(rows: &mut Transaction<'_>, depth: usize, leaves: &[PlaceLeaf]) -
     Ok(Subtree::join(&branch.0))
 }
 
-/// The subtrees of the branch at a depth on the way along a path. Only at the root there may be none yet.
+/// The subtrees of the branch at `depth` on a path. A branch that is not stored yet is empty.
 fn subtrees<R: Rows>(rows: &R, path: PlacePath, depth: usize) -> io::Result<Vec<Subtree>> {
     let branch: Option<Branch> = rows.get(Table::PlaceTree, &path.branch_key(depth))?;
     Ok(branch.map_or_else(|| vec![Subtree::Nothing; BRANCHES], |branch| branch.0))

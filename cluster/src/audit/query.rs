@@ -1,4 +1,4 @@
-//! A filter answered from the indexes.
+//! Audit log queries: runs a filter against the indexes and returns one page.
 
 use super::{AuditFilter, AuditPage, place_records::PlaceRecords};
 use crate::{
@@ -7,11 +7,12 @@ use crate::{
 };
 use std::io;
 
-/// So many entries and records one page looks at: a page that is cut short says where to go on.
+/// Maximum number of index seeks and audit entries examined per page. A page that is cut short says where to
+/// resume.
 const LOOKS_PER_PAGE: usize = 200_000;
 
 impl StateView {
-    /// Audit records from `from` on (newest first when `descending`), at most `limit`.
+    /// Up to `limit` matching audit entries, starting at `from`. Newest first if `descending`.
     pub fn audit(
         &self,
         filter: &AuditFilter,
@@ -48,7 +49,7 @@ impl StateView {
                 let next = Some(target);
                 return Ok(AuditPage { records, next });
             }
-            // Those about the place or the lease, or all.
+            // Scan this Raft entry's audit entries: those of the name key or the lease, or all.
             let mut of_entry = match &mut about_place {
                 Some(about_place) => OfEntry::Named {
                     records: about_place,
@@ -93,12 +94,12 @@ impl StateView {
     }
 }
 
-/// Records of one entry, in order.
+/// A cursor over the audit entries of one Raft entry.
 enum OfEntry<'r, 'v> {
-    /// Those about a place.
+    /// The audit entries of one name key.
     Named {
         records: &'r mut PlaceRecords<'v>,
-        /// Where the next one is looked for.
+        /// The key to seek next.
         next: Option<AuditKey>,
         direction: Direction,
     },
@@ -106,13 +107,13 @@ enum OfEntry<'r, 'v> {
         table: Table,
         prefix_bytes: usize,
         cursor: Cursor<'v>,
-        /// Where to begin, before that was done.
+        /// The key to seek first; `None` after that seek.
         from: Option<Vec<u8>>,
     },
 }
 
 impl<'v> OfEntry<'_, 'v> {
-    /// From a key on, those about a lease, or all.
+    /// Starts at `from`, and visits only the audit entries of `lease` if it is given.
     fn rows(view: &'v StateView, lease: Option<LeaseId>, from: AuditKey, direction: Direction) -> Self {
         let (table, prefix) = match lease {
             Some(lease) => (Table::AuditByLease, keys::audit_lease_prefix(lease)),
@@ -127,7 +128,7 @@ impl<'v> OfEntry<'_, 'v> {
         }
     }
 
-    /// The next one's key, and the record where that lies there.
+    /// The next audit entry's key, and the entry itself if the scanned table holds it.
     fn next(&mut self, view: &StateView) -> io::Result<Option<(AuditKey, Option<AuditRecord>)>> {
         let (table, prefix_bytes, cursor, from) = match self {
             Self::Named {
@@ -140,7 +141,7 @@ impl<'v> OfEntry<'_, 'v> {
                 };
                 let found = records.seek(from, *direction)?;
                 let found = found.filter(|key| key.index == from.index);
-                // The one before an entry's first is of another entry, which has its own turn.
+                // Stop at the boundary of the Raft entry; the caller visits the next one.
                 let beyond = found.and_then(|key| neighbour(key, *direction));
                 *next = beyond.filter(|key| key.index == from.index);
                 return Ok(found.map(|key| (key, None)));
@@ -169,8 +170,8 @@ impl<'v> OfEntry<'_, 'v> {
     }
 }
 
-/// The first entry at or beyond `target` that every order has: whichever is ahead says where the others
-/// go on. One that only some have once there were more `looks` than a page may take.
+/// Leapfrog join: the first Raft entry at or beyond `target` that all indexes list. If `looks` exceeds the
+/// page's budget, returns the position reached so far.
 fn next_entry(orders: &mut [Order<'_>], mut target: u64, looks: &mut usize) -> io::Result<Option<u64>> {
     let all = orders.len();
     let mut agreed = 0;
@@ -189,7 +190,7 @@ fn next_entry(orders: &mut [Order<'_>], mut target: u64, looks: &mut usize) -> i
     }
 }
 
-/// Where an entry's records begin in a direction.
+/// The first possible audit key of a Raft entry in the scan direction.
 fn end_of_entry(index: u64, direction: Direction) -> AuditKey {
     match direction {
         Direction::Ascending => AuditKey {
@@ -205,21 +206,21 @@ fn end_of_entry(index: u64, direction: Direction) -> AuditKey {
     }
 }
 
-/// Entries in one order: those that the keys of an index name, or all.
+/// The sorted Raft entries that match one condition of the filter.
 struct Order<'v> {
     view: &'v StateView,
     direction: Direction,
-    /// One, or several that are merged (actions and outcomes).
+    /// One stream, or several that are merged (one per action and outcome).
     streams: Vec<Stream<'v>>,
 }
 
 struct Stream<'v> {
     keys: Keys<'v>,
-    /// Where it stands, once it was asked.
+    /// The current Raft entry: `None` before the first seek, `Some(None)` at the end.
     head: Option<Option<u64>>,
 }
 
-/// Keys that name entries.
+/// A cursor over index keys that refer to Raft entries.
 enum Keys<'v> {
     OfPlace(PlaceRecords<'v>),
     Rows {
@@ -275,7 +276,7 @@ impl Stream<'_> {
         let found = match self.head {
             Some(None) => return Ok(()),
             Some(Some(head)) if is_there(head) => return Ok(()),
-            // Mostly the next one is it.
+            // The next key usually matches, and is cheaper than a seek.
             Some(Some(_)) => match self.keys.next(view)? {
                 Some(next) if is_there(next) => Some(next),
                 _ => self.keys.leap(view, target, direction)?,
@@ -288,7 +289,7 @@ impl Stream<'_> {
 }
 
 impl Keys<'_> {
-    /// The entry of the next key, if that is cheaper to tell than where to leap.
+    /// The Raft entry of the next key, if stepping is cheaper than seeking.
     fn next(&mut self, view: &StateView) -> io::Result<Option<u64>> {
         match self {
             Self::OfPlace(_) => Ok(None),
@@ -312,7 +313,7 @@ impl Keys<'_> {
             } => (*table, prefix, cursor),
         };
         let key = [&prefix[..], &target.to_key()].concat();
-        // Keys that only name an entry lie before those of its records.
+        // A key with only a log index sorts before the keys of that entry's audit entries.
         let key = match direction {
             Direction::Ascending => &key[..prefix.len() + 8],
             Direction::Descending => &key[..],
@@ -378,7 +379,7 @@ fn orders<'v>(view: &'v StateView, filter: &AuditFilter, direction: Direction) -
     Ok(orders)
 }
 
-/// The first and the last key within the filter's times; `None` if there is none.
+/// The first and last key in the filter's time range, or `None` if it is empty.
 fn bounds(view: &StateView, filter: &AuditFilter) -> io::Result<Option<(AuditKey, AuditKey)>> {
     let range = view.meta().audit.left();
     let Some(oldest) = head(view, view.cursor(Table::Audit, &range, Direction::Ascending))? else {
@@ -408,7 +409,7 @@ fn bounds(view: &StateView, filter: &AuditFilter) -> io::Result<Option<(AuditKey
     Ok((first <= last).then_some((first, last)))
 }
 
-/// The first record at or after a time, found by bisection over the log's index.
+/// The first audit entry at or after a time, by binary search over the log index.
 fn first_at(
     view: &StateView,
     (oldest, newest): (AuditKey, AuditKey),
@@ -426,8 +427,8 @@ fn first_at(
             None => Ok(None),
         }
     };
-    // All records of an entry have one time. Invariant: those before `low` are earlier, and the
-    // first at or after `high` is not, or there is none.
+    // The audit entries of one Raft entry share a time. Invariant: those before `low` are earlier than
+    // `time_ms`, and the first at or after `high`, if any, is not.
     let (mut low, mut high) = (oldest.index, newest.index + 1);
     while low < high {
         let middle = low + (high - low) / 2;
@@ -449,7 +450,7 @@ fn head(view: &StateView, mut cursor: Cursor<'_>) -> io::Result<Option<AuditKey>
     }
 }
 
-/// The key next to this one, whether or not there is such a record.
+/// The adjacent key, whether or not such an audit entry exists.
 fn neighbour(key: AuditKey, direction: Direction) -> Option<AuditKey> {
     let AuditKey {
         index,

@@ -1,23 +1,23 @@
-//! The roots of the audit's tree and of the map of places, as they were after one entry.
+//! The roots of the audit log's Merkle tree and Merkle map, saved after one Raft entry.
 
 use super::tree::HASH_BYTES;
 use serde::{Deserialize, Serialize};
 
-/// What a checkpoint is about.
+/// The saved roots that an audit checkpoint signs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeptRoots {
     /// State time in milliseconds.
     pub time_ms: u64,
-    /// How many leaves the tree had.
+    /// Number of leaves in the tree.
     pub size: u64,
-    /// The first of them whose record is left.
+    /// The first leaf whose audit entry is not pruned.
     pub first: u64,
-    /// State time in milliseconds up to which records were pruned, or are older than the tree; 0: none is gone.
+    /// State time up to which audit entries were pruned or predate the tree; 0 if none is missing.
     pub gone_until_ms: u64,
     /// The tree's root.
     #[serde(with = "serde_bytes")]
     pub tree: [u8; HASH_BYTES],
-    /// The map's root: for every place, the count of its records and the last of them.
+    /// The map's root, which commits to the count and the last audit entry of every name key.
     #[serde(with = "serde_bytes")]
     pub places: [u8; HASH_BYTES],
 }

@@ -1,10 +1,9 @@
-//! The Merkle tree over every audit record, as it is stored, and what follows from it: roots, and proofs of
-//! inclusion and consistency (RFC 9162, section 2.1).
+//! Reads the Merkle tree over all audit entries: roots, and proofs of inclusion and consistency (RFC 9162,
+//! section 2.1).
 //!
-//! Stored are the hashes of leaves, a row for each entry of the log, and those of the full subtrees of 256,
-//! 256², … leaves: what C2SP's tlog-tiles serves as tiles. Whatever lies between them follows from these. Where
-//! old records were pruned, the leaves before the first that is left are gone too, but for the rest of its tile:
-//! nothing that can still be asked about needs them.
+//! The state stores the leaf hashes, one row per Raft entry, and the hashes of full subtrees of 256, 256², …
+//! leaves. These are the tiles of C2SP's tlog-tiles; the levels in between are computed. Pruning deletes the
+//! leaves before the tile of the first remaining audit entry, which no proof needs.
 
 use crate::{
     model::AuditKey,
@@ -16,39 +15,39 @@ use tlog_tiles::{Hash, HashReader, Tile};
 
 /// Bytes of a hash.
 pub const HASH_BYTES: usize = 32;
-/// Hashes of a full tile.
+/// Number of hashes in a full tile.
 pub const TILE_HASHES: u64 = 256;
-/// Stands where the level does, for tiles of leaves that are kept after their records were pruned.
+/// Replaces the level in the key of a leaf tile that is retained after its audit entries were pruned.
 pub(crate) const KEPT_TILE: u8 = u8::MAX;
 /// How many levels of the tree a tile spans.
 pub const TILE_HEIGHT: u8 = 8;
-/// So many of the last entries are looked through before a leaf is searched for: tests have few.
+/// Rows scanned from the end before falling back to binary search. Lower in tests, to cover both paths.
 const LAST_ROWS: usize = if cfg!(test) { 8 } else { 32 };
-/// Tiles that are remembered: proofs of records that lie together need the same ones.
+/// Size of the tile cache. Proofs of adjacent audit entries need the same tiles.
 const TILES_REMEMBERED: NonZeroUsize = NonZeroUsize::new(64).expect("it is not 0");
 
-/// The tree of a state, with its first `size` leaves.
+/// A read-only view of the audit log's Merkle tree.
 ///
-/// Every `Err` means local damage. `None` stands for what was pruned, or is not in the tree yet.
+/// `Err` always means a local read failure or corruption. `None` means pruned, or not in the tree yet.
 pub struct AuditTree<'r, R: Rows> {
     rows: &'r R,
     size: u64,
-    /// A search for leaves begins here: to pass over what was deleted before takes long.
+    /// Searches for leaves start at this Raft entry, because skipping deleted rows is slow.
     first_entry: u64,
     tiles: RefCell<Tiles>,
-    /// What went wrong in the midst of a proof.
+    /// A read error during a proof, which `tlog_tiles` cannot pass through.
     damage: RefCell<Option<io::Error>>,
 }
 
 /// Tiles by level and number.
 type Tiles = LruCache<(u8, u64), Rc<[u8]>>;
 
-/// The row of an entry's leaves, as far as it says where they are.
+/// The range of leaves that one Raft entry added.
 #[derive(Clone, Copy)]
 struct LeavesOf {
     entry: u64,
     first: u64,
-    /// Excluded.
+    /// Exclusive.
     end: u64,
 }
 
@@ -63,18 +62,18 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         }
     }
 
-    /// How many leaves it has.
+    /// Number of leaves.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// The root when it had `size` leaves.
+    /// The root of the first `size` leaves.
     pub fn root(&self, size: u64) -> io::Result<Option<[u8; HASH_BYTES]>> {
         let root = self.answer(size, |tree| tlog_tiles::tree_hash(size, tree))?;
         Ok(root.map(|hash| hash.0))
     }
 
-    /// That a leaf is in the tree of `size` leaves: the audit path, from the leaf up.
+    /// The inclusion proof of a leaf in the tree of `size` leaves, from the leaf up.
     pub fn prove_inclusion(&self, leaf: u64, size: u64) -> io::Result<Option<Vec<[u8; HASH_BYTES]>>> {
         if leaf >= size {
             return Ok(None);
@@ -83,7 +82,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(proof.map(plain))
     }
 
-    /// That the tree of `size` leaves begins with that of `old_size`.
+    /// The proof that the tree of `size` leaves extends the tree of `old_size` leaves.
     pub fn prove_consistency(&self, old_size: u64, size: u64) -> io::Result<Option<Vec<[u8; HASH_BYTES]>>> {
         if old_size == 0 || old_size > size {
             return Ok(None);
@@ -92,8 +91,8 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(proof.map(plain))
     }
 
-    /// A tile: hashes of the subtrees of 256^`level` leaves, from the `256 * number`th on; up to 256 of them,
-    /// as many as are full.
+    /// A tile: the hashes of up to 256 full subtrees of 256^`level` leaves, starting at subtree `256 *
+    /// number`.
     pub fn tile(&self, level: u8, number: u64) -> io::Result<Option<Rc<[u8]>>> {
         let levels = u32::from(level) * u32::from(TILE_HEIGHT);
         let all = self.size.checked_shr(levels).unwrap_or(0);
@@ -117,7 +116,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(tile)
     }
 
-    /// The number of a record's leaf; `None` for one that is older than the tree.
+    /// The index of an audit entry's leaf, or `None` if it predates the tree.
     pub fn leaf_of(&self, record: AuditKey) -> io::Result<Option<u64>> {
         let row = self.row_from(record.index)?;
         let Some(leaves) = row.filter(|row| row.entry == record.index) else {
@@ -129,7 +128,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(leaf.filter(|leaf| (leaves.first..leaves.end).contains(leaf)))
     }
 
-    /// The record of a leaf; `None` also where it was pruned.
+    /// The audit entry of a leaf, or `None` if it is pruned or does not exist.
     pub fn record_of(&self, leaf: u64) -> io::Result<Option<AuditKey>> {
         let Some(leaves) = self.row_of(leaf)? else {
             return Ok(None);
@@ -139,8 +138,8 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(position.and_then(|position| records.get(position as usize).copied()))
     }
 
-    /// An entry's records in order. Its leaves are those of the last of them: where the tree began within an
-    /// entry, some are older.
+    /// The audit entries of a Raft entry, in order. If the tree started within that entry, only the last of
+    /// them have leaves.
     fn records_of(&self, entry: u64) -> io::Result<Vec<AuditKey>> {
         let range = KeyRange::prefix(&entry.to_be_bytes());
         let mut records = Vec::new();
@@ -179,7 +178,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(hashes.map(Tile::subtree_hash))
     }
 
-    /// The hashes of leaves `first` to `end`, which is excluded.
+    /// The hashes of the leaves `first..end`.
     fn leaves(&self, first: u64, end: u64) -> io::Result<Option<Vec<u8>>> {
         let Some(row) = self.row_of(first)? else {
             return Ok(None);
@@ -206,7 +205,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(Some(hashes))
     }
 
-    /// The same for subtrees of 256^`level` leaves.
+    /// The hashes of the subtrees `first..end`, of 256^`level` leaves each.
     fn subtrees(&self, level: u8, first: u64, end: u64) -> io::Result<Vec<u8>> {
         let hashes = self.hashes(level, first, end)?;
         if hashes.len() as u64 != (end - first) * HASH_BYTES as u64 {
@@ -217,7 +216,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(hashes)
     }
 
-    /// The leaves of a tile that is kept though its records were pruned.
+    /// The leaves of a tile that was retained when its audit entries were pruned.
     fn kept_tile(&self, number: u64) -> io::Result<Option<Vec<u8>>> {
         let hashes = self.hashes(KEPT_TILE, number, number + 1)?;
         Ok(Some(hashes).filter(|hashes| !hashes.is_empty()))
@@ -237,12 +236,12 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(hashes)
     }
 
-    /// The first leaf of an entry after this one.
+    /// The first leaf added after this Raft entry.
     pub(crate) fn first_leaf_after(&self, entry: u64) -> io::Result<u64> {
         Ok(self.row_from(entry + 1)?.map_or(self.size, |row| row.first))
     }
 
-    /// Entries whose leaves all lie before this one.
+    /// The Raft entries whose leaves all precede `leaf`.
     pub(crate) fn entries_before(&self, leaf: u64) -> io::Result<Vec<u64>> {
         let mut entries = Vec::new();
         self.rows.scan(
@@ -258,9 +257,10 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(entries)
     }
 
-    /// The row that has a leaf, found among the last ones or by bisection over the log's index; `None` where it was pruned.
+    /// The row that holds a leaf, or `None` if it is pruned. Scans the last rows, then uses binary search
+    /// over the log index.
     fn row_of(&self, leaf: u64) -> io::Result<Option<LeavesOf>> {
-        // Whoever adds leaves asks for the last ones.
+        // Apply reads only the last leaves, so try those first.
         let (mut passed, mut oldest) = (0, None);
         self.rows.scan(
             Table::AuditTree,
@@ -302,7 +302,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(found)
     }
 
-    /// What a row of leaves says, and their hashes.
+    /// Decodes a row into its range of leaves and their hashes.
     fn read_row<'b>(&self, key: &[u8], row: &'b [u8]) -> io::Result<(LeavesOf, &'b [u8])> {
         let malformed = || self.rows.damage(Table::AuditTree, "a row of leaves is malformed");
         let entry = key
@@ -356,8 +356,8 @@ mod tests {
     use crate::audit::leaf_hash;
     use std::sync::Arc;
 
-    /// What the tests of Certificate Transparency have for RFC 6962, whose tree is that of RFC 9162: records, and
-    /// the roots of the first one, two, … of them.
+    /// Certificate Transparency's test vectors for RFC 6962, whose tree is that of RFC 9162: leaf inputs, and
+    /// the root of each prefix of them.
     const RECORDS: [&[u8]; 8] = [
         b"",
         b"\x00",

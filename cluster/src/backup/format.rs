@@ -1,46 +1,46 @@
-//! What lies in a backup: a line that says what it is, then parts. Before each part stands its length; both have
-//! the version and the checksum of [`record`].
+//! The backup file format: a title line, then length-prefixed parts. Both the length and the part have the
+//! version and checksum of [`record`].
 
 use crate::state::Table;
 use bytes::Bytes;
 use conclave_raft::{identity::ClusterId, state_machine::LogPosition, storage::record};
 use serde::{Deserialize, Serialize};
 
-/// The first line. Another format has another number.
+/// The first line, with the format's version.
 pub const TITLE: &[u8] = b"conclave backup 1\n";
 
-/// Bytes of a length with its version and checksum.
+/// Size of a length prefix, including its version and checksum.
 pub const LENGTH_BYTES: usize = 9;
 
-/// What a backup is of.
+/// Describes the cluster and the state in a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Header {
     /// The cluster's id.
     pub cluster_id: ClusterId,
     /// The cluster's configured name.
     pub cluster_name: String,
-    /// Whether the cluster was marked as one for development when it was made.
+    /// Whether the cluster was created as a development cluster.
     pub dev: bool,
-    /// The version of apply's rules that was in force.
+    /// The state machine version.
     pub rules_version: u32,
-    /// The last entry that is in it.
+    /// The last Raft entry that the backup includes.
     pub position: LogPosition,
     /// State time in milliseconds.
     pub time_ms: u64,
     /// The digest of the state.
     pub digest: [u8; 32],
-    /// About how many bytes the pairs have.
+    /// Approximate size of the key-value pairs.
     pub approximate_bytes: u64,
 }
 
-/// A part. Numbers are part of the format: only append.
+/// One part of a backup. Variant indexes are part of the format: only append.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Part {
-    /// The first.
+    /// The first part.
     Header(Header),
-    /// Pairs of the state, those of one table after the other's, in the order of their keys.
+    /// Key-value pairs of the state, sorted by table and key.
     Pairs(Vec<Pair>),
-    /// The last, with what the node that wrote the backup says of all before.
+    /// The last part, with the writing node's statement about all preceding bytes.
     End { statement: String },
 }
 
@@ -53,7 +53,7 @@ pub struct Pair {
 }
 
 impl Part {
-    /// As it lies in the file.
+    /// Encodes the part with its length prefix.
     pub fn to_bytes(&self) -> Vec<u8> {
         let part = record::seal(self);
         let length =
@@ -68,7 +68,7 @@ impl Part {
 mod tests {
     use super::*;
 
-    /// A change here makes backups that were taken before unreadable.
+    /// Changing these bytes would make existing backups unreadable.
     #[test]
     fn golden_parts() {
         let header = Part::Header(Header {

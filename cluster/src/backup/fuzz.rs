@@ -1,4 +1,4 @@
-//! Any bytes in place of a backup.
+//! Fuzz test of the backup reader.
 
 use super::{format::Part, tests::backup_of, verify};
 use crate::apply::tests::fixtures::{Bench, read};
@@ -9,7 +9,7 @@ fn backups() {
     let seeds = || {
         let mut bench = Bench::with_newest_rules();
         let parts = backup_of(&mut bench);
-        // As files, and as what a part holds behind its length and its checksum.
+        // Seeds: a whole file, and one part without its length and checksum.
         [parts.concat(), parts[1][9..parts[1].len() - 4].to_vec()]
     };
     explore!("backups", seeds(), |input: &[u8]| {

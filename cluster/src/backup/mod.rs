@@ -1,15 +1,15 @@
-//! Backups: every pair of a state, as it was after one entry, in a file that is read without a cluster.
+//! Backups: a file with every key-value pair of the state after one Raft entry, readable without a cluster.
 //!
-//! It holds what a node's disk holds, ciphertext, and nothing of the log. The invariant: what is read without an
-//! error is a whole state. Every part has a checksum, the pairs are in order and give the state's digest, and what
-//! was cut off has no end. Against somebody who makes up a backup there is the statement at its end, which the edge
-//! makes and checks: it names the hash of all that comes before.
+//! Like a node's disk, a backup holds only ciphertext. It has no Raft log. Invariant: a backup that reads
+//! without an error is a complete state. Every part has a checksum, the pairs are sorted and must match the
+//! state digest, and a truncated file lacks the final part. Forgery is detected by the statement in that
+//! part, which names the hash of all preceding bytes and which the API layer creates and verifies.
 //!
-//! | file     | idea                                       |
-//! |----------|--------------------------------------------|
-//! | `format` | what lies in the file                      |
-//! | `writer` | a state as such a file, part by part       |
-//! | `reader` | reads one, whatever bytes it is given      |
+//! | module | purpose |
+//! |---|---|
+//! | `format` | the file format |
+//! | `writer` | streams a state as a backup |
+//! | `reader` | reads and verifies an untrusted backup |
 
 mod format;
 #[cfg(test)]

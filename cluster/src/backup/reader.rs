@@ -1,5 +1,5 @@
-//! Reads a backup, and believes nothing of it that was not checked: no length before its checksum, and no byte
-//! before it is there.
+//! Reads and verifies a backup as untrusted input: a length is used only after its checksum passed, and
+//! memory is allocated only as bytes arrive.
 
 use super::format::{Header, LENGTH_BYTES, Pair, Part, TITLE};
 use crate::{
@@ -16,46 +16,46 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use std::io::{self, Read};
 
-/// No cluster has a longer name.
+/// Maximum length of a cluster name.
 const NAME_BYTES_MAX: usize = 63;
 
-/// What a backup holds.
+/// Summary of a verified backup.
 #[derive(Debug)]
 pub struct Contents {
-    /// What it is of.
+    /// The backup's header.
     pub header: Header,
-    /// How many pairs it has.
+    /// Number of key-value pairs.
     pub pairs: u64,
-    /// How many bytes it has.
+    /// Size of the file.
     pub bytes: u64,
-    /// The roots of the audit that were kept after its last entry.
+    /// The audit log's roots that were saved after the last Raft entry.
     pub roots: Option<KeptRoots>,
-    /// SHA-256 of everything before its end.
+    /// SHA-256 of everything before the final part.
     pub sha256: [u8; 32],
-    /// What the node that wrote it says of that.
+    /// The writing node's statement about that hash.
     pub statement: String,
     /// The stored keyring, still encrypted. `None` if the state has none.
     pub keyring: Option<Sealed>,
     pub(crate) digest: StateDigest,
 }
 
-/// Why a backup is not used.
+/// Why a backup cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// It is not what a node wrote, or this version cannot use it.
+    /// The backup is corrupt or truncated, or this build does not support it.
     #[error("{0}")]
     Unsound(String),
-    /// It cannot be read, or what is made of it cannot be written.
+    /// Reading the backup or writing the restored data failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// What a backup is of, by its first bytes; `None` where there are too few, or it is no backup.
+/// Parses the header from a backup's first bytes. `None` if they are too few or not a backup.
 pub fn begins_as(bytes: &[u8]) -> Option<Header> {
     Parts::begin(bytes).ok().map(|(_, header)| header)
 }
 
-/// Reads all of a backup and checks it. `tell` hears now and then what it is of, and how many bytes were read.
+/// Reads and verifies a whole backup. Calls `tell` periodically with the header and the number of bytes read.
 ///
 /// # Errors
 /// See [`BackupError`].
@@ -63,7 +63,7 @@ pub fn verify(source: impl Read, tell: impl FnMut(&Header, u64)) -> Result<Conte
     read(source, |_| Ok(()), tell)
 }
 
-/// As [`verify`], handing on the pairs. What was handed on is worth nothing unless this returns without an error.
+/// Like [`verify`], but passes the pairs to `take`. The caller must discard them if this returns an error.
 pub(crate) fn read(
     source: impl Read,
     mut take: impl FnMut(&[Pair]) -> io::Result<()>,
@@ -105,7 +105,7 @@ pub(crate) fn read(
     }
 }
 
-/// What was seen of the pairs.
+/// Validation state over the pairs read so far.
 #[derive(Default)]
 struct Seen {
     pairs: u64,
@@ -116,7 +116,8 @@ struct Seen {
     keyring: KeyringRows,
 }
 
-/// Follows the keyring's place to its secret and to that secret's active value. The tables come in this order.
+/// Follows the keyring's name key to its secret and then to that secret's active value. The tables come in
+/// this order.
 #[derive(Default)]
 struct KeyringRows {
     secret: Option<SecretId>,
@@ -146,7 +147,7 @@ impl KeyringRows {
 impl Seen {
     fn note(&mut self, header: &Header, pair: &Pair) -> Result<(), BackupError> {
         let last = self.last.as_ref().map(|last| (last.table, &last.key));
-        // A pair that is there twice could make up for another in the digest.
+        // A duplicate pair could compensate for a missing one in the digest.
         if !pair.table.is_digested() || last >= Some((pair.table, &pair.key)) {
             return Err(unsound("its pairs are not those of a state"));
         }
@@ -189,7 +190,7 @@ fn unreadable(error: codec::CodecError) -> BackupError {
 /// Reads parts.
 struct Parts<R> {
     source: R,
-    /// How many bytes were read, and what they are.
+    /// Number and hash of the bytes read so far.
     bytes: u64,
     read: Sha256,
 }
@@ -226,7 +227,7 @@ impl<R: Read> Parts<R> {
         opened(&self.take(length)?, at)
     }
 
-    /// Memory is taken as bytes come.
+    /// Reads exactly `length` bytes, allocating only as they arrive.
     fn take(&mut self, length: usize) -> Result<Vec<u8>, BackupError> {
         let mut bytes = Vec::new();
         self.source.by_ref().take(length as u64).read_to_end(&mut bytes)?;

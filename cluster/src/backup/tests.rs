@@ -1,4 +1,4 @@
-//! Backups of a small state, whole and otherwise.
+//! Tests of intact, truncated and corrupt backups.
 
 use super::{Backup, BackupError, Contents, format::LENGTH_BYTES, verify};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use conclave_raft::identity::ClusterId;
 
-/// The parts of a backup of what a state machine has after it kept the roots of its audit.
+/// Saves the audit log's roots and returns the parts of a backup.
 pub(super) fn backup_of(bench: &mut Bench) -> Vec<Bytes> {
     bench.run(Operation::KeepRoots);
     let backup = Backup::new(
@@ -26,7 +26,7 @@ fn filled() -> Bench {
     for value in 1..20 {
         bench.put(put(value % 5, value));
     }
-    // So large that there are several parts.
+    // Large values, so that the backup has several parts.
     for value in 20..25 {
         let mut large = put(6, value);
         large.value.ciphertext = vec![value; 900 * 1024].into();
@@ -79,7 +79,7 @@ fn what_was_cut_off_is_told_from_what_is_damaged() {
         let expected = format!("it was cut off after {length} bytes, and has no end");
         assert_eq!(reason, expected);
     }
-    // In the length of a part, at its beginning, and at its end.
+    // Corrupt a part's length, its first byte and its last byte.
     let second = parts[0].len();
     for at in [second + 2, second + LENGTH_BYTES, second + parts[1].len() - 1] {
         let mut damaged = whole.clone();
@@ -90,7 +90,7 @@ fn what_was_cut_off_is_told_from_what_is_damaged() {
     }
 }
 
-/// Every checksum is right here.
+/// All checksums are valid in these cases.
 #[test]
 fn parts_that_are_no_whole_state_are_refused() {
     let mut bench = filled();

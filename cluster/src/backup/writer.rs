@@ -1,4 +1,4 @@
-//! A state as a backup, part by part: whoever sends it asks for the next one when there is room for it.
+//! Streams a state as a backup. The consumer pulls one part at a time, which gives backpressure.
 
 use super::format::{Header, Pair, Part, TITLE};
 use crate::state::{KeyRange, StateView, Table};
@@ -7,31 +7,31 @@ use conclave_raft::identity::ClusterId;
 use sha2::{Digest, Sha256};
 use std::{collections::VecDeque, io, sync::Arc};
 
-/// Writes a backup. Each part reads the disk. While it lives it holds a snapshot of the storage; writes go on.
+/// An iterator over the parts of a backup. Each part reads the disk. It holds a RocksDB snapshot, so writes
+/// continue.
 pub struct Backup {
     view: Arc<StateView>,
     header: Option<Header>,
-    /// Those of which not everything is written yet, and the first key of the first that is not.
+    /// The tables that remain to be written; `from` is the next key in the first of them.
     tables: VecDeque<Table>,
     from: Vec<u8>,
     written: Sha256,
     statement: Option<Statement>,
 }
 
-/// What is said at the end, given the SHA-256 of everything before it.
+/// Creates the final statement from the SHA-256 of all preceding bytes.
 type Statement = Box<dyn FnOnce([u8; 32]) -> String + Send>;
 
-/// Bytes of pairs after which a part ends.
+/// Target size of a part.
 const PART_BYTES: usize = 1024 * 1024;
-/// What a pair takes beside its key and value.
+/// Overhead of a pair in addition to its key and value.
 const PAIR_BYTES: usize = 16;
 
 impl Backup {
-    /// Begins one of the state in `view`, of the cluster with this id and name, which is marked as one for
-    /// development or not.
+    /// Starts a backup of the state in `view`. `dev` marks a development cluster.
     ///
     /// # Errors
-    /// The state is empty, or damaged.
+    /// The state is empty or corrupt.
     pub(crate) fn new(
         view: Arc<StateView>,
         cluster_id: ClusterId,
@@ -98,7 +98,7 @@ impl Iterator for Backup {
                 }
                 Ok(pairs) => Part::Pairs(pairs).to_bytes(),
                 Err(error) => {
-                    // What follows would look like an end.
+                    // Stop here, or a later call would write a valid final part.
                     (self.tables, self.statement) = (VecDeque::new(), None);
                     return Some(Err(error));
                 }

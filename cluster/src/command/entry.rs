@@ -1,4 +1,4 @@
-//! What a log entry holds: a stamp and a batch of independent proposals.
+//! The payload of a Raft entry (a timestamp and a batch of independent proposals) and its response.
 
 use super::Outcome;
 use crate::model::ProposalId;
@@ -15,38 +15,37 @@ pub struct Entry {
     pub proposals: Vec<Proposal>,
 }
 
-/// The leader's time, bound to the term in which it took office. In an entry of another term it is
-/// ignored. Apply takes the greater of the stamp and the state's time.
+/// The leader's timestamp, valid only in an entry of the same Raft term. Apply takes the later of the stamp
+/// and the state time (rule 3).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Stamp {
     /// The term of the leader that stamped it.
     pub term: u64,
-    /// Milliseconds since 1970-01-01T00:00:00Z by the leader's monotonic clock, anchored when it
-    /// took office.
+    /// Unix time in milliseconds, from a monotonic clock that the leader set when it was elected.
     pub time_ms: u64,
 }
 
-/// A command on its way through the log.
+/// A command with the metadata that deduplicates its retries.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Proposal {
-    /// Kept over all retries.
+    /// The proposal's ID, which stays the same across retries.
     pub id: ProposalId,
-    /// The index that the proposing node had applied when the proposal was made; kept over all
-    /// retries.
+    /// The proposing node's applied index when it created the proposal. Stays the same across retries.
     pub made_at_index: u64,
     /// The proposing node. The leader writes it, from that peer's certificate.
     pub node: RaftId,
-    /// The encoded [`super::Command`]. Bytes, so that one that cannot be decoded is refused alone.
+    /// The encoded [`super::Command`]. It is decoded separately, so that a malformed command does not fail
+    /// the whole batch.
     pub command: Bytes,
 }
 
-/// What the machine answers to an entry, encoded by [`conclave_raft::codec`].
+/// The state machine's response to an entry, encoded by [`conclave_raft::codec`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EntryResponse {
     /// State time in milliseconds after the entry.
     pub time_ms: u64,
-    /// One outcome for each proposal, in their order; a single refusal where the entry itself could
-    /// not be decoded. `None` where answers took too many bytes together: the proposal was applied,
-    /// and whoever proposes it again, under the same id, is answered.
+    /// One outcome per proposal, in order, or a single rejection if the entry could not be decoded. `None`
+    /// means that the proposal was applied but the response was full; a retry with the same ID gets the
+    /// outcome.
     pub outcomes: Vec<Option<Outcome>>,
 }

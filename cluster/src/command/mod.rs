@@ -1,4 +1,4 @@
-//! What can be asked of the machine, how it travels in the log, and what it answers.
+//! The state machine's interface: commands, their batching into Raft entries, and their outcomes.
 
 mod audit_retention;
 mod entry;

@@ -1,36 +1,40 @@
-//! Commands: lists of steps, all or nothing, on preconditions.
+//! Commands and their parts: steps, preconditions and operations (rule 2).
+//!
+//! A `Place` is a name key, and a `Sealed` is a ciphertext. "Since version N" refers to the state machine
+//! version.
 
 use crate::model::{
     AuditStub, EndAction, LeaseId, Place, Sealed, SecretId, SecretSettings, Token, ValueDigest, Version,
 };
 use serde::{Deserialize, Serialize};
 
-/// A list of steps that is done wholly or not at all, after guards whose effect stays either way.
+/// A request to the state machine: guards, then steps that apply atomically.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Command {
-    /// Steps whose effect stays even if the rest is refused (a token's use is spent even if the
-    /// read fails). The first that is refused ends the command.
+    /// Steps that take effect even if the rest is rejected; for example, a token's use is spent even if the
+    /// read fails. The first rejected guard ends the command.
     pub guards: Vec<Step>,
-    /// Steps that are done all or none.
+    /// Steps that apply atomically.
     pub steps: Vec<Step>,
 }
 
-/// One operation with its preconditions and its audit record.
+/// One operation with its preconditions and its audit entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Step {
-    /// All must hold, else the step is refused with the first that does not.
+    /// All must hold; otherwise the step is rejected with the first that fails.
     pub preconditions: Vec<Precondition>,
-    /// What to do.
+    /// The operation to execute.
     pub operation: Operation,
-    /// The record to write, whatever the outcome. Without one (or with one whose sealed part is
-    /// empty) go only the cluster's own upkeep, re-sealing, and what is done to the keyring, to revoked
-    /// certificates (which the core records by itself) and to the audit's signatures; any other step is refused.
+    /// The audit entry to write, whatever the outcome. A step without one (or with an empty ciphertext) is
+    /// rejected, except for internal maintenance, re-encryption, unaudited leases, and steps on the keyring,
+    /// the audit log's signatures and revoked certificates. The state machine audits the last of these
+    /// itself.
     pub audit: Option<AuditStub>,
 }
 
 impl Command {
-    /// Whether it is one of the cluster's own upkeep: a single step, bare of everything else. Only a
-    /// leader proposes such a command, for itself; from another node it is refused.
+    /// Whether this is an internal command: one maintenance step without guards, preconditions or an audit
+    /// stub. Only the leader proposes these; they are rejected from other nodes.
     pub(crate) fn is_the_clusters_own(&self) -> bool {
         let [step] = self.steps.as_slice() else {
             return false;
@@ -48,68 +52,70 @@ impl Command {
     }
 }
 
-/// Something that must hold before a step. It may name any record, also one that isn't written.
+/// A condition that must hold before a step. It can refer to any record, including ones that the step does
+/// not write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Precondition {
-    /// Nothing lies at the place.
+    /// No secret has the name key.
     Absent { place: Place },
-    /// A secret lies at the place, this one where an id is given.
+    /// A secret has the name key; it must be `secret`, if that is given.
     Present { place: Place, secret: Option<SecretId> },
     /// The secret's revision is exactly this.
     AtRevision { secret: SecretId, revision: u64 },
-    /// The revision of the secret's sealed bytes is exactly this.
+    /// The revision of the secret's ciphertexts is exactly this.
     AtSealedRevision { secret: SecretId, sealed_revision: u64 },
-    /// The version is available: enabled, unexpired, with disclosures left.
+    /// The version is available: enabled, unexpired and with reads left.
     Available { secret: SecretId, version: Version },
-    /// This is the number of the active version of the secret at the place, also while that version is deleted,
-    /// expired or destroyed. `None`: nothing lies there, or nothing is active. For a put at that place it is a
-    /// check-and-set. Unknown before rules 7.
+    /// The secret under the name key has this active version, even if that is deleted, expired or destroyed.
+    /// `None`: there is no secret or no active version. It makes a put on that name key a check-and-set.
+    /// Since version 7.
     ActiveIs { place: Place, version: Option<Version> },
-    /// The lease lives, and all that it hangs on. Only a command's first step says so, guards counted first. Refused with
-    /// [`super::Refusal::LeaseEnded`], without a record: the edge judges again, and records its own refusal. Unknown
-    /// before rules 7, as are those below.
+    /// The lease and all its ancestors are valid. Allowed only on a command's first guard or, without guards,
+    /// its first step. Fails with [`super::Refusal::LeaseEnded`], unaudited: the API layer authorizes the
+    /// request again and audits its own denial. Since version 7, like the variants below.
     Living { lease: LeaseId },
-    /// The secret's revision is exactly this: by what is in it the edge judged the caller. Refused with
-    /// [`super::Refusal::Changed`], without a record.
+    /// The record that the caller was authorized with still has this revision. Fails with
+    /// [`super::Refusal::Changed`], unaudited.
     Unchanged { secret: SecretId, revision: u64 },
-    /// This secret, or nothing, lies at the place for which the edge sealed what a later step stores. On the guard that
-    /// spends a use it keeps that from being spent in vain. Refused with [`super::Refusal::Changed`], without a record.
+    /// The name key still points to this secret, or to none, as it did when the API layer encrypted a later
+    /// step's data. On a guard, it keeps a use from being spent in vain. Fails with
+    /// [`super::Refusal::Changed`], unaudited.
     StillThere { place: Place, secret: Option<SecretId> },
 }
 
-/// A secret named by where it lies or by its id.
+/// Addresses a secret by name key or by ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Expected {
-    /// Whatever lies at the place.
+    /// The secret that currently has the name key.
     At(Place),
-    /// The secret with this id, wherever it lies (also while it is deleted recoverably).
+    /// The secret with this ID, even if it is soft-deleted.
     Id(SecretId),
 }
 
-/// Which version is wanted.
+/// Selects a version of a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Which {
-    /// This one.
+    /// The version with this number.
     Number(Version),
-    /// The active one.
+    /// The active version.
     Active,
     /// The highest number that is not destroyed.
     Latest,
     /// The highest number that is available.
     LatestEnabled,
-    /// The highest number that the secret ever used, also if that is destroyed: then there is none that serves in its
-    /// place. Unknown before rules 7.
+    /// The highest number that the secret ever used, with no fallback if that version is destroyed. Since
+    /// version 7.
     Highest,
 }
 
-/// Everything that the machine can do.
+/// An operation of the state machine.
 #[expect(
     clippy::large_enum_variant,
     reason = "a put is the largest and the most frequent, and lives briefly"
 )]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Operation {
-    /// Makes a secret without a version. Refused when the place is taken.
+    /// Creates a secret without a version. Rejected if the name key is taken.
     Create {
         place: Place,
         secret: SecretId,
@@ -125,29 +131,29 @@ pub enum Operation {
         /// At most 4,096.
         versions: Vec<Version>,
         change: VersionChange,
-        /// Refuse with [`super::Refusal::ActiveVersion`] if one of them is active.
+        /// Reject with [`super::Refusal::ActiveVersion`] if one of the versions is active.
         spare_active: bool,
-        /// Refuse with [`super::Refusal::NotAvailable`] if one of them is destroyed already, also
-        /// where that is what is asked for.
+        /// Reject with [`super::Refusal::NotAvailable`] if one of the versions is already destroyed, even if
+        /// the change is to destroy it.
         refuse_destroyed: bool,
     },
-    /// Deletes the whole secret. `recoverable_ms: None` destroys every version and leaves only the
-    /// tombstone; else the secret leaves its place and can be restored for so long.
+    /// Deletes a secret. `recoverable_ms: None` destroys every version and leaves only a tombstone. Otherwise
+    /// the secret gives up its name key and can be restored for that long.
     Delete {
         at: Expected,
         recoverable_ms: Option<u64>,
     },
-    /// Puts a recoverably deleted secret back at a place that nobody has.
+    /// Restores a soft-deleted secret under its former name key, which must be free.
     Restore { secret: SecretId, place: Place },
-    /// Moves a secret to another place, under another sealed name.
+    /// Moves a secret to another name key and replaces its encrypted name.
     Move { at: Expected, to: Place, name: Sealed },
-    /// Replaces what is given of a secret's metadata and settings.
+    /// Replaces a secret's metadata and settings; `None` leaves one unchanged.
     Configure {
         at: Expected,
         metadata: Option<Sealed>,
         settings: Option<SecretSettings>,
     },
-    /// Replaces what is given of a version's metadata and limits. Outer `None`: leave as it is.
+    /// Replaces a version's metadata and limits; an outer `None` leaves one unchanged.
     ConfigureVersion {
         at: Expected,
         version: Version,
@@ -156,106 +162,107 @@ pub enum Operation {
         disclosures_left: Option<Option<u32>>,
         on_end: Option<EndAction>,
     },
-    /// Discloses a value: resolves which, records it, counts it, and answers with the ciphertext.
+    /// Reads a value: resolves the version, audits and counts the read, and returns the ciphertext.
     Disclose {
         at: Expected,
         which: Which,
-        /// Answer [`super::Done::NotModified`] instead, without a record, if this is the active
-        /// version and available.
+        /// If this version is active and available, return [`super::Done::NotModified`] instead, without an
+        /// audit entry.
         unless_active_is: Option<Version>,
     },
-    /// Records a look at metadata, and answers with it.
+    /// Audits a metadata read and returns the metadata.
     Look(Look),
-    /// Records a refusal by the edge. It changes nothing else.
+    /// Audits a denial by the API layer. Changes nothing else.
     Refuse(Refusing),
-    /// Replaces sealed bytes by the same plaintext sealed under another term.
+    /// Replaces a ciphertext with the same plaintext encrypted under another key.
     Reseal {
         secret: SecretId,
         part: SealedPart,
         replacement: Sealed,
     },
-    /// Gives out the next Raft id to a node's data directory. Alone in its command.
+    /// Allocates the next Raft ID for a node's data directory. Must be alone in its command.
     AllocateRaftId,
-    /// Raises the version of apply's rules. Proposed by the leader once every member knows it. Alone
+    /// Raises the state machine version. The leader proposes it once every member supports it. Must be alone
     /// in its command.
     RaiseRules { version: u32 },
-    /// Sets how many bytes of audit records are kept, and what happens at that limit. Always
-    /// recorded; without a stub only once, by the leader of a new cluster.
+    /// Sets the audit log's size limit and what happens there. Always audited. Only a new cluster's leader
+    /// may omit the stub, once.
     SetAuditRetention(AuditRetention),
-    /// Carries only time: ends the window of outcomes on an idle cluster.
+    /// Only advances the state time, which drives expiry on an idle cluster.
     Tick,
-    /// Keeps the roots of the audit's tree and of the map of places, as they are after this entry: a
-    /// checkpoint can name them. Unknown before rules 3.
+    /// Saves the roots of the audit log's Merkle tree and map after this entry, for an audit checkpoint.
+    /// Since version 3.
     KeepRoots,
-    /// Sets for how many milliseconds audit records are kept (`None`: for as long as there is room for them).
-    /// Recorded as [`Self::SetAuditRetention`] is. Unknown before rules 4.
+    /// Sets how long audit entries are retained; `None` means until the size limit. Audited like
+    /// [`Self::SetAuditRetention`]. Since version 4.
     SetAuditAge { keep_ms: Option<u64> },
-    /// Notes that so many audit records, from the first on, are archived. Unknown before rules 4.
+    /// Marks the first `records` audit entries as archived. Since version 4.
     NoteArchived { records: u64 },
-    /// Answers with what is said of a secret and of one of its versions ([`super::Done::Fetched`]), and discloses the
-    /// value as [`Self::Disclose`] does where that is available. Where it is not, the record says that nothing was
-    /// disclosed, as that of a refused disclosure does. Unknown before rules 7.
+    /// Returns the metadata of a secret and of one version ([`super::Done::Fetched`]), and reads the value
+    /// like [`Self::Disclose`] if it is available. Otherwise it is audited like a rejected read. Since
+    /// version 7.
     Fetch { at: Expected, which: Which },
-    /// Sets the state time in milliseconds at which a version's lifetime ends. The version need not be available: in one
-    /// command with a put, [`Which::Highest`] is what that stored. Unknown before rules 7.
+    /// Sets a version's expiry, in state time. The version need not be available. After a put in the same
+    /// command, [`Which::Highest`] selects the new version. Since version 7.
     SetExpiry {
         at: Expected,
         which: Which,
         expires_ms: u64,
     },
-    /// As [`Self::ChangeVersions`], and leaves out numbers of no version, and versions that cannot be changed so. Where
-    /// that leaves nothing to do, it is done all the same, and the record says that nothing was. Unknown before rules 7.
+    /// Like [`Self::ChangeVersions`], but skips versions that do not exist or do not allow the change. If it
+    /// skips all, it succeeds, and the audit entry shows that nothing changed. Since version 7.
     ChangeKnownVersions {
         at: Expected,
         /// At most 4,096.
         versions: Vec<Version>,
         change: VersionChange,
     },
-    /// Replaces a value and its digest by those of the same plaintext, the digest under a later key. Unknown before
-    /// rules 7.
+    /// Replaces a value and its digest with those of the same plaintext. The digest must use a newer key.
+    /// Since version 7.
     ResealValue {
         secret: SecretId,
         version: Version,
         replacement: Sealed,
         digest: ValueDigest,
     },
-    /// Brings some more places up to date in the map of places, so that keeping its root has few left. Unknown before
-    /// rules 7.
+    /// Updates a portion of the outdated name keys in the Merkle map, so that [`Self::KeepRoots`] has few
+    /// left. Since version 7.
     MapPlaces,
-    /// Makes a lease. Unknown before rules 7, as are those below. What is done to a lease brings an audit record, which
-    /// names it.
+    /// Creates a lease. A lease operation's audit entry names the lease. Since version 7, like the variants
+    /// below.
     Grant(Grant),
-    /// Spends a use of a living lease, where they are counted; the last one ends it. Answers
-    /// [`super::Done::Redeemed`]; with `disclose` the content as well, as [`super::Done::Lease`].
+    /// Spends one use of a valid lease, if uses are limited; the last use ends it. Returns
+    /// [`super::Done::Redeemed`], or with `disclose` [`super::Done::Lease`], which includes the content.
     Redeem { lease: LeaseId, disclose: bool },
-    /// Moves a living lease's end to so many milliseconds from the entry's time, or to the latest end that it may have.
-    /// Answers [`super::Done::Until`].
+    /// Sets a valid lease's TTL from the entry's time, capped by its maximum expiry. Returns
+    /// [`super::Done::Until`].
     Renew { lease: LeaseId, lifetime_ms: u64 },
-    /// Replaces a living lease's content, unless that was replaced since this revision: then it is refused with
-    /// [`super::Refusal::Changed`], without a record. A rotation does it without an audit record, as re-sealing.
+    /// Replaces a valid lease's content. Rejected with [`super::Refusal::Changed`], unaudited, unless the
+    /// content is at `at_revision`. Key rotation uses it without an audit entry.
     Refill {
         lease: LeaseId,
         content: Sealed,
         at_revision: u64,
     },
-    /// Ends a living lease with all that hangs on it, or with `release` alone: then what hangs on it lives on. One
-    /// that lives no more is not found.
+    /// Revokes a valid lease and its descendants. With `release`, its children become orphans instead. An
+    /// invalid lease is not found.
     Revoke { lease: LeaseId, release: bool },
 }
 
-/// What an operation names before anybody looks what lies there: that much its audit record shows, whatever comes of it.
+/// The target that an operation specifies, before any lookup. Its audit entry shows at least this, whatever
+/// the outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Named {
-    /// Which secret, or store.
+    /// The secret or mount.
     pub at: Option<Expected>,
-    /// Which version, where it is one.
+    /// The version, if the operation names exactly one.
     pub version: Option<Version>,
-    /// For how many attempts it stands.
+    /// Number of attempts that the audit entry represents.
     pub attempts: u32,
 }
 
 impl Operation {
-    /// What it names.
+    /// The target that the operation specifies.
     pub fn names(&self) -> Named {
         let named = |at: Expected, version: Option<Version>| Named {
             at: Some(at),
@@ -279,7 +286,7 @@ impl Operation {
             Self::Activate { at, version } | Self::ConfigureVersion { at, version, .. } => {
                 named(*at, Some(*version))
             }
-            // One version is named; of several, the record's sealed part tells.
+            // Only a single version is shown in plaintext; several are listed in the encrypted details.
             Self::ChangeVersions { at, versions, .. } | Self::ChangeKnownVersions { at, versions, .. } => {
                 named(*at, versions.first().copied().filter(|_| versions.len() == 1))
             }
@@ -331,7 +338,7 @@ impl Operation {
         }
     }
 
-    /// The lease that it is about.
+    /// The lease that the operation acts on.
     pub fn lease(&self) -> Option<LeaseId> {
         match self {
             Self::Grant(grant) => Some(grant.lease),
@@ -343,8 +350,8 @@ impl Operation {
         }
     }
 
-    /// Whether it changes what a secret's poll is answered. That a disclosure may be a version's last is
-    /// left to the staleness bound, so that polls never wait for gets.
+    /// Whether the operation can change the result of a poll. A read that uses up a version does not count:
+    /// the staleness bound covers it, so that polls never wait for reads.
     pub(crate) fn changes_a_secret(&self) -> bool {
         match self {
             Self::Create { .. }
@@ -381,160 +388,163 @@ impl Operation {
     }
 }
 
-/// A new secret.
+/// The initial data of a new secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Create {
-    /// Its name, sealed.
+    /// The encrypted name.
     pub name: Sealed,
-    /// Its metadata, sealed.
+    /// The encrypted metadata.
     pub metadata: Option<Sealed>,
-    /// Rules for its versions.
+    /// The settings for the secret's versions.
     pub settings: SecretSettings,
 }
 
-/// A new version.
+/// The arguments of [`Operation::Put`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Put {
-    /// Where.
+    /// The secret's name key.
     pub place: Place,
-    /// The secret that value and digest were sealed for. If another lies there, the put is refused
-    /// with [`super::Refusal::OtherSecret`], and the edge seals again for that one: this refusal is
-    /// nobody's, and leaves no record.
+    /// The secret that the value and digest are bound to. If the name key points to another, the put is
+    /// rejected with [`super::Refusal::OtherSecret`], unaudited, and the API layer re-encrypts for that
+    /// secret and retries.
     pub secret: SecretId,
-    /// Makes the secret if nothing lies there; `None`: the edge saw one, so refuse with not found,
-    /// likewise without a record, that it be made. (Where a caller wants the secret to be there, a
-    /// precondition says so.)
+    /// Creates the secret if the name key is free. `None` if the API layer saw an existing secret; if that is
+    /// gone, the put is rejected as not found, unaudited, and retried with this field set. To require that
+    /// the secret exists, use a precondition.
     pub create: Option<Create>,
-    /// Its number.
+    /// How the version is numbered.
     pub number: NumberChoice,
-    /// Whether it becomes active.
+    /// Whether the version becomes active.
     pub activation: Activation,
-    /// What to do when the value is already there.
+    /// What to do if the secret already has this value.
     pub same_value: SameValue,
-    /// Refuse unless this is the number of the latest version (0: there is none). Where the secret requires
-    /// check-and-set, [`Precondition::ActiveIs`] will do as well.
+    /// Reject unless this is the latest version's number (0: there is none). [`Precondition::ActiveIs`] also
+    /// satisfies a secret that requires check-and-set.
     pub check_and_set: Option<u32>,
-    /// The value, sealed.
+    /// The encrypted value.
     pub value: Sealed,
     /// The value's digest.
     pub digest: ValueDigest,
-    /// Its metadata, sealed.
+    /// The version's encrypted metadata.
     pub metadata: Option<Sealed>,
-    /// Lifetime in milliseconds from the entry's time; `None`: the secret's default.
+    /// TTL from the entry's time; `None`: the secret's default.
     pub lifetime_ms: Option<u64>,
-    /// Limit of disclosures; `None`: the secret's default.
+    /// Maximum number of reads; `None`: the secret's default.
     pub disclosures: Option<u32>,
-    /// What either's end does; `None`: the secret's default.
+    /// What happens on expiry or after the last read; `None`: the secret's default.
     pub on_end: Option<EndAction>,
 }
 
-/// A new lease: what its holder presents lives until its end, for its uses, and while its parent lives.
+/// A new lease. It is valid until it expires, while it has uses left and while its parent is valid (rule 16).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Grant {
-    /// Its id, which none has.
+    /// The lease's ID, which must be unused.
     pub lease: LeaseId,
-    /// Of which kind it is, and where.
+    /// The HMAC that identifies the lease's kind and scope.
     pub store: Token,
-    /// By which it is found within its store; none there has it.
+    /// A secondary key, unique within `store`.
     pub handle: Token,
-    /// What it hangs on, which has to live. At most 32 hang on one another.
+    /// The parent lease, which must be valid. The depth is limited to 32.
     pub parent: Option<LeaseId>,
-    /// Lifetime in milliseconds from the entry's time; `None`: it does not end by itself.
+    /// TTL from the entry's time; `None`: it does not expire.
     pub lifetime_ms: Option<u64>,
-    /// Its end can be moved up to so many milliseconds from the entry's time; `None`: without limit.
+    /// Maximum TTL from the entry's time, which caps renewals; `None`: unlimited.
     pub last_ms: Option<u64>,
-    /// How often it can be redeemed (at least once); `None`: uses are not counted.
+    /// How often it can be redeemed (at least once); `None`: unlimited.
     pub uses: Option<u32>,
-    /// What it holds, sealed. It repeats what stands in clear, so that nobody without keys can say anything else of it.
+    /// The encrypted content. It repeats the plaintext fields, so that an attacker without keys cannot forge
+    /// them.
     pub content: Sealed,
-    /// The index that the edge had applied when it sealed the content. If outcomes of later entries have been
-    /// forgotten, the grant is refused with [`super::Refusal::Changed`], without a record and before any guard: it may
-    /// be a late copy of one that was revoked since.
+    /// The API layer's applied index when it encrypted the content. If that is before the retry window, the
+    /// command is rejected with [`super::Refusal::Changed`], unaudited and before any guard: it may be a late
+    /// duplicate for a lease that was since revoked.
     pub sealed_at_index: u64,
 }
 
-/// A version's number.
+/// How a put numbers its version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum NumberChoice {
-    /// One above the highest ever used at the place.
+    /// One above the highest number ever used under the name key.
     Next,
-    /// Exactly this; refused with [`super::Refusal::NumberUsed`] if it was ever used at the place.
+    /// Exactly this number. Rejected with [`super::Refusal::NumberUsed`] if it was ever used under the name
+    /// key.
     Exactly(Version),
 }
 
 /// Whether a put activates its version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Activation {
-    /// It does.
+    /// Activate it.
     Always,
-    /// Only if the secret has no active version. Under rules 7 one that was deleted or has ended counts as none.
+    /// Activate it only if the secret has no active version. Since version 7, a deleted, expired or used-up
+    /// one counts as none.
     WhenNoneActive,
-    /// It does not.
+    /// Leave it staged.
     Never,
 }
 
 /// What a put does when its value is already stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SameValue {
-    /// Stores a new version all the same.
+    /// Stores a new version anyway.
     Store,
-    /// Answers with the active version if that has the value, else with the latest if that has it,
-    /// and stores nothing. Under rules 7 that version becomes active where a new one would.
+    /// Stores nothing, and returns the active version if it has the value, otherwise the latest if that has
+    /// it. Since version 7, that version is activated if a new one would be.
     KeepActiveOrLatest,
 }
 
 /// A change of versions' states.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum VersionChange {
-    /// To enabled, from disabled or deleted. Under rules 7 not from an end that has come: whoever enables such a version
-    /// gives it a new lifetime, or new disclosures, in the step before.
+    /// Enables a disabled or deleted version. Since version 7, an expired or used-up version first needs a
+    /// new TTL or read limit, in an earlier step.
     Enable,
-    /// To disabled, from enabled.
+    /// Disables an enabled version.
     Disable,
-    /// To deleted; recoverable for so long from the entry's time (`None`: without limit).
+    /// Soft-deletes a version, recoverable for this long from the entry's time (`None`: indefinitely).
     Delete { recoverable_ms: Option<u64> },
-    /// From deleted back to what it was: to enabled, or under rules 7 to disabled. For an end that has come as
-    /// [`Self::Enable`].
+    /// Returns a deleted version to enabled or, since version 7, to disabled if it was disabled before.
+    /// Treats an expired or used-up version as [`Self::Enable`] does.
     Undelete,
-    /// To destroyed, from anything.
+    /// Destroys a version in any state.
     Destroy,
-    /// As [`Self::Undelete`], with a new lifetime in milliseconds from the entry's time (`None`: it does not end), so also
-    /// where the one before has ended, whatever that did, or is still to end. Where the new one's end would only disable
-    /// the version, it deletes it. Unknown before rules 7.
+    /// Like [`Self::Undelete`], but sets a new TTL from the entry's time (`None`: no expiry). So it also
+    /// reverses a past expiry or replaces a future one. If the new expiry would only disable the version, it
+    /// deletes it instead. Since version 7.
     UndeleteFor { lifetime_ms: Option<u64> },
 }
 
-/// A look at metadata: one record, and what was looked at.
+/// The target of an audited metadata read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Look {
-    /// At one secret. Answers [`super::Done::Secret`].
+    /// One secret. Returns [`super::Done::Secret`].
     Secret(Expected),
-    /// At a whole store: the edge lists what the caller may see once it applied this entry.
-    /// The name of the place is [`crate::model::Token::NONE`]. Answers [`super::Done::Recorded`].
+    /// A mount's listing, which the API layer builds after it has applied this entry. The name key's name is
+    /// [`crate::model::Token::NONE`]. Returns [`super::Done::Recorded`].
     Store(Place),
-    /// At anything else that is recorded (audit, status, operation of the cluster).
+    /// Any other audited request: the audit log, the status, or an operator action.
     Other,
-    /// So many looks of the kind of [`Self::Other`] that share one record (at least 1).
+    /// `looks` requests (at least 1) like [`Self::Other`] that share one audit entry.
     Several { looks: u32 },
 }
 
-/// A refusal by the edge.
+/// A denial by the API layer, to be audited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Refusing {
-    /// What was asked about, where that is known.
+    /// The requested name key, if known.
     pub place: Option<Place>,
-    /// The version that was asked for, where one was.
+    /// The requested version, if any.
     pub version: Option<Version>,
-    /// For how many attempts this record stands (at least 1).
+    /// Number of attempts that the audit entry represents (at least 1).
     pub attempts: u32,
 }
 
-/// Which sealed bytes of a secret.
+/// Selects one of a secret's ciphertexts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SealedPart {
-    /// Its name.
+    /// The secret's name.
     Name,
-    /// Its metadata.
+    /// The secret's metadata.
     Metadata,
     /// A version's value.
     Value(Version),
@@ -542,24 +552,24 @@ pub enum SealedPart {
     VersionMetadata(Version),
 }
 
-/// How much audit is kept.
+/// The audit log's size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuditRetention {
-    /// Bytes of audit records, keys included.
+    /// Maximum size of all audit entries, including their keys.
     pub limit_bytes: u64,
-    /// What happens there.
+    /// What happens at the limit.
     pub at_limit: AtAuditLimit,
 }
 
-/// What happens at the audit's limit.
+/// What happens when the audit log reaches its size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum AtAuditLimit {
-    /// The oldest records are pruned, with a record of the gap.
+    /// The oldest entries are pruned, and a gap entry is written.
     #[default]
     PruneOldest,
-    /// Disclosures are refused until the limit is raised.
+    /// Secret reads are rejected until the limit is raised.
     RefuseDisclosures,
-    /// The oldest that are archived are pruned; no other ever is, not for its age either. Disclosures are refused
-    /// where that leaves no room. Unknown before rules 4.
+    /// Only archived entries are pruned, whether by size or by age. Secret reads are rejected if that frees
+    /// no space. Since version 4.
     PruneArchived,
 }

@@ -1,5 +1,5 @@
-//! What the machine answers. Refusals are answers, not errors: they are part of the replicated
-//! history, and every node comes to the same one.
+//! The outcomes of commands. A rejection (`Refusal`) is an outcome, not a failure: it is part of the
+//! replicated history, and every node computes the same one.
 
 use crate::model::{
     EndAction, LeaseId, NumberRanges, Place, Sealed, SecretId, SecretSettings, Token, ValueDigest, Version,
@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 /// The outcome of a command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Every guard and step was done; one answer each, guards first.
+    /// Every guard and step succeeded. One result each, guards first.
     Done(Vec<Done>),
-    /// The step with this number (guards counted first) was refused. Guards before it stay done.
+    /// The step with this index (guards first) was rejected. Earlier guards stay in effect.
     Refused { step: u16, refusal: Refusal },
 }
 
 impl Outcome {
-    /// Bytes of what can be large in it: ciphertexts, and what is said of versions.
+    /// Size of the parts that can be large: ciphertexts and version metadata.
     pub fn large_bytes(&self) -> usize {
         match self {
             Self::Done(answers) => answers.iter().map(Done::large_bytes).sum(),
@@ -27,7 +27,7 @@ impl Outcome {
 }
 
 impl Done {
-    /// Bytes of what can be large in it: ciphertexts, and what is said of versions.
+    /// Size of the parts that can be large: ciphertexts and version metadata.
     pub fn large_bytes(&self) -> usize {
         match self {
             Self::Disclosed(disclosed) => {
@@ -60,237 +60,238 @@ impl Done {
     }
 }
 
-/// Two numbers of 32 bits, encoded, at most.
+/// Maximum encoded size of two 32-bit numbers.
 const RANGE_BYTES: usize = 10;
-/// Everything of a [`VersionView`] but its metadata's ciphertext, encoded, at most.
+/// Maximum encoded size of a [`VersionView`] without its metadata's ciphertext.
 const VERSION_VIEW_BYTES: usize = 128;
 
 fn optional_bytes(sealed: Option<&Sealed>) -> usize {
     sealed.map_or(0, |sealed| sealed.ciphertext.len())
 }
 
-/// The answer of one step.
+/// The result of a successful step.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Done {
-    /// Done; there is nothing to say.
+    /// The step returns no data.
     Done,
-    /// Only a record was written.
+    /// The step only wrote an audit entry.
     Recorded,
-    /// A version was made, or one with that value was already there (`stored: false`).
+    /// A version was created, or one with that value already existed (`stored: false`).
     Version {
         secret: SecretId,
         version: Version,
         stored: bool,
         active: bool,
     },
-    /// A value was disclosed.
+    /// A value was read.
     Disclosed(Box<Disclosed>),
     /// The caller has the active version already.
     NotModified { version: Version },
     /// A secret's metadata.
     Secret(Box<SecretView>),
-    /// A Raft id was given out.
+    /// A Raft ID was allocated.
     RaftId(u64),
-    /// What is said of a secret and of a version, with the value where that is available.
+    /// The metadata of a secret and a version, with the value if it is available.
     Fetched(Box<Fetched>),
-    /// A lease was granted or renewed, and ends at this state time in milliseconds (`None`: it does not end).
+    /// A lease was granted or renewed, and expires at this state time (`None`: never).
     Until { ends_ms: Option<u64> },
-    /// A lease was redeemed, and has so many uses left where they are counted.
+    /// A lease was redeemed, and has this many uses left (`None`: unlimited).
     Redeemed { uses_left: Option<u32> },
-    /// A lease was redeemed for its content: what is said of it after that.
+    /// A lease was redeemed for its content. The view shows it after the use.
     Lease(Box<LeaseView>),
 }
 
-/// A disclosed value, still sealed.
+/// The result of a secret read, still encrypted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Disclosed {
     /// The secret that it belongs to (part of the associated data).
     pub secret: SecretId,
-    /// That secret's name, sealed. The edge opens it and compares it with the name that was asked
-    /// for, so that nobody without keys can make a place serve another secret's value.
+    /// The secret's encrypted name. The API layer compares it with the requested name, so that an attacker
+    /// without keys cannot point a name key to another secret's value.
     pub name: Sealed,
-    /// Its number.
+    /// The version's number.
     pub version: Version,
-    /// Whether it is the active one.
+    /// Whether the version is active.
     pub active: bool,
-    /// State time in milliseconds when it was made.
+    /// Creation time, in state time.
     pub made_ms: u64,
-    /// State time in milliseconds from which it is hidden.
+    /// Expiry, in state time.
     pub expires_ms: Option<u64>,
-    /// Disclosures left after this one.
+    /// Reads left after this one.
     pub disclosures_left: Option<u32>,
-    /// The value.
+    /// The encrypted value.
     pub value: Sealed,
-    /// Its digest, to be compared after opening.
+    /// The value's digest, to be checked after decryption.
     pub digest: ValueDigest,
-    /// Its metadata.
+    /// The version's encrypted metadata.
     pub metadata: Option<Sealed>,
-    /// The sealed revision when the value was sealed.
+    /// The secret's `sealed_revision` when the value was encrypted.
     pub sealed_revision: u64,
 }
 
-/// What is said of a secret and of one of its versions.
+/// The result of a fetch: the metadata of a secret and of one version, and the value if it is available.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Fetched {
     /// The secret's id.
     pub secret: SecretId,
-    /// Its name, sealed, to be compared as that of [`Disclosed`].
+    /// The encrypted name, to be checked like that of [`Disclosed`].
     pub name: Sealed,
-    /// Its metadata, sealed.
+    /// The secret's encrypted metadata.
     pub metadata: Option<Sealed>,
-    /// Rules for its versions.
+    /// The settings for the secret's versions.
     pub settings: SecretSettings,
-    /// State time in milliseconds when it was made.
+    /// Creation time, in state time.
     pub made_ms: u64,
-    /// State time in milliseconds of its last change.
+    /// Time of the last change, in state time.
     pub changed_ms: u64,
-    /// The active version, also while that is deleted, expired or destroyed.
+    /// The active version, even if it is deleted, expired or destroyed.
     pub active: Option<Version>,
-    /// The highest number that it ever used.
+    /// The highest version number that the secret ever used.
     pub highest: Option<Version>,
-    /// Counts every change.
+    /// Incremented by every change.
     pub revision: u64,
-    /// Counts writes that replace sealed bytes.
+    /// Incremented by every write of a ciphertext.
     pub sealed_revision: u64,
-    /// The version: as it was found, with the disclosures that are left after this one.
+    /// The version as it was found, except that it shows the reads left after this one.
     pub version: VersionView,
-    /// Its value; `None` where that is not available.
+    /// The value, if it is available.
     pub value: Option<FetchedValue>,
 }
 
-/// A value that was disclosed with what is said of it, still sealed.
+/// A fetched value, still encrypted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FetchedValue {
-    /// The value.
+    /// The encrypted value.
     pub sealed: Sealed,
-    /// Its digest, to be compared after opening.
+    /// The value's digest, to be checked after decryption.
     pub digest: ValueDigest,
-    /// The sealed revision when the value was sealed.
+    /// The secret's `sealed_revision` when the value was encrypted.
     pub sealed_revision: u64,
 }
 
 /// A lease, with its content.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeaseView {
-    /// Its id.
+    /// The lease's ID.
     pub lease: LeaseId,
-    /// Of which kind it is, and where.
+    /// The HMAC that identifies the lease's kind and scope.
     pub store: Token,
-    /// By which it is found within its store.
+    /// A secondary key, unique within `store`.
     pub handle: Token,
-    /// What it hangs on.
+    /// The parent lease.
     pub parent: Option<LeaseId>,
-    /// How many it hangs on.
+    /// Number of ancestors.
     pub depth: u8,
-    /// State time in milliseconds when it was granted.
+    /// Creation time, in state time.
     pub made_ms: u64,
-    /// The index that the edge had applied when it sealed the first content.
+    /// The API layer's applied index when it encrypted the first content.
     pub sealed_at_index: u64,
-    /// State time in milliseconds from which it is dead; `None`: it has no end.
+    /// Expiry, in state time; `None`: never.
     pub ends_ms: Option<u64>,
-    /// State time in milliseconds up to which its end can be moved; `None`: without limit.
+    /// The latest expiry that a renewal can set; `None`: unlimited.
     pub last_ms: Option<u64>,
-    /// Uses left, where they are counted.
+    /// Uses left; `None`: unlimited.
     pub uses_left: Option<u32>,
-    /// Counts replacements of its content.
+    /// Incremented whenever the content is replaced.
     pub revision: u64,
-    /// What it holds, sealed.
+    /// The encrypted content.
     pub content: Sealed,
-    /// Whether it lives, and all that it hangs on. One that does not is kept for a while, and is as good as none.
+    /// Whether the lease and all its ancestors are valid. An invalid lease stays stored for a while; treat it
+    /// as absent.
     pub is_living: bool,
 }
 
 /// A secret's metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SecretView {
-    /// Its id.
+    /// The secret's ID.
     pub secret: SecretId,
-    /// Where it lies; `None` while it is deleted recoverably, and where the answer to a look was lost and
-    /// the secret had left its place when it was asked for again: then no version is shown either.
+    /// The name key. `None` if the secret is soft-deleted. Also `None`, with no versions, in a repeated
+    /// response for a secret that has since left its name key.
     pub place: Option<Place>,
-    /// Its name, sealed.
+    /// The encrypted name.
     pub name: Sealed,
-    /// Its metadata, sealed.
+    /// The encrypted metadata.
     pub metadata: Option<Sealed>,
-    /// Rules for its versions.
+    /// The settings for the secret's versions.
     pub settings: SecretSettings,
-    /// State time in milliseconds when it was made.
+    /// Creation time, in state time.
     pub made_ms: u64,
-    /// State time in milliseconds of its last change.
+    /// Time of the last change, in state time.
     pub changed_ms: u64,
     /// The active version.
     pub active: Option<Version>,
-    /// Counts every change.
+    /// Incremented by every change.
     pub revision: u64,
-    /// Counts writes that replace sealed bytes.
+    /// Incremented by every write of a ciphertext.
     pub sealed_revision: u64,
-    /// Set while deleted recoverably: state time in milliseconds until which it can be restored.
+    /// For a soft-deleted secret, the state time until which it can be restored.
     pub restorable_until_ms: Option<u64>,
-    /// Every number that it ever used.
+    /// Every version number that the secret ever used.
     pub used: NumberRanges,
-    /// Its versions that have a row, in order. Destroyed ones may be missing.
+    /// The stored versions, in order. Destroyed ones may be missing.
     pub versions: Vec<VersionView>,
 }
 
 /// A version's metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VersionView {
-    /// Its number.
+    /// The version's number.
     pub version: Version,
-    /// What it is able to do at the time of the answer; an expired one shows what its end did.
+    /// The state at the time of the response, including the effect of an expiry.
     pub state: VersionState,
-    /// State time in milliseconds when it was made.
+    /// Creation time, in state time.
     pub made_ms: u64,
-    /// State time in milliseconds of its last change.
+    /// Time of the last change, in state time.
     pub changed_ms: u64,
-    /// State time in milliseconds from which it is hidden.
+    /// Expiry, in state time.
     pub expires_ms: Option<u64>,
-    /// Disclosures left.
+    /// Reads left; `None`: unlimited.
     pub disclosures_left: Option<u32>,
-    /// What either's end does.
+    /// What happens on expiry or after the last read.
     pub on_end: EndAction,
-    /// Sealed metadata.
+    /// The encrypted metadata.
     pub metadata: Option<Sealed>,
 }
 
 impl VersionView {
-    /// Its bytes, encoded, at most.
+    /// Maximum encoded size.
     pub(crate) fn large_bytes(&self) -> usize {
         VERSION_VIEW_BYTES + optional_bytes(self.metadata.as_ref())
     }
 }
 
-/// Why the machine refused a step. Every node refuses alike.
+/// Why the state machine rejected a step. It is the same on every node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// No secret lies there.
+    /// The secret does not exist.
     #[error("no such secret")]
     NotFound,
-    /// The secret has no such version, or none that is wanted.
+    /// No version matches the request.
     #[error("no such version")]
     VersionNotFound,
-    /// The version is there, but disabled, deleted, expired or used up.
+    /// The version exists, but is disabled, deleted, expired or used up.
     #[error("the version is not available")]
     NotAvailable { version: Version, state: VersionState },
-    /// The place is taken.
+    /// The name key is taken.
     #[error("a secret is already there")]
     AlreadyExists,
-    /// Another secret than the expected one lies there; seal again for this one.
+    /// The name key points to another secret; encrypt for that one and retry.
     #[error("another secret lies there")]
     OtherSecret { secret: SecretId },
-    /// The number was used before at this place.
+    /// The version number was already used under this name key.
     #[error("version {version} was already used")]
     NumberUsed { version: Version },
-    /// No number is left.
+    /// The version numbers are exhausted.
     #[error("no version number is left")]
     NumbersExhausted,
-    /// The active version alone cannot be deleted.
+    /// The change is not allowed on the active version.
     #[error("version {version} is active")]
     ActiveVersion { version: Version },
     /// The put did not name the latest version.
     #[error("check-and-set: the latest version is {latest}")]
     CheckAndSet { latest: u32 },
-    /// The secret wants check-and-set and the put did not use it.
+    /// The secret requires check-and-set and the put did not use it.
     #[error("check-and-set is required")]
     CheckAndSetRequired,
     /// A precondition does not hold.
@@ -299,33 +300,33 @@ pub enum Refusal {
     /// The secret is protected.
     #[error("the secret is protected")]
     Protected,
-    /// A move would make one number stand for two values.
+    /// The move would make one version number refer to two values.
     #[error("version numbers of the two places overlap")]
     NumbersOverlap,
     /// The deletion can no longer be undone.
     #[error("the secret can no longer be restored")]
     NotRestorable,
-    /// Disclosures are refused while the audit is at its limit.
+    /// The audit log is at its size limit.
     #[error("the audit log is full")]
     AuditFull,
-    /// The command is not one that this state machine understands, or breaks one of its limits.
+    /// The command cannot be decoded, is invalid or exceeds a limit.
     #[error("malformed command: {0}")]
     Malformed(String),
-    /// The proposal is older than the window of outcomes; it was perhaps applied before.
+    /// The proposal is older than the retry window. It may have been applied before.
     #[error("the proposal came too late")]
     TooLate,
-    /// The secret has as many versions as one may have, and none of them is destroyed.
+    /// The secret has the maximum number of versions with a value.
     #[error("the secret has {limit} versions, and may have no more; destroy some, or set how many are kept")]
     TooManyVersions { limit: u32 },
-    /// The answer would have more bytes than the answer to one command may have.
+    /// The response would exceed the size limit of one command.
     #[error("the answer would be too large; ask for less at once")]
     AnswerTooLarge,
-    /// The lease was revoked, is used up or expired, hangs on one of which that is so, or never was. Nobody is refused
-    /// anything yet: there is no record, and the edge judges again.
+    /// The lease or an ancestor is revoked, used up or expired, or does not exist. Not audited: the API layer
+    /// authorizes the request again.
     #[error("the lease {lease} does not live")]
     LeaseEnded { lease: LeaseId },
-    /// What the edge judged by, or sealed for, is no longer as it was. Likewise without a record: the edge looks,
-    /// judges and seals again.
+    /// The data that the request was authorized with, or encrypted for, has changed. Not audited: the API
+    /// layer reads, authorizes and encrypts again.
     #[error("what this was decided by has changed")]
     Changed,
 }

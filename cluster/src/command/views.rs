@@ -4,7 +4,7 @@ use super::{SecretView, VersionView};
 use crate::model::{SecretId, SecretRecord, Version, VersionRecord};
 
 impl SecretRecord {
-    /// Its metadata and that of its versions.
+    /// The view of this secret with the given versions.
     pub fn view(self, secret: SecretId, versions: Vec<VersionView>) -> SecretView {
         SecretView {
             secret,
@@ -25,7 +25,7 @@ impl SecretRecord {
 }
 
 impl VersionRecord {
-    /// Its metadata, as a look at the given state time answers.
+    /// The view of this version at the given state time.
     pub fn view(self, version: Version, now_ms: u64) -> VersionView {
         VersionView {
             version,

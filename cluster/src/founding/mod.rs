@@ -1,17 +1,17 @@
-//! Founds a new cluster of one node on the state of another cluster: on a backup's, or on what the last node of one
-//! that lost its majority has. The node must not run, and no key is needed.
+//! Disaster recovery: bootstraps ("founds") a new single-node cluster from a backup, or from the last node of
+//! a cluster that lost its quorum. The node must be stopped, and no key is needed.
 //!
-//! The new cluster has an id of its own, so that no node of the old one comes into it by mistake, and begins with one
-//! entry after the old one's last: it makes this node the only member, under a Raft id that none had. Everything
-//! before stays as it was: secrets, numbers, the audit and its tree; but for leases, which may have ended since. Other
-//! nodes join with empty directories.
+//! The new cluster has a new ID, so that no node of the old one joins it by mistake. Its log starts with one
+//! entry after the old cluster's last, which makes this node the only member under a new Raft ID. Secrets,
+//! version numbers and the audit log with its Merkle tree are unchanged. Only selected leases survive,
+//! because any may have been revoked since. Other nodes join with empty data directories.
 //!
-//! | file      | idea                                                             |
-//! |-----------|------------------------------------------------------------------|
-//! | `restore` | on a backup                                                      |
-//! | `recover` | on what the last node has                                        |
-//! | `selection` | which leases survive                                           |
-//! | `note`    | what was done, until the node has keys and records it            |
+//! | module | purpose |
+//! |---|---|
+//! | `restore` | starts from a backup |
+//! | `recover` | starts from a surviving node |
+//! | `selection` | which leases survive |
+//! | `note` | describes the operation until the node can write it to the audit log |
 
 mod note;
 mod recover;
@@ -41,48 +41,48 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-/// The node that founds a cluster, as it is configured.
+/// The configuration of the node that bootstraps the new cluster.
 #[derive(Clone, Debug)]
 pub struct Founder {
-    /// Its data directory, which must be there.
+    /// The data directory, which must exist.
     pub data_dir: PathBuf,
     /// The configured cluster name.
     pub cluster_name: String,
-    /// Its configured name.
+    /// The configured node name.
     pub node_name: String,
     /// `host:port` under which other nodes reach it.
     pub address: String,
 }
 
-/// A cluster that was founded on a state.
+/// The result of a restore or recovery.
 #[derive(Clone, Debug)]
 pub struct Founded {
-    /// Its id.
+    /// The new cluster's ID.
     pub cluster_id: ClusterId,
-    /// The last entry of the state that it was founded on.
+    /// The last log index of the source state.
     pub entry: u64,
-    /// That state's time in milliseconds.
+    /// The source's state time.
     pub time_ms: u64,
-    /// The digest of that state, by a scan of what is stored now.
+    /// The source's state digest, verified by a scan of the stored data.
     pub digest: [u8; 32],
     /// How many leases survive, including internal ones.
     pub living_leases: u64,
-    /// Where lies what the data directory held before, if that was anything.
+    /// Where the data directory's former contents were moved, if it had any.
     pub set_aside: Option<PathBuf>,
 }
 
 impl Founder {
-    /// Finishes what an earlier run had prepared wholly when it broke off, if there is something: then the cluster with
-    /// this id is founded.
+    /// Completes a restore or recovery that was interrupted after it was fully prepared. Returns the new
+    /// cluster's ID, or `None` if there was nothing to complete.
     ///
     /// # Errors
-    /// A process uses the directory, or it cannot be read or written.
+    /// The directory is in use, or cannot be read or written.
     pub fn finish_earlier(&self) -> io::Result<Option<ClusterId>> {
         let directory = DirectoryLock::take(&self.data_dir)?;
         Ok(finish_founding(&directory)?.map(|founded| founded.cluster_id))
     }
 
-    /// Founds a cluster on a state that lies in the folder of `founding`.
+    /// Bootstraps a cluster from the state in the staging directory of `founding`.
     fn found(
         &self,
         founding: Founding<'_>,
@@ -121,7 +121,7 @@ impl Founder {
         store.note_founding(cluster_id, now_us())?;
         store.flush()?;
         drop(store);
-        // Whoever was refused since then may be let in again: that has to be looked at.
+        // Surviving leases may include credentials that were revoked later, so the audit entry reports them.
         let revived = match (revoked, living_leases) {
             (0, 0) => String::new(),
             _ => format!("; leases revoked: {revoked}; leases that live as they did then: {living_leases}"),
@@ -148,7 +148,7 @@ impl Founder {
         })
     }
 
-    /// The membership of which this node is the only part.
+    /// The membership with only this node.
     fn alone(&self, raft_id: RaftId) -> io::Result<Membership> {
         let record = NodeRecord {
             name: self.node_name.clone(),
@@ -159,13 +159,13 @@ impl Founder {
     }
 }
 
-/// Later than at any founding before, if the clock is not far wrong.
+/// Unix time, which orders restores as long as the clock is roughly right.
 fn now_us() -> u64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// The position after another, in the next term.
+/// The next log position, in a new term.
 fn follows(last: LogPosition) -> io::Result<LogPosition> {
     let next = |number: u64| {
         let next = number.checked_add(1);

@@ -1,17 +1,18 @@
-//! Says in the data directory how the cluster was founded. Whoever founds has no keys, without which no audit record
-//! can be made; the node makes it once it has them, and removes the note then: so there is one record at least.
+//! A file in the data directory that describes a restore or recovery. That operation has no keys, so it
+//! cannot write an audit entry. The node writes one once it is unsealed and then removes the file, so the
+//! operation is audited at least once.
 
 use conclave_raft::storage::{durable_directory::replace_file, record};
 use std::{fs, io, path::Path};
 
 const NOTE: &str = "founded";
 
-/// Leaves a note.
+/// Writes the note.
 pub(super) fn leave(folder: &Path, words: &str) -> io::Result<()> {
     replace_file(folder, NOTE, &record::seal(&words))
 }
 
-/// What is to be recorded, if there is something.
+/// Reads the note of a restore or recovery that is not audited yet, if there is one.
 pub fn read_note(data_dir: &Path) -> io::Result<Option<String>> {
     match fs::read(data_dir.join(NOTE)) {
         Ok(bytes) => record::open(
@@ -25,7 +26,7 @@ pub fn read_note(data_dir: &Path) -> io::Result<Option<String>> {
     }
 }
 
-/// It is recorded.
+/// Removes the note after it was audited.
 pub fn remove_note(data_dir: &Path) -> io::Result<()> {
     fs::remove_file(data_dir.join(NOTE))
 }

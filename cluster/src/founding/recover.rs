@@ -1,7 +1,8 @@
-//! Founds a cluster on what the last node of another one has, when that lost its majority for good.
+//! `conclave cluster recover`: bootstraps a new cluster from a surviving node of one that permanently lost
+//! its quorum.
 //!
-//! Everything in the node's log counts, also what is perhaps on no other: an acknowledged write may be there alone, and
-//! of one that was not acknowledged nobody was told that it was not done.
+//! The node's whole log is applied, including entries that may be uncommitted. It may hold the only copy of
+//! an acknowledged write, and no client was told that an unacknowledged write failed.
 
 use super::{Founded, Founder, LeaseSelection, read_note};
 use crate::state::{self, StateView, Store};
@@ -20,7 +21,7 @@ use conclave_raft::{
 };
 use std::io;
 
-/// The node that is left. Nothing is changed before [`Self::recover`].
+/// The surviving node. Its data is not changed before [`Self::recover`].
 pub struct Survivor {
     founder: Founder,
     directory: DirectoryLock,
@@ -30,10 +31,10 @@ pub struct Survivor {
 }
 
 impl Survivor {
-    /// Looks at what a node has that does not run.
+    /// Inspects the data directory of a stopped node.
     ///
     /// # Errors
-    /// It runs, was no member of a cluster, must not be believed, or is damaged.
+    /// The node is running or was never a member, or its data is marked as untrustworthy or is corrupt.
     pub fn find(founder: Founder) -> io::Result<Self> {
         let directory = DirectoryLock::take(&founder.data_dir)?;
         finish_founding(&directory)?;
@@ -78,26 +79,27 @@ impl Survivor {
         })
     }
 
-    /// The cluster that it was a member of.
+    /// The ID of the old cluster.
     pub fn cluster_id(&self) -> ClusterId {
         self.was.cluster_id
     }
 
-    /// The last entry that it has. Of several survivors that with the greatest term is to be recovered, and of one
-    /// term that with the greatest index.
+    /// The node's last log entry. Of several survivors, recover the one with the highest term, and then the
+    /// highest index.
     pub fn last_entry(&self) -> LogPosition {
         self.last
     }
 
-    /// The last entry that it knew to be on a majority of the nodes.
+    /// The last log index that the node knew to be committed.
     pub fn last_known_committed(&self) -> u64 {
         self.log.committed().map_or(0, |committed| committed.index)
     }
 
-    /// Founds a new cluster on all that it has. Its data is set aside. Only leases without an expiry survive.
+    /// Bootstraps a new cluster from the node's state and whole log, and sets the old data aside. Only leases
+    /// without an expiry survive.
     ///
     /// # Errors
-    /// Damage, or a directory that cannot be written. It is as before then.
+    /// The data is corrupt or the directory cannot be written. The directory is then unchanged.
     pub fn recover(self) -> io::Result<Founded> {
         self.recover_reviewed(|_| Ok(LeaseSelection::without_expiry()))
     }
@@ -123,7 +125,7 @@ impl Survivor {
         state::copy(&founder.data_dir.join(state::DIRECTORY), &state)?;
         let store = Store::open(&state)?;
         log.apply_to(&store)?;
-        // Closed before the folder that it lies in is moved.
+        // Close the log before its directory is moved.
         drop(log);
         let mut note = format!(
             "recovery of cluster {} up to entry {}",

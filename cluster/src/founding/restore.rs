@@ -1,4 +1,4 @@
-//! Founds a cluster on a backup, in a data directory that belongs to no cluster.
+//! `conclave restore`: bootstraps a cluster from a backup, in a data directory that belongs to no cluster.
 
 use super::{Founded, Founder, LeaseSelection};
 use crate::{
@@ -21,12 +21,12 @@ use std::{
 };
 
 impl Founder {
-    /// Founds a new cluster on a backup. `tell` hears how far it is, as of [`backup::verify`]; `accept` looks at what
-    /// was read before anything counts, and says why it is not to be used. Only leases without an expiry survive.
+    /// Bootstraps a new cluster from a backup. `tell` receives progress, as in [`backup::verify`]. `accept`
+    /// can reject the verified backup before it takes effect. Only leases without an expiry survive.
     ///
     /// # Errors
-    /// The backup is not whole or not accepted, the directory belongs to a cluster, or it cannot be written. It is as
-    /// before then.
+    /// The backup is corrupt or not accepted, or the directory belongs to a cluster or cannot be written. The
+    /// directory is then unchanged.
     pub fn restore(
         &self,
         source: impl Read,
@@ -83,7 +83,7 @@ impl Founder {
         if !disk.exists() {
             return Ok(());
         }
-        // One that is somebody's stays as it is.
+        // Read without writing first, so that a directory that belongs to a cluster stays untouched.
         let identity = match IdentityStore::look(&disk) {
             Ok(identity) if identity != Identity::Empty => identity,
             _ => IdentityStore::new(disk.open()?, OnFatal::new(|_| {})).load()?,

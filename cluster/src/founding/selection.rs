@@ -8,8 +8,8 @@ use crate::{
 };
 use std::{io, ops::ControlFlow};
 
-/// Selects the leases that survive. Whatever it selects, a lease with counted uses is revoked, and so is every
-/// descendant of a revoked lease.
+/// Selects the leases that survive. Whatever it selects, a lease with limited uses is revoked, and so is
+/// every descendant of a revoked lease.
 pub struct LeaseSelection(pub(super) Box<dyn Fn(&LeaseRecord) -> bool>);
 
 impl LeaseSelection {

@@ -1,4 +1,4 @@
-//! What is founded holds what its state held, and nothing of the data directory is lost.
+//! Tests that a restore preserves the state, and never damages an existing data directory.
 
 use super::{Founded, Founder, LeaseSelection, note::read_note};
 use crate::{
@@ -51,7 +51,7 @@ fn restore(directory: &TempDir, backup: &[u8]) -> Result<Founded, BackupError> {
     founder(directory).restore(backup, |_, _| {}, |_| Ok(()))
 }
 
-/// Every pair but those that say who the members are.
+/// All key-value pairs except the membership's.
 fn pairs(store: &Store) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
     let tables = Table::ALL.into_iter().filter(|table| table.is_digested());
     pairs_of(
@@ -68,7 +68,7 @@ fn formation_in(data_dir: &Path) -> Formation {
     identity.load().unwrap().formation().unwrap().clone()
 }
 
-/// The state of a cluster that was founded after this position.
+/// Checks and opens the state of a cluster that was bootstrapped after `last`.
 #[track_caller]
 fn check_founded(data_dir: &Path, founded: &Founded, last: LogPosition) -> Store {
     assert_eq!(founded.entry, last.index);
@@ -112,7 +112,7 @@ fn a_restored_state_is_the_one_that_was_backed_up_and_goes_on() {
     bench.store = store;
     bench.index = last.index + 2;
     assert_eq!(bench.disclose(at(4), Which::Latest).value.ciphertext[0], 39);
-    // Clients may know versions that are lost, also of secrets that nobody knows any more.
+    // Clients may have seen versions, and whole secrets, that the backup lacks.
     let time_s = bench.store.view().foundings().unwrap()[0].time_us / 1_000_000;
     for (secret, later) in [(4, 1), (4, 2), (77, 1)] {
         bench.put(put(secret, 100 + later));
@@ -122,7 +122,7 @@ fn a_restored_state_is_the_one_that_was_backed_up_and_goes_on() {
     bench.scanned_digest();
 }
 
-/// They may have ended since, and their uses may be spent.
+/// Other leases may have been revoked or used up since the backup.
 #[test]
 fn of_leases_only_those_live_again_that_have_neither_an_end_nor_counted_uses() {
     let (mut bench, directory) = (filled(), tempfile::tempdir().unwrap());
@@ -151,7 +151,7 @@ fn of_leases_only_those_live_again_that_have_neither_an_end_nor_counted_uses() {
         grant(5),
         below(6, 5),
         grant(7),
-        // What has no end lives on with what it hangs on, also where that was released.
+        // A lease without an expiry survives if its parent does, or was released.
         endless(8, 1),
         endless(9, 2),
         grant(10),

@@ -1,10 +1,11 @@
-//! An audit record as the core keeps it: what apply knows in clear, who and whence sealed.
+//! Audit entries as the state machine stores them: the fields that apply needs in plaintext, and the caller's
+//! details encrypted (rule 13).
 
 use super::{LeaseId, Place, Sealed, SecretId, Token, Version};
 use conclave_raft::identity::RaftId;
 use serde::{Deserialize, Serialize};
 
-/// What was asked for. Numbers are part of the format: never reorder, only append.
+/// The audited action. The numbers are part of the format: never reorder, only append.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Action {
@@ -24,9 +25,9 @@ pub enum Action {
     Operate = 13,
     Login = 14,
     Prune = 15,
-    /// Makes a lease.
+    /// Creates a lease.
     Grant = 16,
-    /// Uses a lease, or takes out its content.
+    /// Spends a use of a lease, or reads its content.
     Redeem = 17,
     Renew = 18,
     /// Replaces a lease's content.
@@ -61,24 +62,24 @@ impl Action {
     ];
 }
 
-/// How it ended. Numbers are part of the format: never reorder, only append.
+/// The audited outcome. The numbers are part of the format: never reorder, only append.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum OutcomeKind {
-    /// Done as asked.
+    /// The step succeeded.
     Done = 0,
-    /// Nothing lies there, or no such version.
+    /// The secret or version does not exist.
     NotFound = 1,
-    /// The caller has no right to it (the edge refused).
+    /// The API layer denied permission.
     Denied = 2,
-    /// A rule or precondition of the machine refused it.
+    /// The state machine rejected the step.
     Refused = 3,
-    /// Part of a command whose other part was refused; nothing of it was done.
+    /// The step had no effect, because another step of its command was rejected.
     Abandoned = 4,
 }
 
 impl OutcomeKind {
-    /// Every way.
+    /// Every outcome.
     pub const ALL: [Self; 5] = [
         Self::Done,
         Self::NotFound,
@@ -88,36 +89,37 @@ impl OutcomeKind {
     ];
 }
 
-/// What the proposing edge says of the caller, made before the outcome is known.
+/// The part of an audit entry that the API layer supplies, before the outcome is known.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuditStub {
-    /// What was asked for.
+    /// The requested action.
     pub action: Action,
-    /// The caller's token.
+    /// The HMAC of the caller's principal.
     pub principal: Token,
-    /// HMAC-SHA-256 with a fresh 32-byte salt over the canonical plain record (RFC 8785).
+    /// HMAC-SHA-256 of the canonical JSON details (RFC 8785), keyed with a random 32-byte salt.
     #[serde(with = "serde_bytes")]
     pub commitment: [u8; 32],
-    /// The plain record and its salt, sealed.
+    /// The details and the salt, encrypted.
     pub sealed: Sealed,
 }
 
-/// A record's key: where its command lies in the log. Unique, and ordered as things happened.
+/// The key of an audit entry: the position of its step in the Raft log. Keys are unique and in chronological
+/// order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct AuditKey {
-    /// The entry's index.
+    /// The Raft entry's index.
     pub index: u64,
-    /// The command's position in the entry.
+    /// The command's position in the Raft entry.
     pub position: u32,
     /// The step's number in the command.
     pub step: u16,
 }
 
 impl AuditKey {
-    /// Bytes of a key.
+    /// Length of an encoded key.
     pub const BYTES: usize = 14;
 
-    /// As a key of rows: big-endian, so that keys sort as records happened.
+    /// Encodes the key big-endian, so that rows sort chronologically.
     pub fn to_key(self) -> [u8; Self::BYTES] {
         let mut key = [0; Self::BYTES];
         key[..8].copy_from_slice(&self.index.to_be_bytes());
@@ -138,41 +140,41 @@ impl AuditKey {
     }
 }
 
-/// One record. Its encoding is the preimage of its leaf in the audit tree.
+/// A stored audit entry. [`crate::audit::preimage`] gives its leaf in the Merkle tree.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuditRecord {
     /// State time in milliseconds.
     pub time_ms: u64,
-    /// What was asked for.
+    /// The requested action.
     pub action: Action,
-    /// How it ended.
+    /// The step's outcome.
     pub outcome: OutcomeKind,
-    /// What it was about. The name is [`Token::NONE`] when it was about a whole store.
+    /// The target's name key. Its name is [`Token::NONE`] if the target is a whole mount.
     pub place: Option<Place>,
-    /// The secret, where one was there; in a record about a lease that one's id ([`Self::lease`]).
+    /// The secret, if it exists. An entry about a lease has the lease's ID here ([`Self::lease`]).
     pub secret: Option<SecretId>,
-    /// The version, where one was meant or found.
+    /// The version that was requested or resolved, if any.
     pub version: Option<Version>,
-    /// The node whose edge proposed it, stamped by the leader from that node's certificate.
+    /// The proposing node, which the leader takes from that node's certificate.
     pub node: RaftId,
-    /// The caller's token.
+    /// The HMAC of the caller's principal.
     pub principal: Token,
-    /// How many attempts this record stands for (1, or more for refusals beyond a rate).
+    /// Number of attempts that the entry represents: 1, or more if it is aggregated or marks a gap.
     pub attempts: u32,
-    /// This place's running count; the first record has 1. 0 when it is about no place.
+    /// The running count of this name key's audit entries, from 1. It is 0 without a name key.
     pub place_count: u64,
-    /// The leaf hash of this place's previous record.
+    /// The leaf hash of this name key's previous audit entry.
     #[serde(with = "serde_bytes")]
     pub previous_leaf: [u8; 32],
-    /// The commitment to the sealed part.
+    /// The commitment to the encrypted details.
     #[serde(with = "serde_bytes")]
     pub commitment: [u8; 32],
-    /// Who, from where, by which API, which name, request id: sealed.
+    /// The encrypted details: caller, address, API, name and request ID.
     pub sealed: Sealed,
 }
 
 impl AuditRecord {
-    /// The lease that it is about. Such a record is about no place and no secret.
+    /// The lease that the entry is about. Such an entry has no name key and no secret.
     pub fn lease(&self) -> Option<LeaseId> {
         match self.action {
             Action::Grant
@@ -180,7 +182,7 @@ impl AuditRecord {
             | Action::Renew
             | Action::Refill
             | Action::Revoke
-            // Without a place it is of what is granted to whoever logs in.
+            // A login without a name key refers to the lease that it created.
             | Action::Login => self.secret.filter(|_| self.place.is_none()).map(|SecretId(id)| LeaseId(id)),
             _ => None,
         }

@@ -1,5 +1,4 @@
-//! The names that the core knows things by. None of them can be turned back into a person's or a
-//! secret's name without the edge's keys.
+//! The state machine's identifiers. None reveals a principal or a secret's name without the API layer's keys.
 
 use serde::{Deserialize, Serialize};
 use std::{fmt, num::NonZeroU32};
@@ -25,36 +24,37 @@ macro_rules! identifier_of_16_bytes {
 }
 
 identifier_of_16_bytes!(
-    /// A keyed digest of a name (of a namespace, store, secret or principal), made by the edge.
+    /// The HMAC of a name (of a namespace, mount, secret or principal), computed by the API layer. Not a
+    /// Vault token.
     Token
 );
 identifier_of_16_bytes!(
-    /// A secret's id: random, made by the edge that creates the secret, and never changed.
+    /// A secret's immutable ID, chosen at random by the node that creates it.
     SecretId
 );
 identifier_of_16_bytes!(
-    /// The random id of one sealed value; part of its associated data.
+    /// The random ID of one ciphertext; part of its associated data.
     ValueId
 );
 identifier_of_16_bytes!(
-    /// A proposal's random id, kept over all its retries.
+    /// A proposal's random ID, which stays the same across retries.
     ProposalId
 );
 identifier_of_16_bytes!(
-    /// A lease's id: a keyed digest of what its holder presents, made by the edge.
+    /// A lease's ID: a keyed digest of the credential, computed by the API layer.
     LeaseId
 );
 
 impl Token {
-    /// Stands where a place has no such part, as the name in a record about a whole store.
+    /// Placeholder for an absent part of a name key, such as the name in an audit entry about a whole mount.
     pub const NONE: Self = Self([0; 16]);
 
-    /// The namespace of what is no secret of clients, the keyring above all. In clear: before a
-    /// keyring is read there is no key for tokens.
+    /// The namespace of Conclave's own records, such as the keyring. It is a constant, because no HMAC key
+    /// exists before the keyring is read.
     pub const SYSTEM_NAMESPACE: Self = Self(*b"conclave/system/");
-    /// The store in there of revoked certificates.
+    /// The store of revoked certificates in the system namespace.
     pub const REVOKED_CERTIFICATES: Self = Self(*b"revoked-certs...");
-    /// The store in there of what nodes signed of the audit.
+    /// The store of the nodes' audit checkpoint signatures in the system namespace.
     pub const AUDIT_SIGNATURES: Self = Self(*b"audit-signatures");
 }
 
@@ -70,32 +70,33 @@ impl LeaseId {
         Self(id)
     }
 
-    /// Whether the ID was made by [`Self::unaudited`].
+    /// Whether the ID was created by [`Self::unaudited`].
     pub fn is_unaudited(self) -> bool {
         self.0.starts_with(&Self::UNAUDITED_PREFIX)
     }
 }
 
-/// Where a secret lies: the index entry (namespace, store, name) that points to its id.
+/// A name key: the HMACs of a secret's namespace, store and name. It is a blind index that points to the
+/// secret's ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Place {
-    /// Token of the namespace's path.
+    /// HMAC of the namespace's path.
     pub namespace: Token,
-    /// Token of the store's name within the namespace.
+    /// HMAC of the store's name within the namespace.
     pub store: Token,
-    /// Token of the secret's name within the store.
+    /// HMAC of the secret's name within the store.
     pub name: Token,
 }
 
 impl Place {
-    /// Where the keyring lies.
+    /// The keyring's name key.
     pub const KEYRING: Self = Self {
         namespace: Token::SYSTEM_NAMESPACE,
         store: Token(*b"seal............"),
         name: Token(*b"keyring........."),
     };
 
-    /// The place as a key of 48 bytes.
+    /// Encodes the name key as a database key.
     pub fn to_key(self) -> [u8; 48] {
         let mut key = [0; 48];
         key[..16].copy_from_slice(&self.namespace.0);
@@ -125,7 +126,7 @@ pub struct Version(NonZeroU32);
 impl Version {
     /// The first number.
     pub const FIRST: Self = Self(NonZeroU32::MIN);
-    /// The last number; a put beyond it is refused.
+    /// The last number; a put beyond it is rejected.
     pub const LAST: Self = Self(NonZeroU32::MAX);
 
     /// `None` for 0, which is no version.

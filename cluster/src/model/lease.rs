@@ -1,60 +1,61 @@
-//! What is presented and ends by itself: tokens, single-use ids, wrapped answers, API keys. Nobody looks for them by
-//! name, and nothing is remembered of one that is gone.
+//! Leases: expiring credentials such as Vault tokens, single-use IDs, wrapped responses and API keys (rule
+//! 16). Unlike secrets, they are not looked up by name, and leave no tombstone when they are deleted.
 
 use super::{LeaseId, Sealed, Token};
 use crate::command::LeaseView;
 use serde::{Deserialize, Serialize};
 
-/// What became of a lease. That its time is over is no state: it is judged each time.
+/// The stored state of a lease. It can lag behind an expiry, so validity is always checked against the time
+/// too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LeaseState {
-    /// It lives until its end, while all that it hangs on does.
+    /// Valid until it expires, as long as its ancestors are.
     Living,
-    /// Revoked by the entry at this index, without what hangs on it: that lives on, and no longer hangs on anything.
+    /// Revoked by the Raft entry at this index. Its children stay valid as orphans.
     Released { at_index: u64 },
-    /// Revoked, used up or expired, as the entry at this index did or noted. All that hangs on it is dead as well.
+    /// Revoked, used up or found expired by the Raft entry at this index. Its descendants are invalid too.
     Ended { at_index: u64 },
 }
 
-/// Everything about a lease but its content, which lies in a row of its own.
+/// A lease without its content, which has its own row.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeaseRecord {
-    /// Of which kind it is, and where: what a listing asks for.
+    /// The HMAC that identifies the lease's kind and scope. Leases are listed by it.
     pub store: Token,
-    /// By which it is found, within its store, by those who don't hold it.
+    /// A secondary key within `store`, for callers that do not hold the credential.
     pub handle: Token,
-    /// It dies with this one.
+    /// The parent lease, whose end also ends this one.
     pub parent: Option<LeaseId>,
-    /// How many it hangs on.
+    /// Number of ancestors.
     pub depth: u8,
-    /// State time in milliseconds when it was granted.
+    /// Creation time, in state time.
     pub made_ms: u64,
-    /// The index that the edge had applied when it sealed the first content, which repeats it.
+    /// The API layer's applied index when it encrypted the first content, which repeats this number.
     pub sealed_at_index: u64,
-    /// State time in milliseconds from which it is dead; `None`: it has no end.
+    /// Expiry, in state time; `None`: never.
     pub ends_ms: Option<u64>,
-    /// State time in milliseconds up to which its end can be moved; `None`: without limit.
+    /// The latest expiry that a renewal can set; `None`: unlimited.
     pub last_ms: Option<u64>,
-    /// Uses left, where they are counted.
+    /// Uses left; `None`: unlimited.
     pub uses_left: Option<u32>,
-    /// Whether anything ever hung on it.
+    /// Whether the lease ever had a child.
     pub has_below: bool,
-    /// What became of it.
+    /// Whether the lease has ended.
     pub state: LeaseState,
-    /// Counts replacements of its content.
+    /// Incremented whenever the content is replaced.
     pub revision: u64,
 }
 
 impl LeaseRecord {
-    /// The most leases that one may hang on.
+    /// Maximum number of ancestors.
     pub const DEPTH_MAX: u8 = 32;
 
-    /// Whether it is alive by itself at the given state time, whatever became of its parents.
+    /// Whether the lease itself is valid at the given state time, ignoring its ancestors.
     pub fn stands(&self, now_ms: u64) -> bool {
         self.state == LeaseState::Living && self.ends_ms.is_none_or(|ends_ms| now_ms < ends_ms)
     }
 
-    /// What is said of it.
+    /// The view of this lease with its content.
     pub fn view(self, lease: LeaseId, content: Sealed, is_living: bool) -> LeaseView {
         LeaseView {
             lease,

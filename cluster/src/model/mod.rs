@@ -1,4 +1,4 @@
-//! What the machine stores. Every type here is a record on disk: changing one changes the format.
+//! The records that the state machine stores. Changing any type here changes the on-disk format.
 
 mod audit_record;
 mod identifiers;

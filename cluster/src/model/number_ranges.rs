@@ -1,10 +1,10 @@
-//! A set of version numbers as sorted, disjoint, non-adjacent closed ranges. Numbers are mostly
-//! given out in order, so that the set stays small however many there were.
+//! A set of version numbers as sorted, disjoint, non-adjacent closed ranges. Numbers are mostly sequential,
+//! so the set stays small.
 
 use super::Version;
 use serde::{Deserialize, Serialize};
 
-/// Version numbers that were ever used.
+/// A set of version numbers.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct NumberRanges(Vec<(u32, u32)>);
 
@@ -21,7 +21,7 @@ impl NumberRanges {
         }
     }
 
-    /// Whether a number was ever used.
+    /// Whether the set has a number.
     pub fn contains(&self, number: Version) -> bool {
         let number = number.get();
         let after = self.0.partition_point(|&(first, _)| first <= number);
@@ -49,7 +49,7 @@ impl NumberRanges {
         self.0.last().and_then(|&(_, last)| Version::new(last))
     }
 
-    /// The `count`th number, counted down from the highest, which is the first.
+    /// The `count`th highest number, counting from 1.
     pub fn from_highest(&self, count: u32) -> Option<Version> {
         let mut before = count.checked_sub(1)?;
         for &(first, last) in self.0.iter().rev() {
@@ -62,7 +62,7 @@ impl NumberRanges {
         None
     }
 
-    /// How many numbers were used.
+    /// Size of the set.
     pub fn count(&self) -> u64 {
         self.0
             .iter()
@@ -70,7 +70,7 @@ impl NumberRanges {
             .sum()
     }
 
-    /// Whether no number was used.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

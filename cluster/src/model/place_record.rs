@@ -1,27 +1,27 @@
-//! What is known of a place, also after its secret left it.
+//! The record of a name key. It outlives the secrets that had the name.
 
 use super::{NumberRanges, SecretId};
 use serde::{Deserialize, Serialize};
 
-/// Numbers that were used at a place by a secret that is no longer there.
+/// The version numbers that a former secret used under a name key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Tombstone {
-    /// Who used them; `None` when that secret can never come back, so that such ranges merge.
+    /// The secret that used them, or `None` if it can never return. Such tombstones are merged.
     pub secret: Option<SecretId>,
     /// The numbers.
     pub used: NumberRanges,
 }
 
-/// A place's index entry. At a place, version numbers are never used twice.
+/// A name key's record. Under one name key, a version number is never reused.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PlaceRecord {
-    /// The secret that lies here.
+    /// The secret that currently has this name.
     pub secret: Option<SecretId>,
     /// Numbers that earlier secrets used here.
     pub tombstones: Vec<Tombstone>,
-    /// How many audit records are about this place.
+    /// Number of audit entries about this name key.
     pub audit_count: u64,
-    /// RFC 9162 leaf hash of the last of them; zeroes before the first.
+    /// RFC 9162 leaf hash of the last of them; all zeros before the first.
     #[serde(with = "serde_bytes")]
     pub last_leaf: [u8; 32],
 }

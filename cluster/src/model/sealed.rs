@@ -1,15 +1,14 @@
-//! Ciphertext as the core sees it: opaque, with what is needed to find the key and to tell two
-//! sealings apart.
+//! Ciphertexts and value digests, which are opaque to the state machine.
 
 use super::ValueId;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Something that the edge sealed. The core never looks into `ciphertext`.
+/// A ciphertext from the API layer, with the header needed to decrypt it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sealed {
-    /// The term of the data key that sealed it. In clear, so that what is left to re-seal after a
-    /// rotation can be found without a key.
+    /// The generation of the data key. It is unencrypted, so that data left to re-encrypt after a rotation
+    /// can be found without a key.
     pub key_term: u32,
     /// Random, and bound into the associated data.
     pub value_id: ValueId,
@@ -21,7 +20,7 @@ pub struct Sealed {
 }
 
 impl Sealed {
-    /// Where nothing is sealed.
+    /// An empty placeholder.
     pub fn nothing() -> Self {
         Self {
             key_term: 0,
@@ -32,8 +31,8 @@ impl Sealed {
     }
 }
 
-/// A keyed digest of a value, bound to its secret's id: equal values of one secret have equal
-/// digests under one key, and nothing else can be learned from it without the key.
+/// A keyed digest of a value, bound to its secret's ID. Equal values of one secret have equal digests under
+/// one key; nothing else can be learned from it without the key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ValueDigest {
     /// Names the digest key; digests under different keys are never compared.

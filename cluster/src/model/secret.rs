@@ -1,70 +1,71 @@
-//! A secret: an id that never changes, what is said of it, and which of its versions is active.
+//! The stored record of a secret: its encrypted name and metadata, its settings and its active version.
 
 use super::{EndAction, NumberRanges, Place, Sealed, Version};
 use serde::{Deserialize, Serialize};
 
-/// Rules that a secret sets for its versions.
+/// A secret's settings for its versions.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SecretSettings {
-    /// So many of the highest numbers are kept, and the active version; others are destroyed by a put. `None`: no limit.
-    /// Before rules 7 only versions with a value counted.
+    /// Retain this many of the highest numbers, plus the active version; a put destroys the others. `None`:
+    /// no limit. Before state machine version 7, only versions with a value count.
     pub keep_versions: Option<u32>,
     /// Whether a put must name the version that it follows.
     pub check_and_set_required: bool,
-    /// Lifetime in milliseconds of versions that set none.
+    /// Default TTL of new versions.
     pub default_lifetime_ms: Option<u64>,
-    /// Number of disclosures of versions that set none.
+    /// Default read limit of new versions.
     pub default_disclosures: Option<u32>,
-    /// What the end of either does.
+    /// Default action on expiry or after the last read.
     pub default_on_end: EndAction,
-    /// A protected secret cannot be deleted, nor can the last of its versions. Before rules 7 those could.
+    /// A protected secret cannot be deleted. From state machine version 7, neither can its last version.
     pub protected: bool,
 }
 
-/// A deletion of the whole secret that can be undone.
+/// The soft deletion of a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Deletion {
-    /// The place that it left.
+    /// The secret's former name key.
     pub place: Place,
-    /// State time in milliseconds of the deletion.
+    /// Deletion time, in state time.
     pub deleted_ms: u64,
-    /// State time in milliseconds until which it can be restored.
+    /// The state time until which the secret can be restored.
     pub until_ms: u64,
 }
 
-/// Everything about a secret but its versions. What edges keep of it stands first, up to its settings: by these bytes
-/// apply sees whether they have to hear of a change.
+/// A secret without its versions. The fields that the API layer caches come first, up to `settings`: apply
+/// compares those bytes to decide whether to send a change notification.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SecretRecord {
-    /// Where it lies; `None` while it is deleted recoverably.
+    /// The name key; `None` while the secret is soft-deleted.
     pub place: Option<Place>,
-    /// Its name (namespace, store and name), sealed, for the edges' indexes.
+    /// The encrypted namespace, store and name, for the API layer's name index.
     pub name: Sealed,
-    /// Sealed metadata.
+    /// The encrypted metadata.
     pub metadata: Option<Sealed>,
-    /// Rules for its versions.
+    /// The settings for the secret's versions.
     pub settings: SecretSettings,
-    /// State time in milliseconds when it was made.
+    /// Creation time, in state time.
     pub made_ms: u64,
-    /// State time in milliseconds of its last change.
+    /// Time of the last change, in state time.
     pub changed_ms: u64,
     /// The active version.
     pub active: Option<Version>,
-    /// Every number that it ever used.
+    /// Every version number that the secret ever used.
     pub used: NumberRanges,
-    /// Counts every change.
+    /// Incremented by every change.
     pub revision: u64,
-    /// Counts only the steps that write sealed bytes (rule 11 of docs/architecture.md): 1 after the step that
-    /// makes the secret, whether `Create` or `Put`, and one more after each later such step.
+    /// Incremented only by steps that write a ciphertext (rule 11 of docs/architecture.md). It is 1 after the
+    /// `Create` or `Put` that creates the secret.
     pub sealed_revision: u64,
-    /// Set while it is deleted recoverably.
+    /// Set while the secret is soft-deleted.
     pub deleted: Option<Deletion>,
 }
 
-/// What the own row of a secret says, though puts changed the secret since.
+/// The fields of a secret that are always current in its own row, so that reading them needs no second
+/// lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SecretDescription {
-    /// See [`SecretRecord`], as for the others.
+    /// This and the other fields are those of [`SecretRecord`].
     pub place: Option<Place>,
     pub name: Sealed,
     pub metadata: Option<Sealed>,

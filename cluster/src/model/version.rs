@@ -1,64 +1,63 @@
-//! One version of a secret.
+//! The stored record and the states of a secret's version.
 
 use super::{Sealed, ValueDigest};
 use serde::{Deserialize, Serialize};
 
-/// What a version is able to do.
+/// The state of a version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum VersionState {
-    /// Its value can be disclosed.
+    /// The value can be read.
     Enabled,
-    /// Its value cannot be disclosed until it is enabled again.
+    /// The value cannot be read until the version is enabled again.
     Disabled,
-    /// Deleted, recoverable until the given state time in milliseconds (`None`: without limit).
+    /// Soft-deleted, and recoverable until the given state time (`None`: indefinitely).
     Deleted { until_ms: Option<u64> },
-    /// Its value and its digest are gone.
+    /// The value and its digest are gone.
     Destroyed,
-    /// As [`Self::Deleted`], and it was disabled before. Unknown before rules 7.
+    /// Like [`Self::Deleted`], for a version that was disabled before. Since state machine version 7.
     DeletedDisabled { until_ms: Option<u64> },
 }
 
-/// What happens to a version when its lifetime ends or its last disclosure is used up.
+/// What happens to a version when it expires or its last read is used up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum EndAction {
     /// It becomes disabled.
     #[default]
     Disable,
-    /// It becomes deleted, recoverable without limit.
+    /// It becomes soft-deleted, recoverable indefinitely.
     Delete,
-    /// It is destroyed. Only the last disclosure destroys; expiry hides and never destroys
-    /// irrecoverably by itself (rule 3 of docs/architecture.md).
+    /// It is destroyed after its last read. Expiry only hides it (rule 3 of docs/architecture.md).
     Destroy,
-    /// It becomes deleted, recoverable for so many milliseconds from then on. Unknown before rules 7.
+    /// It becomes soft-deleted, recoverable for this long. Since state machine version 7.
     DeleteFor { recoverable_ms: u64 },
 }
 
-/// Everything about a version but its value, which lies in a row of its own.
+/// A version without its value, which has its own row.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VersionRecord {
-    /// What it is able to do.
+    /// The stored state. [`Self::state_at`] adds the effect of an expiry.
     pub state: VersionState,
-    /// State time in milliseconds when it was made.
+    /// Creation time, in state time.
     pub made_ms: u64,
-    /// State time in milliseconds of its last change.
+    /// Time of the last change, in state time.
     pub changed_ms: u64,
-    /// State time in milliseconds from which it is hidden.
+    /// Expiry, in state time.
     pub expires_ms: Option<u64>,
-    /// Disclosures left, when limited.
+    /// Reads left; `None`: unlimited.
     pub disclosures_left: Option<u32>,
-    /// What either's end does.
+    /// What happens on expiry or after the last read.
     pub on_end: EndAction,
-    /// Sealed metadata.
+    /// The encrypted metadata.
     pub metadata: Option<Sealed>,
-    /// Sealed bytes' revision of the secret when its value was last sealed (part of the associated
-    /// data in stores that decide rights).
+    /// The secret's `sealed_revision` when the value was last encrypted. It is part of the associated data of
+    /// authorization records.
     pub sealed_revision: u64,
     /// The value's digest; `None` once destroyed.
     pub digest: Option<ValueDigest>,
 }
 
 impl VersionRecord {
-    /// Whether its value may be disclosed at the given state time.
+    /// Whether the value can be read at the given state time.
     pub fn is_available(&self, now_ms: u64) -> bool {
         self.state == VersionState::Enabled && !self.has_ended(now_ms)
     }
@@ -68,9 +67,8 @@ impl VersionRecord {
         self.state != VersionState::Destroyed
     }
 
-    /// What it is able to do at the given state time: where its lifetime or its disclosures have
-    /// ended, what that end did. An end by time hides and never destroys, so that one that would
-    /// destroy shows as deleted.
+    /// The state at the given state time, including the effect of an expiry or the last read. Expiry never
+    /// destroys, so [`EndAction::Destroy`] shows as deleted.
     pub fn state_at(&self, now_ms: u64) -> VersionState {
         if self.state != VersionState::Enabled || self.is_available(now_ms) {
             return self.state;
@@ -84,12 +82,12 @@ impl VersionRecord {
         }
     }
 
-    /// Whether its lifetime or its disclosures have ended.
+    /// Whether the version is expired or has no reads left.
     pub fn has_ended(&self, now_ms: u64) -> bool {
         self.disclosures_left == Some(0) || self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
     }
 
-    /// When it ended, of an enabled version that did: not before somebody gave it that end.
+    /// When an enabled version expired or was used up. Never earlier than the change that set the limit.
     fn ended_ms(&self) -> u64 {
         match self.expires_ms {
             Some(expires_ms) if self.disclosures_left != Some(0) => expires_ms.max(self.changed_ms),

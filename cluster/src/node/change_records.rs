@@ -1,10 +1,9 @@
-//! Nobody changes the membership, or who leads, on a member's word alone: the asking edge has written
-//! a record of who wants it through the log, and the leader looks that up in its own state before it
-//! obeys.
+//! Requires an audit entry for every membership change and leadership transfer. The requesting node first
+//! logs who asked, and the leader looks that entry up in its own state before it acts.
 //!
-//! The invariant: at one leader a record serves one change (and being asked for that once more, as
-//! happens when an answer is lost), only for the node that proposed it, and only while it is fresh.
-//! What was used is not replicated: the next leader obeys a record again, within its two minutes.
+//! Invariant: on one leader, an audit entry authorizes one change (and retries of it), only for the node that
+//! proposed the entry, and only while it is recent. The set of used entries is not replicated, so a new
+//! leader accepts an entry again within its two minutes.
 
 use super::{Inner, OperateError, peer_message::MemberOperation};
 use crate::{
@@ -19,17 +18,16 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// How old a record may be, in milliseconds of the leader's time: longer than a change is waited for
-/// unless an operator says so.
+/// Maximum age of the audit entry, in the leader's time. Longer than the default timeout of a change.
 const FRESH_MS: u64 = 120_000;
 
-/// How many records are remembered. Each was committed within the last two minutes.
+/// Maximum number of used audit entries that are tracked. Each is at most [`FRESH_MS`] old.
 const USED_MAX: usize = 4096;
 
-/// How long the leader waits until it has applied the record, which the asker saw committed.
+/// How long the leader waits to apply the audit entry, which the requester saw committed.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What this node, as the leader, did for which record.
+/// The audit entries that this node has accepted as the leader, and the change that each authorized.
 #[derive(Default)]
 pub(super) struct ChangeRecords {
     used: Mutex<BTreeMap<AuditKey, Used>>,
@@ -41,7 +39,7 @@ struct Used {
 }
 
 impl ChangeRecords {
-    /// Marks the record as used for this operation, if it may be.
+    /// Checks the audit entry and marks it as used for this operation.
     fn claim(
         &self,
         key: AuditKey,
@@ -77,8 +75,8 @@ impl ChangeRecords {
 }
 
 impl Inner {
-    /// Goes on only if the asker wrote the record of this operation. `NoLeader` where this node cannot
-    /// tell: it does not lead, or is behind.
+    /// Succeeds only if `asker` wrote an audit entry for this operation. Returns `NoLeader` if this node is
+    /// not the leader or is behind.
     pub(super) async fn require_record(
         &self,
         asker: RaftId,
@@ -110,7 +108,7 @@ impl Inner {
         })
     }
 
-    /// The time in milliseconds, if this node leads and has a clock for it.
+    /// The leader's time, if this node is the leader and its clock is set.
     pub(super) fn leaders_time_ms(&self) -> Option<u64> {
         let seen = self.leadership.borrow().clone();
         let stamp = self.clock.stamp(seen.term).filter(|_| seen.leads_here())?;

@@ -1,11 +1,11 @@
-//! What is looked up of a node when somebody scrapes, instead of being kept up to date while commands pass.
+//! Gauges that are computed at scrape time, so that they cost nothing per command.
 
 use super::Inner;
 use crate::metric_definitions as metric;
 use metrics::gauge;
 
 impl Inner {
-    /// Brings these metrics up to date, and those of the log. Blocks for some milliseconds.
+    /// Refreshes these gauges and those of the Raft log. Blocks for a few milliseconds.
     pub(super) fn show_metrics(&self) {
         self.raft.show_metrics();
         self.store.show_metrics();
@@ -25,7 +25,7 @@ impl Inner {
 
         let view = self.store.view();
         let (audit, retention) = (&view.meta().audit, &view.meta().retention);
-        // What cannot be read is found, and told, by whoever needs it.
+        // Read errors are handled by the code that depends on the data.
         if let Ok(tree) = view.audit_tree() {
             gauge!(metric::AUDIT_SEQUENCE).set(tree.size() as f64);
         }

@@ -1,4 +1,4 @@
-//! Any bytes in place of what other nodes ask and answer.
+//! Fuzz test of the decoders for messages between nodes.
 
 use super::peer_message::{PeerAnswer, PeerRequest};
 use crate::{apply::tests::fixtures::read, command::EntryResponse};

@@ -1,9 +1,9 @@
-//! Lets empty directories in. A directory gets a Raft id of its own, given out through the log and
-//! never used again; it joins as a learner, catches up, and takes its predecessor's place in one
-//! change of membership (rule 4 of docs/architecture.md).
+//! Admits nodes with an empty data directory. Each gets a new Raft ID, allocated through the log and never
+//! reused. It joins as a learner, catches up, and replaces its predecessor in one membership change (rule 4
+//! of docs/architecture.md).
 //!
-//! The invariant: whatever is asked, one name gets a new id at most once every ten minutes, unless
-//! an operator approved it; a disk that fails again and again cannot fill the membership.
+//! Invariant: without an operator's approval, a node name gets a new ID at most once every ten minutes (30 s
+//! if the last one was never used). So a disk that keeps failing cannot fill the membership.
 
 use super::{Inner, ProposeError};
 use crate::{
@@ -23,20 +23,19 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// How often one name may join by itself.
+/// Minimum interval between automatic joins of one node name.
 const JOIN_EVERY: Duration = Duration::from_secs(600);
 
-/// How soon again a name may join whose learner never acknowledged anything to the leader: its grant was
-/// lost, as far as anybody knows. Whoever asks has an empty directory, so that nobody lives under the id
-/// that was given out before; and what counts is the state's time, so that it does not matter how often
-/// leadership moves meanwhile.
+/// The shorter interval for a name whose learner never acknowledged anything, so its join response was
+/// presumably lost. The requester's directory is empty, so no node uses the earlier ID. It is measured in
+/// state time, so leader changes do not reset it.
 const LOST_GRANT_AFTER: Duration = Duration::from_secs(30);
 
-/// How long the log may take for the id and for the membership.
+/// Timeout for committing the ID and the membership change.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What this node remembers of who may join. When each member came is in the state, where a restart of
-/// all nodes does not forget it.
+/// This node's in-memory record of joins. Join times are in the replicated state, so they survive a restart
+/// of all nodes.
 #[derive(Default)]
 pub(super) struct Joins {
     memory: Mutex<Memory>,
@@ -45,15 +44,15 @@ pub(super) struct Joins {
 
 #[derive(Default)]
 struct Memory {
-    /// When an id was given out here; it may not have come into the membership.
+    /// When this node last allocated an ID for each name. The ID may not have reached the membership.
     given_out: BTreeMap<String, Instant>,
     approved: BTreeMap<String, Instant>,
 }
 
-/// What a decision is made on.
+/// The inputs of a join decision.
 struct Now<'n> {
     members: &'n BTreeMap<RaftId, Member>,
-    /// When each came, in milliseconds of the state's time.
+    /// Each member's join time, in state time.
     joined: &'n Joined,
     /// The leader's time in milliseconds.
     time_ms: u64,
@@ -61,7 +60,7 @@ struct Now<'n> {
 }
 
 impl Joins {
-    /// Lets a name in until the deadline, however recently it joined.
+    /// Allows a name to join until the deadline, however recently it joined before.
     pub(super) fn approve(&self, name: &str, until: Instant) {
         let mut memory = self.memory();
         memory.approved.retain(|_, until| *until > Instant::now());
@@ -87,9 +86,9 @@ impl Joins {
                 "{name} is no member; `conclave cluster add {name}` lets it in"
             ));
         }
-        // Voters' progress is left out: they do not stem from a grant that was lost. A leader that has only
-        // just taken office has not heard of a learner that acknowledged something before it was wiped
-        // again; that one comes in a little sooner, and never more often than a lost grant.
+        // Only learners can stem from a lost join response. A new leader cannot tell them from a learner that
+        // acknowledged something and was wiped again; that one rejoins sooner, but never more often than
+        // after a lost response.
         let mut members = incarnations.iter().map(|(_, member)| member);
         let lost_grant = members.any(|member| !member.voter && member.matched_index.is_none());
         let pause = if lost_grant { LOST_GRANT_AFTER } else { JOIN_EVERY };
@@ -124,7 +123,8 @@ impl Joins {
 }
 
 impl Inner {
-    /// Answers a node with an empty directory, whose certificate names it. Only the leader lets it in.
+    /// Handles the join request of a node with an empty directory, identified by its certificate. A follower
+    /// redirects to the leader.
     pub(super) async fn join(&self, from: Peer) -> Result<JoinGrant, JoinRefusal> {
         let seen = self.leadership.borrow().clone();
         if !seen.leads_here() {
@@ -148,7 +148,7 @@ impl Inner {
         })
     }
 
-    /// Lets in a node with an empty directory, if this node leads and the name may join now.
+    /// Adds the node as a learner, if this node is the leader and the name may join now.
     async fn admit(&self, name: &str, address: &str) -> Result<RaftId, String> {
         let _one = self.joins.one_at_a_time.lock().await;
         let status = self.raft.status().borrow().clone();
@@ -173,7 +173,7 @@ impl Inner {
 
     async fn let_in(&self, name: &str, address: &str, status: &RaftStatus) -> Result<RaftId, String> {
         let deadline = Instant::now() + JOIN_TIMEOUT;
-        // Learners of that name are incarnations whose directory is gone.
+        // Existing learners of that name are incarnations whose directory is gone.
         for (&raft_id, _) in status
             .members
             .iter()
@@ -218,7 +218,7 @@ impl Inner {
     }
 }
 
-/// A command of the cluster's own upkeep: one step, of which no record is kept.
+/// Builds an internal command: one step without an audit stub.
 pub(super) fn upkeep(operation: Operation) -> Command {
     Command {
         guards: vec![],
@@ -234,7 +234,7 @@ pub(super) fn upkeep(operation: Operation) -> Command {
 mod tests {
     use super::*;
 
-    /// Id, name, whether it votes, its progress, and when it came.
+    /// Raft ID, name, whether it votes, matched index and join time.
     type Came = (u64, &'static str, bool, Option<u64>, u64);
 
     struct Cluster {
@@ -281,7 +281,7 @@ mod tests {
     const JOIN_EVERY_MS: u64 = JOIN_EVERY.as_millis() as u64;
     const LOST_GRANT_AFTER_MS: u64 = LOST_GRANT_AFTER.as_millis() as u64;
 
-    /// Also for a node that has only just started: what it knows is in the state.
+    /// The limit also holds on a node that just started, because join times are in the state.
     #[test]
     fn a_name_joins_by_itself_once_in_ten_minutes() {
         let joins = Joins::default();
@@ -313,7 +313,7 @@ mod tests {
         );
     }
 
-    /// Leadership moved since, and the next leader remembers nothing: what it goes by is in the state.
+    /// A new leader has nothing in memory and decides from the state.
     #[test]
     fn a_lost_grant_is_given_again_by_whoever_leads_then() {
         let granted = cluster(&[(2, "b", true, None, 0), (3, "b", false, None, NOW_MS)]);

@@ -1,5 +1,5 @@
-//! Who leads. Derived from Raft's status, and announced only when it changes, so that a thousand
-//! waiting proposals do not wake with every applied entry.
+//! Tracks the current leader. It is derived from the Raft status and published only when it changes, so that
+//! waiting proposals do not wake on every applied entry.
 
 use conclave_raft::{
     identity::RaftId,
@@ -7,27 +7,27 @@ use conclave_raft::{
 };
 use tokio::sync::watch;
 
-/// Who leads, as far as this node knows.
+/// The current leader, as far as this node knows.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Leadership {
-    /// The present term.
+    /// The current Raft term.
     pub(crate) term: u64,
-    /// Who leads in it.
+    /// The leader in that term.
     pub(crate) leader: Option<RaftId>,
-    /// Whether that is this node.
+    /// Whether this node is the leader.
     leads: bool,
-    /// The node is stopping or has halted: nothing new is begun.
+    /// The node is stopping or has halted, and starts no new work.
     pub(crate) stopped: bool,
 }
 
 impl Leadership {
-    /// Whether this node leads.
+    /// Whether this node is the leader and not stopping.
     pub(crate) fn leads_here(&self) -> bool {
         self.leads && !self.stopped
     }
 }
 
-/// Announces leadership for as long as the node runs. `stopped`, once announced, stays.
+/// Publishes leadership changes until the node stops. Once set, `stopped` stays set.
 pub(super) async fn announce(mut status: watch::Receiver<RaftStatus>, leadership: watch::Sender<Leadership>) {
     loop {
         let now = {

@@ -18,7 +18,8 @@ impl Cluster {
         Some(address)
     }
 
-    /// Each member's name, and the newest state machine version that it supports: `None` if it did not answer in time.
+    /// Each member's name, and the newest state machine version that it supports: `None` if it did not
+    /// respond in time.
     pub async fn supported_rules(&self, deadline: Instant) -> Vec<(String, Option<u32>)> {
         let status = self.inner.raft.status().borrow().clone();
         let own_id = status.raft_id;

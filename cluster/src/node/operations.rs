@@ -1,4 +1,5 @@
-//! Operations on the cluster. They can be asked of any node, and are done by the leader.
+//! Operator actions: membership changes, leadership transfer and verification. Any node accepts them, and
+//! forwards the changes to the leader.
 
 use super::{
     Inner, MemberStanding, NodeVerification, OperateError, ScannedDigest, Verification,
@@ -15,14 +16,15 @@ use futures::future::join_all;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// The pause between two looks at a learner that is catching up, and between two tries.
+/// The pause between retries, and between checks on a learner that is catching up.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a verification waits for the newest membership, before it takes the one that this node knows.
+/// How long a verification waits for the latest membership before it uses this node's own view.
 const LOOK_TIME: Duration = Duration::from_secs(1);
 
 impl Inner {
-    /// Has the leader do it, wherever it is, for the record that this node's edge wrote.
+    /// Runs the operation on the leader, forwarding it if needed. `record` is the audit entry that this node
+    /// wrote for it.
     pub(super) async fn operate(
         self: &Arc<Self>,
         operation: MemberOperation,
@@ -51,7 +53,7 @@ impl Inner {
             };
             match (done, &operation) {
                 (Err(OperateError::NoLeader), _) => {}
-                // An earlier try did it, and its answer was lost.
+                // An earlier attempt succeeded, but its response was lost.
                 (Err(OperateError::Refused(_)), &MemberOperation::Remove { raft_id })
                     if asked_before && !self.members().contains_key(&raft_id) =>
                 {
@@ -94,7 +96,7 @@ impl Inner {
         }
     }
 
-    /// Does it for the node that wrote the record of it, if this node leads; else `NoLeader`.
+    /// Runs the operation for the node that audited it. Returns `NoLeader` unless this node is the leader.
     pub(super) async fn operate_here(
         self: &Arc<Self>,
         asker: RaftId,
@@ -140,7 +142,7 @@ impl Inner {
 
     async fn remove(&self, raft_id: RaftId, deadline: Instant) -> Result<RaftId, OperateError> {
         if self.raft.status().borrow().raft_id == Some(raft_id) {
-            // A leader that removes itself leaves a gap; its successor removes it without one.
+            // A leader that removed itself would leave the cluster leaderless, so its successor removes it.
             self.raft.transfer_leadership(None, deadline).await?;
             return Err(OperateError::NoLeader);
         }
@@ -170,7 +172,7 @@ impl Inner {
             )
             .await;
         match replaced {
-            // It took its place by itself meanwhile.
+            // The automatic replacement got there first.
             Err(OperateError::Refused(_)) if self.has_replaced(predecessor, successor) => Ok(successor),
             replaced => replaced.map(|()| successor),
         }
@@ -181,7 +183,7 @@ impl Inner {
         !members.contains_key(&predecessor) && members.get(&successor).is_some_and(|member| member.voter)
     }
 
-    /// Waits for the member of this name that came after `predecessor`.
+    /// Waits until a member with this name and an ID above `predecessor` has joined.
     async fn newcomer(
         &self,
         name: &str,
@@ -230,9 +232,9 @@ impl Inner {
         }
     }
 
-    /// Lets every member rescan, and compares those that scanned at the same index.
+    /// Has every member rescan its state, and compares those that scanned at the same index.
     pub(super) async fn verify(self: &Arc<Self>, deadline: Instant) -> Result<Verification, OperateError> {
-        // Who was let in just before is looked at as well.
+        // Include members that were just added.
         let patience = deadline.min(Instant::now() + LOOK_TIME);
         let members = self.raft_status_now(patience).await.members;
         if members.is_empty() {
@@ -251,11 +253,11 @@ impl Inner {
         Ok(Verification { nodes })
     }
 
-    /// How Raft stands once everything is applied that was committed before the call; after the deadline, as it is.
+    /// The Raft status after a read barrier, or the current one if the deadline passes.
     pub(super) async fn raft_status_now(&self, deadline: Instant) -> RaftStatus {
         let mut status = self.raft.status();
         if let Ok(fresh) = self.barriers.read(deadline).await {
-            // It is published a moment after it was applied.
+            // The status is published shortly after the entry is applied.
             let published = status.wait_for(|status| status.applied_index >= Some(fresh.index));
             let _ = timeout_at(deadline, published).await.is_ok();
         }
@@ -263,7 +265,7 @@ impl Inner {
         present.clone()
     }
 
-    /// How the members stand, by what the leader knows of them, wherever it is.
+    /// Each member's replication status, fetched from the leader.
     pub(super) async fn members_standing(
         &self,
         deadline: Instant,
@@ -294,7 +296,7 @@ impl Inner {
         }
     }
 
-    /// The same on the leader. `None`: another node leads.
+    /// Each member's replication status, or `None` if this node is not the leader.
     pub(super) fn members_standing_here(&self) -> Option<Vec<MemberStanding>> {
         if !self.leadership.borrow().leads_here() {
             return None;
@@ -335,7 +337,7 @@ impl Inner {
     }
 }
 
-/// Among nodes that scanned at the same index, those that differ from more than half are named.
+/// Among nodes that scanned at the same index, marks as failed those whose digest fewer than half share.
 fn accuse_minority(nodes: &mut [NodeVerification]) {
     let scans: Vec<ScannedDigest> = nodes.iter().filter_map(|node| node.result.clone().ok()).collect();
     for node in nodes {

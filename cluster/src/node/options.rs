@@ -8,7 +8,7 @@ use conclave_raft::{
 };
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-/// How a node takes part in its cluster. Every limit has a default in the edge's configuration.
+/// A node's cluster settings. The defaults are in `conclave-config`.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
     /// The configured cluster name (the CLUSTER of certificates).
@@ -17,58 +17,59 @@ pub struct ClusterOptions {
     pub node_name: String,
     /// Where the cluster listener binds.
     pub listen: SocketAddr,
-    /// `host:port` under which other nodes reach it.
+    /// The `host:port` at which other nodes reach this one.
     pub advertise: String,
-    /// Every configured node (this one included) as (name, `host:port`), the first one first.
+    /// Every configured node, including this one, as (name, `host:port`). The first bootstraps the cluster.
     pub nodes: Vec<(String, String)>,
-    /// Where `log`, `state` and snapshots lie.
+    /// The directory for the log, the state and snapshots.
     pub data_dir: PathBuf,
     /// PEM files of the node certificate chain, its key, and the node CA.
     pub certificate: PathBuf,
     pub private_key: PathBuf,
     pub authority: PathBuf,
-    /// Which certificates are refused although that CA vouches for them.
+    /// Certificates that are rejected even though that CA signed them.
     pub revocations: Revocations,
-    /// Marks a cluster that is formed now as one for development.
+    /// Marks a newly bootstrapped cluster as a development cluster.
     pub dev: bool,
-    /// Whether an empty directory joins by itself in its predecessor's place.
+    /// Whether a node with an empty directory replaces its predecessor automatically.
     pub rejoin: Rejoin,
-    /// The bound on staleness of follower polling. Default 2 s.
+    /// The staleness bound of polls. Default 2 s.
     pub staleness_bound: Duration,
-    /// The greatest distance of a leader's wall clock from the median of the voters'. Default 5 s.
+    /// Maximum skew of the leader's wall clock from the voters' median. Default 5 s.
     pub clock_skew_bound: Duration,
-    /// Election time-out, lower end; the upper end is twice it. Heartbeats go out every third. `None` lets it
-    /// follow the distance between the nodes, from 150 ms.
+    /// Minimum election timeout; the maximum is twice that, and the heartbeat interval a third. `None`
+    /// derives it from the round-trip time between nodes, starting at 150 ms.
     pub election_timeout: Option<Duration>,
-    /// Bytes of commands that may wait on this node before proposals are refused.
+    /// Maximum size of the commands queued on this node; further proposals are rejected.
     pub proposal_queue_bytes: usize,
-    /// Bytes of one entry's batch.
+    /// Maximum size of one Raft entry's batch.
     pub batch_bytes: usize,
     /// Log bytes after which a snapshot is taken.
     pub snapshot_log_bytes: u64,
-    /// The log kept at least behind a snapshot, in bytes; up to four times the sum of both for followers
-    /// that are behind.
+    /// Minimum log size retained behind a snapshot. For lagging followers, the log can grow to four times the
+    /// sum of this and `snapshot_log_bytes`.
     pub snapshot_keep_log_bytes: u64,
-    /// Free disk below which proposals and appends with entries are refused.
+    /// Below this much free disk space, only commands that free space or keep the cluster running are
+    /// accepted.
     pub reserve_bytes: u64,
-    /// Free disk below which only nothing but votes is accepted; less than `reserve_bytes`.
+    /// Below this much free disk space, only votes are accepted. Less than `reserve_bytes`.
     pub last_reserve_bytes: u64,
     /// Whether the log is synced. False only in a test that shows that it matters.
     pub sync: bool,
-    /// Bytes of audit kept, and what happens at that limit, in a cluster that is formed now.
+    /// The audit log's size limit for a newly bootstrapped cluster.
     pub audit_retention: AuditRetention,
-    /// After so long the audit's roots are kept anew, if there were records since.
+    /// Interval between audit checkpoints, if there are new audit entries.
     pub checkpoint_every: Duration,
-    /// For how many milliseconds audit is kept there; `None`: for as long as there is room.
+    /// The audit log's age limit for a newly bootstrapped cluster; `None`: only the size limit applies.
     pub audit_keep_ms: Option<u64>,
     /// How fast the scrub rescans the state, in bytes per second.
     pub scrub_bytes_per_s: u64,
 }
 
-/// What an empty data directory does when the cluster already exists.
+/// What a node with an empty data directory does if the cluster already exists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Rejoin {
-    /// Joins under a new id in its predecessor's place, at most once every ten minutes per name.
+    /// Joins under a new ID and replaces its predecessor, at most once every ten minutes per name.
     #[default]
     Automatic,
     /// Joins as a learner and waits for `conclave cluster replace`.

@@ -1,28 +1,26 @@
-//! What a node of the cluster stands on, as parameters, so that a test or a simulation can give
-//! others than the operating system's. Tasks, threads and randomness come with the
-//! [runtime](conclave_raft::runtime).
+//! A node's injected dependencies, which tests and the simulation replace (rule 14). Tasks, threads and
+//! randomness come from the [runtime](conclave_raft::runtime).
 
 use super::{ClusterOptions, StartError, options::raft_options};
 use crate::time::{Clocks, SystemClocks};
 use conclave_raft::{node::NodeParts, storage::fatal::OnFatal};
 use std::{net::TcpListener, sync::Arc};
 
-/// A node's parts.
+/// A node's injected dependencies.
 pub struct ClusterParts {
     /// Log, network and free space.
     pub raft: NodeParts,
-    /// The wall clock, and the one that counts suspension.
+    /// The wall clock and the boot clock.
     pub clocks: Arc<dyn Clocks>,
     /// What happens when the disk fails.
     pub on_fatal: OnFatal,
 }
 
 impl ClusterParts {
-    /// What a node in production stands on. Binds the cluster's listener. To be called within the
-    /// tokio runtime.
+    /// The production dependencies. Binds the cluster listener, so call it within the tokio runtime.
     ///
     /// # Errors
-    /// An address or certificates that cannot be used.
+    /// The address or the certificates cannot be used.
     pub fn system(options: &ClusterOptions) -> Result<Self, StartError> {
         let listener = TcpListener::bind(options.listen).map_err(|error| {
             StartError::Configuration(format!(

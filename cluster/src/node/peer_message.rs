@@ -1,11 +1,10 @@
-//! What nodes ask one another beyond Raft. Encoded by the one codec; new questions are appended at
-//! the end, so that an older node refuses what it does not know and nothing else.
+//! The RPCs between nodes other than Raft's own. New variants go at the end, so that an older node rejects
+//! only what it does not know.
 //!
-//! On behalf of clients only proposals (whose commands are sealed by their edge) and read-index
-//! questions travel here. On behalf of operators `Operate` and `Verify` do too: the asking edge has
-//! checked the right and written the record. For `Operate` the leader looks that record up; for
-//! `Verify` and `Standing`, which change nothing, a node takes the word of the other (see
-//! docs/threat-model.md).
+//! For clients, only proposals (already encrypted) and read index requests are sent. For operators, the
+//! requesting node has checked the permission and written the audit entry. The leader verifies that entry for
+//! `Operate`. For `Verify` and `Standing`, which change nothing, it trusts the other node (see
+//! docs/security.md).
 
 use super::{MemberStanding, OperateError, ScannedDigest};
 use crate::{
@@ -16,42 +15,41 @@ use bytes::Bytes;
 use conclave_raft::identity::RaftId;
 use serde::{Deserialize, Serialize};
 
-/// A question to another node.
+/// A request to another node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum PeerRequest {
-    /// To the leader: enter these. Answered by [`PeerAnswer::Proposed`], one outcome each.
+    /// To the leader: append these proposals. [`PeerAnswer::Proposed`] has one result for each.
     Propose(Vec<ForwardedProposal>),
-    /// To the leader: confirm with a quorum that you lead, and say what must be applied.
+    /// To the leader: return a read index confirmed by a quorum.
     ReadIndex,
-    /// To any member: what time is it, and which rules do you know?
+    /// To any member: return the wall clock and the newest supported state machine version.
     Clock,
-    /// To any member: your kept digests of indexes above this.
+    /// To any member: return the saved state digests above this index.
     Digests { above_index: u64 },
-    /// To any member: rescan your state and say what you found, within so many milliseconds.
+    /// To any member: rescan the stored state and return the result within the timeout.
     Verify { timeout_ms: u64 },
-    /// To the leader: change the membership, for the record of it that you find here, within so many
-    /// milliseconds.
+    /// To the leader: perform the change that the audit entry `record` authorizes, within the timeout.
     Operate {
         operation: MemberOperation,
         record: AuditKey,
         timeout_ms: u64,
     },
-    /// To the leader: how do the members stand?
+    /// To the leader: return each member's replication status.
     Standing,
 }
 
-/// An answer.
+/// The response to a [`PeerRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum PeerAnswer {
-    /// The question cannot be answered by this node now (not the leader, stopping, or unknown to
-    /// this version). Nothing was done.
+    /// This node cannot handle the request: it is not the leader, is stopping, or does not know the request.
+    /// Nothing was done.
     Unready,
-    /// What became of each proposal.
+    /// The result of each proposal.
     Proposed(Vec<Tried>),
     /// A confirmed read index, and the leader's time in milliseconds.
     ReadIndex { index: u64, time_ms: u64 },
-    /// The wall clock in milliseconds; the highest version of apply's rules that is known; and
-    /// whether the asker's Raft id is in the membership that is in effect here, or there is none yet.
+    /// The wall clock, the newest supported state machine version, and whether the requester is in this
+    /// node's membership (true if there is none yet).
     Clock {
         wall_ms: u64,
         rules_known: u32,
@@ -61,14 +59,14 @@ pub(crate) enum PeerAnswer {
     Digests(Vec<(u64, [u8; 32])>),
     /// The scan's result, or why there is none.
     Verified(Result<ScannedDigest, String>),
-    /// The member that was added or now leads (else the one that was named).
+    /// The member that was added or became the leader; otherwise the one that the request named.
     Operated(Result<RaftId, OperateError>),
-    /// How each member stands.
+    /// Each member's replication status.
     Standing(Vec<MemberStanding>),
 }
 
-/// A proposal on its way to the leader. Which node it is from is not in it: the leader takes that
-/// from the connection's certificate.
+/// A proposal forwarded to the leader. It does not name its sender: the leader takes that from the
+/// connection's certificate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ForwardedProposal {
     pub(crate) id: ProposalId,
@@ -76,7 +74,7 @@ pub(crate) struct ForwardedProposal {
     pub(crate) command: Bytes,
 }
 
-/// A change of the membership, or of who leads.
+/// A membership change or a leadership transfer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum MemberOperation {
     Add { name: String },
@@ -98,7 +96,7 @@ mod tests {
     use serde::de::DeserializeOwned;
     use std::fmt::Debug;
 
-    /// Every kind, byte for byte, in the order of their numbers: one that is missing here fails.
+    /// Checks the exact bytes of every variant, in order, so that a missing variant fails.
     fn golden<T: Serialize + DeserializeOwned + PartialEq + Debug>(kinds: &[(T, &[u8])]) {
         for (number, (message, rest)) in kinds.iter().enumerate() {
             let bytes = [&[codec::FORMAT_BINCODE_2, number as u8], *rest].concat();

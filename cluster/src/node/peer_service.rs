@@ -1,9 +1,9 @@
-//! Answers what other nodes ask of this one. Refusing is cheap: a request is decoded, and whatever
-//! this node cannot answer now is [`PeerAnswer::Unready`].
+//! Handles RPCs from other nodes. Anything that this node cannot handle now gets [`PeerAnswer::Unready`],
+//! which costs only decoding the request.
 //!
-//! A certificate proves a name, and a name outlives its membership: only an asker whose Raft id is in
-//! the membership that is in effect here has anything done for it. A node that was removed is told the
-//! time, and with it that it is no member; a directory that is still empty may ask to join.
+//! A certificate proves a name, and a name outlives its membership. So only requests from a Raft ID in the
+//! current membership are served. A removed node may still send `Clock`, which tells it that it was removed,
+//! and a node with an empty directory may ask to join.
 
 use super::{
     Inner, Leadership, OperateError,
@@ -28,22 +28,21 @@ use std::{
 };
 use tokio::time::{Instant, timeout};
 
-/// Bytes of outcomes in one answer. What is beyond is answered "unknown": the node that asked asks
-/// again with the same ids, and gets the remembered outcomes.
+/// Maximum size of the outcomes in one response. The rest are reported as unknown; the sender retries them
+/// with the same IDs and gets the stored outcomes.
 const ANSWER_BYTES: usize = 16 * 1024 * 1024;
 
-/// The longest that a scan or a change of membership may be waited for.
+/// Upper limit on the timeout of a scan or a membership change.
 const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3600);
 
-/// The service. It exists before the node that it answers for, because that node's transport needs
-/// it to start.
+/// The RPC handler. It is created before its node, because the node's transport needs it to start.
 #[derive(Default)]
 pub(super) struct Service {
     node: OnceLock<Weak<Inner>>,
 }
 
 impl Service {
-    /// From here on it answers for this node.
+    /// Attaches the handler to its node.
     pub(super) fn answer_for(&self, node: &Arc<Inner>) {
         let _ = self.node.set(Arc::downgrade(node));
     }
@@ -105,7 +104,8 @@ impl Inner {
             PeerRequest::Clock => PeerAnswer::Clock {
                 wall_ms: self.clocks.wall_ms(),
                 rules_known: crate::apply::NEWEST_RULES,
-                // A new cluster's leader asks before its first entry is here, and must not take itself for removed.
+                // A new cluster's leader asks before its first entry arrives here, and must not conclude that
+                // it was removed.
                 member: member || !knows_members,
             },
             PeerRequest::Digests { above_index } => {
@@ -165,7 +165,7 @@ impl Inner {
                 let Some(admission) = Admission::take(&self.forwarded_admission, command.len()) else {
                     return Tried::Overloaded;
                 };
-                // Who proposed is what the connection's certificate says.
+                // The proposing node comes from the connection's certificate.
                 let proposal = Proposal {
                     id,
                     made_at_index,

@@ -1,4 +1,4 @@
-//! Starts a node and stops it.
+//! Node startup and shutdown: opens the state, starts Raft and spawns the background tasks.
 
 use super::{
     ClusterOptions, ClusterParts, ClusterStatus, Inner, Leadership, StartError,
@@ -168,23 +168,23 @@ impl From<conclave_raft::node::StartError> for StartError {
 }
 
 impl Inner {
-    /// Finishes what was accepted, hands leadership over, and stops.
+    /// Drains accepted proposals, transfers leadership and stops.
     pub(super) async fn shutdown(&self, grace: Duration) {
         let deadline = Instant::now() + grace;
-        // What this node's edge was promised ends with an outcome.
+        // Give this node's accepted proposals half the grace period to get their outcomes.
         while self.proposer.admission.available_permits() < self.options.proposal_queue_bytes
             && Instant::now() < deadline - grace / 2
         {
             sleep(Duration::from_millis(5)).await;
         }
-        // Until another leads, other nodes' proposals are entered here as ever.
+        // Forwarded proposals are still accepted until another node is the leader.
         self.raft
             .shutdown(deadline.saturating_duration_since(Instant::now()))
             .await;
         self.end().await;
     }
 
-    /// Stops as a crash would: hands nothing over and finishes nothing.
+    /// Simulates a crash: no leadership transfer and no draining.
     pub(super) async fn crash(&self) {
         self.leadership.send_modify(|last| last.stopped = true);
         self.raft.shutdown(Duration::ZERO).await;
@@ -233,7 +233,7 @@ async fn open_store(
     let opened = Runtime::spawn_blocking(move || {
         fs::create_dir_all(&data_dir)?;
         let lock = DirectoryLock::take(&data_dir)?;
-        // Before anything in the directory is opened.
+        // This must run before anything in the directory is opened.
         finish_founding(&lock)?;
         set_aside_if_reverted(&data_dir, &*disk)?;
         let directory = data_dir.join(state::DIRECTORY);

@@ -1,4 +1,4 @@
-//! Publishes how this node stands, beyond Raft.
+//! Publishes the node's [`ClusterStatus`].
 
 use super::{ClusterStatus, Inner};
 use crate::{
@@ -8,13 +8,14 @@ use crate::{
 use conclave_raft::node::RaftStatus;
 use std::{io, sync::Arc, time::Duration};
 
-/// How often figures are read that change by themselves.
+/// Refresh interval for values that change without an event.
 const REFRESH_EVERY: Duration = Duration::from_millis(250);
 
-/// The least time between two publications of a log that only grows: that changes Raft's status with every entry.
+/// Minimum interval between updates caused only by log growth, which changes the Raft status with every
+/// entry.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Publishes for as long as the node runs.
+/// Runs until the node stops.
 pub(super) async fn run(node: Arc<Inner>) {
     let (mut raft_status, mut standing) = (node.raft.status(), node.raft.status());
     let mut clock_report = node.clock_report.subscribe();
@@ -48,14 +49,15 @@ pub(super) async fn run(node: Arc<Inner>) {
     }
 }
 
-/// Who leads and who is a member does not wait: a leader records how the membership changes, and may lead only briefly.
+/// Whether the leader and the membership are the same. Their changes are published immediately, because a
+/// leader audits membership changes and may lead only briefly.
 fn stands_alike(one: &RaftStatus, other: &RaftStatus) -> bool {
     (one.role, one.leader, one.members_committed) == (other.role, other.leader, other.members_committed)
         && one.voter_sets == other.voter_sets
         && one.members.keys().eq(other.members.keys())
 }
 
-/// Publishes a halt at once, whatever became of the task above: the process waits for this to end.
+/// Publishes a halt immediately, even if [`run`] has failed. The process waits for this in order to exit.
 pub(super) async fn announce_halt(node: Arc<Inner>) {
     let mut raft_status = node.raft.status();
     let halted = raft_status.wait_for(|raft| raft.halted.is_some()).await;
@@ -66,10 +68,10 @@ pub(super) async fn announce_halt(node: Arc<Inner>) {
 }
 
 impl Inner {
-    /// How this node stands now.
+    /// Computes the current status.
     pub(super) fn present_status(&self, mut raft: RaftStatus) -> io::Result<ClusterStatus> {
         let view = self.store.view();
-        // Raft tells of a growing log a little later than the state does.
+        // The Raft status lags slightly behind the state.
         for index in [
             &mut raft.last_log_index,
             &mut raft.committed_index,
@@ -103,13 +105,13 @@ impl Inner {
     }
 }
 
-/// The digest that was kept last. Read by itself: a busy node publishes twenty times a second.
+/// The last saved digest. A point lookup comes first, because a busy node publishes twenty times a second.
 fn last_digest(view: &StateView) -> io::Result<Option<(u64, [u8; 32])>> {
     let applied = view.applied_index().unwrap_or(0);
     let index = applied - applied % DIGEST_INTERVAL;
     match view.kept_digest(index)? {
         Some(digest) => Ok(Some((index, digest))),
-        // Perhaps the state came as a snapshot.
+        // The state may have come from a snapshot.
         None => Ok(view.kept_digests()?.pop()),
     }
 }

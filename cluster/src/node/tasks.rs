@@ -1,19 +1,18 @@
-//! The tasks of a running node. None ends while the node runs: one that does, or panics, halts the
-//! node, because a node without one of its tasks looks well and is not.
+//! Supervises a node's background tasks. A task that exits or panics halts the node, which would otherwise
+//! look healthy while part of it is not running.
 
 use conclave_raft::runtime::Runtime;
 use futures::FutureExt;
 use std::panic::AssertUnwindSafe;
 use tokio::task::JoinSet;
 
-/// The tasks, and what halts the node.
+/// A set of supervised tasks, and the callback that halts the node.
 pub(super) struct Tasks<H> {
     halt: H,
     running: JoinSet<()>,
 }
 
 impl<H: Fn(String) + Clone + Send + 'static> Tasks<H> {
-    /// No tasks yet.
     pub(super) fn new(halt: H) -> Self {
         Self {
             halt,
@@ -33,7 +32,7 @@ impl<H: Fn(String) + Clone + Send + 'static> Tasks<H> {
         }));
     }
 
-    /// The tasks, to be ended when the node stops.
+    /// Returns the tasks, to be aborted when the node stops.
     pub(super) fn into_running(self) -> JoinSet<()> {
         self.running
     }

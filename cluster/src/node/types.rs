@@ -4,7 +4,7 @@ use crate::{command::Outcome, model::SecretId};
 use conclave_raft::{identity::RaftId, node::RaftStatus};
 use serde::{Deserialize, Serialize};
 
-/// A command's outcome and where it lies in the log.
+/// A command's outcome and its position in the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Answer {
     /// The entry's index. Reads of the local state see it once [`super::Cluster::wait_applied`] returned.
@@ -13,24 +13,24 @@ pub struct Answer {
     pub position: u32,
     /// State time in milliseconds at which it was applied.
     pub time_ms: u64,
-    /// What became of it.
+    /// The command's outcome.
     pub outcome: Outcome,
 }
 
 /// Why a proposal has no outcome. Anything else is an [`Outcome`].
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
-    /// No majority answered in time; the command may or may not be applied.
+    /// No quorum responded in time; the command may or may not be applied.
     #[error("no majority of nodes answered in time; the outcome is unknown")]
     OutcomeUnknown,
     /// Nothing was proposed: no leader was found in time.
     #[error("no leader was found in time; nothing was done")]
     NoLeader,
-    /// A limit refused before proposing: too much is waiting here.
+    /// Nothing was proposed: the proposal queue is full.
     #[error("too many requests are waiting")]
     Overloaded,
-    /// A limit refused before proposing: the leader's disk, or those of so many voters that no
-    /// majority is left, are below their reserve.
+    /// Nothing was proposed: free disk space is below the reserve on the leader, or on so many voters that no
+    /// quorum is left.
     #[error("no space is left on the leader's disk, or on those of most voters")]
     NoSpace,
     /// The command is larger than an entry may be.
@@ -41,60 +41,60 @@ pub enum ProposeError {
     Stopping,
 }
 
-/// A confirmed point in the log: the local state has applied it.
+/// The result of a read barrier: a confirmed log index that the local state has applied.
 #[derive(Clone, Copy, Debug)]
 pub struct Freshness {
-    /// Every entry that was committed when the barrier was asked for has an index up to this.
+    /// Every entry committed before the barrier started is at or below this index.
     pub index: u64,
     /// The leader's time in milliseconds when it confirmed.
     pub time_ms: u64,
-    /// By this node's clock (which counts suspension), the age in milliseconds of the confirmation.
+    /// Age of the confirmation by this node's clocks, including time in suspend.
     pub age_ms: u64,
 }
 
 impl Freshness {
-    /// The leader's time by now, as far as this node can tell: what expires by itself is judged by it.
+    /// This node's estimate of the leader's current time. Use it to evaluate expiry.
     pub fn now_ms(&self) -> u64 {
         self.time_ms.saturating_add(self.age_ms)
     }
 }
 
-/// Something changed that an edge may have cached.
+/// A notification that data which the API layer may have cached has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// A secret was made, moved or deleted, or its name, metadata or settings were written, by the entry at this index;
-    /// of the system namespace, where the keyring lies, also any other change.
+    /// The entry at this index created, moved or deleted a secret, or wrote its name, metadata or settings.
+    /// In the system namespace, which holds the keyring, any change is reported.
     Secret { secret: SecretId, index: u64 },
     /// The whole state was replaced by a snapshot: rebuild what was cached.
     Replaced,
 }
 
-/// How this node stands, beyond Raft.
+/// A node's status: Raft's, plus that of the state machine, the clock and the disk.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ClusterStatus {
-    /// Raft's part.
+    /// The Raft status.
     pub raft: RaftStatus,
-    /// Whether the cluster was marked dev when it was made.
+    /// Whether the cluster was created as a development cluster.
     pub dev: bool,
-    /// Whether this directory was a member and is none any more; it takes part in nothing.
+    /// Whether this node was removed from the cluster and no longer takes part.
     pub removed: bool,
-    /// The version of apply's rules that is in force.
+    /// The current state machine version.
     pub rules_version: u32,
     /// State time in milliseconds.
     pub state_time_ms: u64,
-    /// The last index at which the state's digest was kept, with the digest.
+    /// The last saved state digest and its index.
     pub digest: Option<(u64, [u8; 32])>,
     /// Age in milliseconds of the last quorum confirmation by this node; `None`: never.
     pub staleness_ms: Option<u64>,
-    /// No quorum has confirmed anything to this node for longer than one and a half staleness
-    /// bounds, or since it started. A leader may still be known then: a vote for one that is gone
-    /// stays, because elections begin with pre-votes.
+    /// This node has had no quorum confirmation for 1.5 times the staleness bound, counted from its start if
+    /// it never had one. It may still name a leader: elections begin with pre-votes, so its vote for a lost
+    /// leader stays.
     pub quorum_lost: bool,
-    /// Distance in milliseconds of this node's wall clock from the voters' median, once compared.
+    /// Skew of this node's wall clock from the voters' median, once measured.
     pub clock_skew_ms: Option<i64>,
-    /// Whether the clock keeps this node from leading.
+    /// Whether clock skew keeps this node from being the leader.
     pub clock_refuses_lead: bool,
-    /// Bytes of audit records kept, and the limit.
+    /// The audit log's size, and its limit.
     pub audit_bytes: u64,
     pub audit_limit_bytes: u64,
     /// Free bytes on the data directory's file system.
@@ -104,62 +104,62 @@ pub struct ClusterStatus {
 /// A verification of all nodes' states.
 #[derive(Clone, Debug)]
 pub struct Verification {
-    /// The index at which each node rescanned its stored state.
+    /// Each node's result.
     pub nodes: Vec<NodeVerification>,
 }
 
 /// One node's part of a verification.
 #[derive(Clone, Debug)]
 pub struct NodeVerification {
-    /// The node.
+    /// The node's Raft ID.
     pub raft_id: RaftId,
-    /// Its name.
+    /// The node's name.
     pub name: String,
     /// The index of the state that was scanned, the digest by scan and the running digest; or why
     /// the node could not verify.
     pub result: Result<ScannedDigest, String>,
 }
 
-/// A digest computed by a scan beside the one that was kept while applying.
+/// The state digest from a full scan, next to the running digest. They match if the stored state is intact.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ScannedDigest {
     /// The index of the state that was scanned.
     pub index: u64,
-    /// By scanning every stored pair.
+    /// The digest computed from every stored pair.
     pub scanned: [u8; 32],
-    /// Updated with each write.
+    /// The digest that apply updates with each write.
     pub running: [u8; 32],
 }
 
-/// How a member stands, as the leader knows it.
+/// A member's replication status, as the leader sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MemberStanding {
-    /// The member.
+    /// The member's Raft ID.
     pub raft_id: RaftId,
-    /// The last index known to be durable there.
+    /// The last index known to be durable on the member.
     pub matched_index: Option<u64>,
-    /// Milliseconds since it last acknowledged anything; `None`: not since the leader took office.
+    /// Time since its last acknowledgement; `None`: none since this leader was elected.
     pub last_acknowledged_ms: Option<u64>,
-    /// Whether its disk was last heard to be below its reserve, if it was heard at all.
+    /// Whether it last reported free disk space below its reserve; `None` if it has not reported.
     pub below_reserve: Option<bool>,
 }
 
-/// How far a scan of one node's state is.
+/// Progress of a scan of one node's state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ScanProgress {
     /// Bytes read so far.
     pub scanned_bytes: u64,
-    /// About how many there are.
+    /// Estimated total.
     pub total_bytes: u64,
 }
 
-/// Why an operation on the cluster was refused or failed.
+/// Why an operation on the cluster was rejected or failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum OperateError {
-    /// No leader answered in time.
+    /// No leader responded in time.
     #[error("no leader answered in time")]
     NoLeader,
-    /// Refused; the message says why and what to do.
+    /// Rejected; the message says why and what to do.
     #[error("{0}")]
     Refused(String),
     /// Started, but not finished in time.

@@ -1,6 +1,9 @@
-//! What a leader does for its cluster without being asked: it ends the window of outcomes on an idle
-//! cluster, raises the rules once every member knows them, sets a new cluster's retention, keeps the audit's
-//! roots now and then, and lets a learner that caught up take its predecessor's place.
+//! The leader's background maintenance. It:
+//! - proposes ticks on an idle cluster, which expire outcomes, leases and audit entries;
+//! - raises the state machine version once every member supports it;
+//! - sets a new cluster's audit retention;
+//! - saves the audit log's roots for checkpoints;
+//! - replaces a voter with its successor once that learner has caught up.
 
 use super::{Inner, Leadership, Rejoin, joins};
 use crate::{
@@ -17,28 +20,28 @@ use futures::FutureExt;
 use std::{io, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// How often it is looked whether there is anything to do.
+/// How often the leader checks for due work.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// While maintenance is behind, the leader proposes a tick whenever no entry was applied for this long.
 const BACKLOG_PAUSE: Duration = Duration::from_millis(5);
 
-/// How long the leader works on that backlog before it looks at its other duties again.
+/// How long the leader works on that backlog before it checks its other duties again.
 const BACKLOG_ROUND: Duration = Duration::from_secs(1);
 
-/// How long one piece of work may take before it is looked at again.
+/// Timeout of one maintenance command or membership change.
 const WORK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster counts as newly formed up to this index.
 const NEW_CLUSTER_INDEX: u64 = 1024;
 
-/// So long its founders see to it that it keeps its audit as configured.
+/// How long a founding node keeps trying to apply its configured audit retention.
 const FOUNDING: Duration = Duration::from_secs(60);
 
-/// After so many records the audit's roots are kept anew, however little time has passed.
+/// After this many audit entries, a checkpoint is due regardless of the interval.
 const CHECKPOINT_RECORDS: u64 = 100_000;
 
-/// Works for as long as the node runs.
+/// Runs until the node stops.
 pub(super) async fn run(node: Arc<Inner>) {
     let mut leadership = node.leadership.subscribe();
     let mut clock_report = node.clock_report.subscribe();
@@ -68,15 +71,16 @@ pub(super) async fn run(node: Arc<Inner>) {
 }
 
 impl Inner {
-    /// Until when this node, if it formed its cluster, sees to it that the audit is kept as configured: for a while after
-    /// the rules that this needs are in force, for which the cluster may no longer be new. `None` while that is not known.
+    /// The deadline until which this node, as a founder, applies its configured audit retention; `None` while
+    /// that is unknown. The period starts once the state machine version supports the settings, even if the
+    /// cluster is no longer new by then.
     fn founds(&self, before: Option<Instant>, status: &RaftStatus) -> Option<Instant> {
         let now = Instant::now();
         if before.is_some_and(|until| until <= now) {
             return before;
         }
         let view = self.store.view();
-        // What cannot be read is found by whoever leads.
+        // The leader's maintenance handles read errors.
         let joined_ms = *view.joined().ok()?.get(&status.raft_id?.0)?;
         let unset = self.retention_to_set(&view).ok()?;
         if unset.is_empty() {
@@ -94,8 +98,9 @@ impl Inner {
         before.filter(|_| !waits_for_rules).or(Some(now + FOUNDING))
     }
 
-    /// What of the configured retention does not hold. A young cluster that was told to go back to the defaults
-    /// looks as if it had never been told anything, and gets the configured ones again.
+    /// The operations that apply the configured retention where the cluster still has the defaults. A new
+    /// cluster that was explicitly reset to the defaults looks the same, and gets the configured values
+    /// again.
     fn retention_to_set(&self, view: &StateView) -> io::Result<Vec<Operation>> {
         let (present, unset) = (view.meta().retention, Meta::default().retention);
         let mut wanted = self.options.audit_retention;
@@ -174,7 +179,7 @@ impl Inner {
         Ok(due)
     }
 
-    /// Without new records it never is: an idle cluster's log does not grow by this.
+    /// A checkpoint is never due without new audit entries, so an idle cluster's log does not grow.
     fn is_checkpoint_due(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
         let last = view.newest_roots(1)?.pop();
         let (size, time_ms) = last.map_or((0, 0), |(_, roots)| (roots.size, roots.time_ms));
@@ -210,19 +215,20 @@ fn has_backlog(view: &StateView) -> bool {
         && matches!(view.upkeep_due_ms(), Ok(Some(due_ms)) if due_ms <= view.time_ms())
 }
 
-/// What a new cluster prunes before its rules know the tree and what goes from it, no export could ever account for. So
-/// its configured limit waits for them: for seconds, or until its last node has come.
+/// Whether the state machine version allows the setting. No export could account for entries pruned before
+/// [`LAST_PRUNED`], so a new cluster's limit waits for that version: for seconds, or until its last node is
+/// up.
 fn may_be_set(retention: &Operation, rules: u32) -> bool {
     rules >= first_rules(retention).max(LAST_PRUNED)
 }
 
-/// One version after the other, and none before every member knows it.
+/// The steps that raise the state machine version, one at a time, to the newest that every member supports.
 fn rules_to_raise(known_by_all: Option<u32>, in_force: u32) -> impl Iterator<Item = Operation> {
     let versions = in_force.saturating_add(1)..=known_by_all.unwrap_or(0);
     versions.map(|version| Operation::RaiseRules { version })
 }
 
-/// Voters with a learner of the same name and a later id.
+/// Pairs of a voter and a learner that has the same name and a higher ID and has responded.
 fn successions(status: &RaftStatus) -> Vec<(RaftId, RaftId)> {
     let voters = status.members.iter().filter(|(_, member)| member.voter);
     voters

@@ -1,5 +1,5 @@
-//! On the leader: batches become stamped entries. Two are in flight at once; commands that arrive
-//! meanwhile share the next entry, one append and one sync (group commit).
+//! The leader's proposal queue: turns batches into timestamped Raft entries. Two entries are in flight at a
+//! time; commands that arrive during that time share the next entry, append and sync (group commit).
 
 use super::{
     BATCH_COMMANDS, COMMAND_OVERHEAD_BYTES,
@@ -25,18 +25,18 @@ use std::sync::{
 };
 use tokio::sync::watch;
 
-/// Bytes of answers that one entry should not exceed. A batch of small disclosures can have a large
-/// answer; how large is only known afterwards, so that batches follow what earlier answers took.
+/// Target response size of one entry. Small reads can have large responses, and the size is known only
+/// afterwards, so batch sizes follow recent responses.
 const ANSWER_BYTES: usize = 16 * 1024 * 1024;
 
-/// The leader's lane.
+/// The queue of proposals to append while this node is the leader.
 pub(crate) struct EntryLane {
     lane: Lane,
     batch_bytes: usize,
     answers: Arc<AnswerSizes>,
 }
 
-/// How large answers have been lately.
+/// A decaying maximum of the response size per command.
 #[derive(Default)]
 struct AnswerSizes {
     bytes_per_command: AtomicUsize,
@@ -52,12 +52,12 @@ impl EntryLane {
         }
     }
 
-    /// Queues one try.
+    /// Queues one attempt.
     pub(crate) fn submit(&self, proposal: Proposal, admission: Arc<Admission>) -> Claim {
         self.lane.submit(proposal, admission)
     }
 
-    /// Drains the lane for as long as the node runs.
+    /// Drains the queue until the node stops.
     pub(crate) async fn run(
         self: Arc<Self>,
         raft: RaftNode,
@@ -73,7 +73,7 @@ impl EntryLane {
                 self.lane.refuse_all(&Tried::NotEntered);
                 continue;
             }
-            // Its turn first, so that whatever queues meanwhile shares the entry.
+            // Get the permit first, so that proposals that arrive during the wait share the entry.
             let turn = tokio::select! {
                 biased;
                 turn = self.lane.turn(entered) => turn,
@@ -81,8 +81,8 @@ impl EntryLane {
             };
             anchor.mark_unchanged();
             let Some(stamp) = clock.stamp(seen.term) else {
-                // Office was just taken and the voters' clocks are being compared, or they say that
-                // this node must hand over.
+                // This node was just elected and is still comparing clocks, or must transfer leadership
+                // because of its skew.
                 drop(turn);
                 tokio::select! {
                     biased;
@@ -116,7 +116,7 @@ impl EntryLane {
     }
 }
 
-/// Into a buffer that never moves.
+/// Encodes into a buffer that is large enough not to be reallocated.
 fn encode(entry: &Entry) -> Bytes {
     let commands = entry.proposals.iter();
     let commands_bytes: usize = commands
@@ -127,7 +127,7 @@ fn encode(entry: &Entry) -> Bytes {
     payload.into()
 }
 
-/// One entry on its way.
+/// The context of one entry in flight.
 struct Entering {
     raft: RaftNode,
     term: u64,
@@ -143,7 +143,7 @@ impl Entering {
         match proposed {
             Ok(applied) => self.distribute(applied, replies),
             Err(ProposeError::NotLeader { .. }) => say_to_all(replies, &Tried::NotEntered),
-            // Batches are smaller than the log's limit by far, and few are in flight.
+            // Not expected: batches are far below the log's size limit, and few are in flight.
             Err(ProposeError::TooLarge { .. } | ProposeError::Busy) => {
                 say_to_all(replies, &Tried::NotEntered)
             }
@@ -175,15 +175,15 @@ impl Entering {
                     time_ms: response.time_ms,
                     outcome,
                 }),
-                // Together the answers were too large. The caller asks again with the same id, in a
-                // smaller batch, and gets the outcome that the state machine remembers.
+                // The entry's response was full. The caller retries with the same ID in a smaller batch, and
+                // gets the stored outcome.
                 None => Tried::Unknown,
             });
         }
     }
 }
 
-/// Sends back what takes space, so that what frees some is not refused with it.
+/// Rejects the proposals that need disk space, so that those that free space are not rejected with them.
 fn only_relieving(proposals: Vec<Proposal>, replies: Vec<Reply>) -> (Vec<Proposal>, Vec<Reply>) {
     let (relieving, ordinary): (Vec<_>, Vec<_>) = proposals
         .into_iter()

@@ -1,5 +1,5 @@
-//! Elsewhere than on the leader: batches travel to it. The leader stamps each proposal with the node
-//! that the connection's certificate names; what a message says about that is never asked.
+//! A follower's proposal queue: forwards batches to the leader. The leader attributes each proposal to the
+//! node that the connection's certificate names, never to one that the message claims.
 
 use super::{
     BATCH_COMMANDS,
@@ -24,11 +24,11 @@ use conclave_raft::{
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
-/// How long a message waits for its answer, which comes when its commands are applied. Callers give up
-/// earlier by themselves; this gives the turn back that a silent leader swallowed.
+/// Timeout of a forwarded batch, whose response comes once it is applied. Callers have their own, shorter
+/// deadlines; this one frees the permit if the leader never responds.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A follower's lane.
+/// The queue of proposals to forward while another node is the leader.
 pub(crate) struct ForwardLane {
     pub(super) lane: Lane,
     batch_bytes: usize,
@@ -43,12 +43,12 @@ impl ForwardLane {
         }
     }
 
-    /// Queues one try.
+    /// Queues one attempt.
     pub(crate) fn submit(&self, proposal: Proposal, admission: Arc<Admission>) -> Claim {
         self.lane.submit(proposal, admission)
     }
 
-    /// Drains the lane for as long as the node runs.
+    /// Drains the queue until the node stops.
     pub(crate) async fn run(self: Arc<Self>, raft: RaftNode, mut leadership: watch::Receiver<Leadership>) {
         let mut sent = 0;
         loop {
@@ -101,7 +101,7 @@ async fn forward(
     let answered = tokio::select! {
         biased;
         answered = raft.call(leader, request, Instant::now() + MESSAGE_TIMEOUT) => answered,
-        // Its callers turn to the new leader.
+        // The callers retry with the new leader.
         _ = leadership.wait_for(|now| now.leader != Some(leader)) => Err(CallError::TimedOut { to: leader.to_string() }),
     };
     drop(turn);

@@ -1,10 +1,10 @@
-//! Where tickets wait. A lane is drained in batches: whatever queued while earlier batches were
-//! under way shares the next one, so that batches grow with the load.
+//! A batching queue ("lane") of proposals. Whatever arrives while earlier batches are in flight shares the
+//! next batch, so batches grow with the load.
 //!
-//! A batch costs all nodes much more than a command in it (threads woken, messages, a sync: 1.4 ms), so that
-//! two of one size are cheaper than a large one with crumbs behind it. Hence a batch sets out at once when
-//! none is under way, and beside another one only when it is a third larger than that, or that one takes long: were it
-//! enough to be as large, one small batch would let the next small one out.
+//! A batch costs every node far more than a command in it (wakeups, messages and a sync: 1.4 ms), so two
+//! equal batches are cheaper than a large one followed by tiny ones. A batch therefore starts immediately if
+//! none is in flight. Otherwise it waits until it is a third larger than the one in flight, or that one takes
+//! long. If equal size were enough, each small batch would release the next small one.
 
 use super::{
     COMMAND_OVERHEAD_BYTES,
@@ -21,19 +21,19 @@ use tokio::{
     time::sleep,
 };
 
-/// Batches under way at once. One would leave the disk idle while followers answer, and doubles the p99 of
-/// puts; four make a tenth fewer of them.
+/// Batches in flight. One would leave the disk idle while followers respond, and doubles the p99 latency of
+/// puts; four lower their throughput by 10%.
 const BATCHES: usize = 2;
-/// How long a batch waits for company while another is under way.
+/// How long a batch waits for more proposals while another is in flight.
 const COMPANY_WAIT: Duration = Duration::from_millis(10);
 
-/// Bytes of a proposal that count against a limit for as long as this lives.
+/// A permit for a proposal's bytes, which count against the queue's limit until it is dropped.
 pub(crate) struct Admission {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Admission {
-    /// `None` when too many bytes are waiting.
+    /// Returns `None` if the queue is full.
     pub(crate) fn take(bytes: &Arc<Semaphore>, size_bytes: usize) -> Option<Arc<Self>> {
         let permits = u32::try_from(size_bytes + COMMAND_OVERHEAD_BYTES).ok()?;
         let permit = bytes.clone().try_acquire_many_owned(permits).ok()?;
@@ -42,7 +42,7 @@ impl Admission {
         }))
     }
 
-    /// Outside any limit.
+    /// A permit that counts against no limit.
     #[cfg(test)]
     pub(super) fn free() -> Arc<Self> {
         Arc::new(Self { _permit: None })
@@ -59,13 +59,13 @@ pub(super) struct Lane {
 #[derive(Default)]
 struct Queue {
     tickets: VecDeque<Ticket>,
-    /// With so many tickets whoever drains the lane is woken.
+    /// The queue length at which the draining task is woken.
     wanted: usize,
-    /// Whether the last batch took as much as it may.
+    /// Whether the last batch hit its size limit.
     was_full: bool,
 }
 
-/// The right to send a batch, given back when that has ended.
+/// A permit to send one batch, held while it is in flight.
 pub(super) type Turn = OwnedSemaphorePermit;
 
 impl Default for Lane {
@@ -79,7 +79,7 @@ impl Default for Lane {
 }
 
 impl Lane {
-    /// Queues one try.
+    /// Queues one attempt.
     pub(super) fn submit(&self, proposal: Proposal, admission: Arc<Admission>) -> Claim {
         let (ticket, claim) = ticket::issue(proposal, admission);
         let mut queue = self.queue();
@@ -97,7 +97,7 @@ impl Lane {
         self.arrivals(1).await;
     }
 
-    /// Waits for the next batch's turn. `before` is how many commands the last one had.
+    /// Waits until the next batch may start. `before` is the number of commands in the previous one.
     pub(super) async fn turn(&self, before: usize) -> Turn {
         const NEVER_CLOSED: &str = "this semaphore is never closed";
         let turn = self.under_way.clone().acquire_owned().await.expect(NEVER_CLOSED);
@@ -109,7 +109,7 @@ impl Lane {
         tokio::select! {
             biased;
             () = self.arrivals(enough) => {}
-            // Nothing else is under way any more.
+            // No other batch is in flight.
             others = self.under_way.acquire_many(BATCHES as u32 - 1) => drop(others.expect(NEVER_CLOSED)),
             () = sleep(COMPANY_WAIT) => {}
         }
@@ -156,7 +156,7 @@ impl Lane {
         batch
     }
 
-    /// Sends everything back untaken.
+    /// Fails every queued attempt with `why`.
     pub(super) fn refuse_all(&self, why: &Tried) {
         let tickets = std::mem::take(&mut self.queue().tickets);
         tickets.into_iter().for_each(|ticket| ticket.refuse(why.clone()));
@@ -238,7 +238,7 @@ pub(super) mod tests {
         assert_eq!(lane.take_batch(usize::MAX, 3).0.len(), 3);
         arrive(2);
         assert!(sets_out(3).await.is_some(), "a batch takes no more");
-        // It does not wait for ever for one that takes long.
+        // A batch does not wait indefinitely for a slow one.
         drop(lane.turn(9).await);
     }
 

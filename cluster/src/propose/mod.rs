@@ -1,19 +1,19 @@
-//! From a command to its outcome, wherever the leader is, and whatever happens to it on the way.
+//! Proposes commands: batches them, forwards them to the leader, and retries across leader changes until the
+//! deadline.
 //!
-//! A proposal gets a random id and keeps it, and the index that this node had applied when it was
-//! made, over all its tries; the state machine answers a copy with the first one's outcome, or
-//! refuses it (rule 5 of docs/architecture.md). So trying again is always safe, and the invariant kept here is
-//! the other half: a caller is told "nothing was done" only if no try of the proposal ever left this
-//! node's queues.
+//! A proposal keeps its random ID and its node's applied index across all attempts. The state machine gives a
+//! duplicate the first outcome, or rejects it (rule 5 of docs/architecture.md), so a retry is always safe.
+//! This module keeps the other half of the guarantee: a caller is told "nothing was done" only if no attempt
+//! can have been appended.
 //!
-//! | file      | idea                                                                        |
-//! |-----------|-----------------------------------------------------------------------------|
-//! | `ticket`  | one try: taken by a lane, or abandoned by its caller, never both             |
-//! | `lane`    | the queue in which tickets wait, taken in batches bounded in bytes           |
-//! | `enter`   | on the leader: batches become stamped entries                                |
-//! | `forward` | elsewhere: batches travel to the leader                                      |
-//! | `own`     | what only the leader itself may propose                                     |
-//! | `relief`  | which commands are let through while the disk is below its reserve           |
+//! | module | purpose |
+//! |---|---|
+//! | `ticket` | one attempt: either sent or abandoned by its caller, never both |
+//! | `lane` | the batching queue |
+//! | `enter` | on the leader, appends batches as timestamped entries |
+//! | `forward` | on a follower, forwards batches to the leader |
+//! | `own` | recognizes internal commands, which only the leader may propose |
+//! | `relief` | which commands are accepted while disk space is below the reserve |
 
 mod enter;
 mod forward;
@@ -45,41 +45,40 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
-/// The most commands in one entry or one message between nodes, whatever their bytes.
+/// Maximum number of commands in one entry or one message between nodes, whatever their size.
 pub(crate) const BATCH_COMMANDS: usize = 4096;
 
-/// What an entry or a message adds to the bytes of each command (id, index, lengths), at most.
+/// Maximum overhead per command in an entry or message (ID, index and lengths).
 pub(crate) const COMMAND_OVERHEAD_BYTES: usize = 64;
 
-/// Room for most commands, so that encoding them seldom grows the buffer.
+/// Initial buffer capacity, enough for most encoded commands.
 const MOST_COMMANDS_BYTES: usize = 1024;
 
-/// The pauses between two tries.
+/// The range of the backoff between attempts.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a proposal waits for another leader after one said that it has no space: a leader below
-/// its reserve hands over.
+/// How long a proposal waits for a new leader after the leader reported a full disk. A leader below its
+/// reserve transfers leadership.
 const NO_SPACE_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Proposes on behalf of this node's edge.
+/// Proposes commands for this node's API layer.
 pub(crate) struct Proposer {
-    /// The entry lane, for while this node leads.
+    /// The queue used while this node is the leader.
     pub(crate) entries: Arc<EntryLane>,
-    /// The forward lane, for while another does.
+    /// The queue used while another node is the leader.
     pub(crate) forwards: Arc<ForwardLane>,
-    /// Who leads.
     pub(crate) leadership: watch::Receiver<Leadership>,
-    /// What is applied here.
+    /// The source of this node's applied index and Raft ID.
     pub(crate) status: watch::Receiver<RaftStatus>,
-    /// Bytes that may wait here.
+    /// Limits the queued bytes.
     pub(crate) admission: Arc<Semaphore>,
     /// The largest command in bytes.
     pub(crate) command_limit_bytes: usize,
 }
 
 impl Proposer {
-    /// Proposes a command and returns its outcome; tries until the deadline.
+    /// Proposes a command and returns its outcome, retrying until the deadline.
     ///
     /// Boxed, so that its body is compiled once and not into each caller.
     #[inline(never)]
@@ -122,17 +121,15 @@ impl Proposer {
             );
             match (too_late, pursuit.perhaps_entered) {
                 (false, _) => return Ok(answer),
-                // An earlier try may have been applied and its outcome forgotten since.
+                // An earlier attempt may have been applied, and its outcome has left the retry window.
                 (true, true) => return Err(ProposeError::OutcomeUnknown),
-                // This node was too far behind when it made the proposal. It catches up to that
-                // refusal and makes it anew.
+                // This node was too far behind when it created the proposal. Catch up and create a new one.
                 (true, false) => self.catch_up(answer.index, deadline).await?,
             }
         }
     }
 
-    /// Pursues copies of one proposal at once, as a network would that delivers a message more than
-    /// once.
+    /// Sends copies of one proposal concurrently, like a network that duplicates messages.
     pub(crate) async fn propose_copies(
         &self,
         command: &Command,
@@ -154,7 +151,7 @@ impl Proposer {
         Proposal {
             id: ProposalId(Runtime::random_16_bytes()),
             made_at_index: status.applied_index.unwrap_or(0),
-            // The leader writes it again from the peer's certificate.
+            // The leader overwrites this from the peer's certificate.
             node: status.raft_id.unwrap_or_default(),
             command,
         }
@@ -191,7 +188,7 @@ impl Proposer {
             } else if seen.leader.is_some() {
                 self.forwards.submit(pursuit.proposal.clone(), admission.clone())
             } else {
-                // A change of leadership is announced; nothing is polled.
+                // No leader is known; wait for one.
                 let _ = timeout_at(deadline, leadership.changed()).await;
                 continue;
             };
@@ -233,12 +230,12 @@ fn given_up(claim: Claim) -> Tried {
     }
 }
 
-/// What is known of one proposal's tries.
+/// The retry state of one proposal.
 struct Pursuit {
     proposal: Proposal,
-    /// Some try left this node's queues and it is not certain that nothing was appended.
+    /// An attempt left this node's queues and may have been appended.
     perhaps_entered: bool,
-    /// Why the last try was refused, where it says more than "no leader".
+    /// Why the last attempt was rejected, if it is more specific than "no leader".
     refusal: Option<ProposeError>,
     no_space_since: Option<Instant>,
     backoff: Backoff,
@@ -273,7 +270,7 @@ mod tests {
     use super::*;
     use conclave_raft::identity::RaftId;
 
-    /// Apply tells an old copy from a new proposal by the index at which it was made.
+    /// Apply tells a late duplicate from a new proposal by `made_at_index`.
     #[tokio::test]
     async fn a_proposal_is_the_same_over_all_its_tries() {
         let applied = |index| RaftStatus {

@@ -1,15 +1,15 @@
-//! What a leader proposes for its cluster by itself is refused from any other node: nobody else
-//! knows when it is right. Rules that are raised before every member knows them stop those that do
-//! not.
+//! Recognizes internal commands, which the leader rejects from other nodes. Only the leader knows when they
+//! are safe: for example, raising the state machine version too early halts the members that do not support
+//! it.
 
 use crate::command::Command;
 use bytes::Bytes;
 use conclave_raft::codec;
 
-/// The largest encoded command of the cluster's own upkeep, generously.
+/// A generous upper bound on the encoded size of an internal command.
 const OWN_COMMAND_BYTES: usize = 64;
 
-/// Whether an encoded command is one of the cluster's own. Larger commands are not even decoded.
+/// Whether an encoded command is internal. Larger commands are not decoded.
 pub(crate) fn is_the_clusters_own(command: &Bytes) -> bool {
     command.len() <= OWN_COMMAND_BYTES
         && codec::decode::<Command>(command).is_ok_and(|command| command.is_the_clusters_own())
@@ -57,7 +57,7 @@ mod tests {
             recoverable_ms: None,
         };
         assert!(!is_the_clusters_own(&encoded(vec![other])));
-        // Beside others it is refused when it is applied.
+        // Combined with other steps, it is rejected by apply.
         assert!(!is_the_clusters_own(&encoded(vec![
             Operation::AllocateRaftId,
             Operation::AllocateRaftId

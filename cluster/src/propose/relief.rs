@@ -1,6 +1,6 @@
-//! What is let through while a disk is below its reserve: commands that free space or that keep the
-//! cluster going, so that a full majority can be emptied (rule 7 of docs/architecture.md). A certificate that was stolen
-//! is revoked all the same, whoever filled the disks.
+//! Decides which commands are accepted while free disk space is below the reserve: those that free space or
+//! keep the cluster running, so that a quorum of full disks can recover (rule 7 of docs/architecture.md).
+//! Revoking a stolen certificate also works, even if an attacker filled the disks.
 
 use crate::{
     command::{Command, Entry, Look, Operation, Put, Step, VersionChange},
@@ -9,17 +9,16 @@ use crate::{
 use bytes::Bytes;
 use conclave_raft::{codec, storage::space::EntryClass};
 
-/// The most guards and steps of a command that is let through. A step writes more than itself: beside
-/// a row of some hundred bytes for each version that it destroys also the secret's own, with the
-/// secret's name and metadata.
+/// Maximum number of guards and steps in such a command. A step writes more than its own size: a few hundred
+/// bytes per destroyed version, and the secret's row with its name and metadata.
 const STEPS_MAX: usize = 16;
 
-/// The most bytes of a revocation. One has some dozens.
+/// Maximum ciphertext size of a certificate revocation, which normally has a few dozen bytes.
 const REVOCATION_BYTES_MAX: usize = 128;
-/// The most sealed bytes of the record of who operates the cluster.
+/// Maximum size of the encrypted audit details of an operator action.
 const RECORD_BYTES_MAX: usize = 4 * 1024;
 
-/// The class of an entry's payload: relieving if every command in it is.
+/// Classifies an entry's payload: it is relieving if every command in it is.
 pub(crate) fn classify(payload: &Bytes) -> EntryClass {
     match codec::decode::<Entry>(payload) {
         Ok(entry) if entry.proposals.iter().all(|proposal| relieves(&proposal.command)) => {
@@ -29,7 +28,7 @@ pub(crate) fn classify(payload: &Bytes) -> EntryClass {
     }
 }
 
-/// Whether an encoded command only frees space or keeps the cluster going.
+/// Whether an encoded command only frees space or keeps the cluster running.
 pub(super) fn relieves(command: &Bytes) -> bool {
     codec::decode::<Command>(command).is_ok_and(|command| {
         let mut steps = command.guards.iter().chain(&command.steps);
@@ -44,11 +43,11 @@ fn frees_or_keeps_going(step: &Step) -> bool {
             matches!(change, VersionChange::Destroy)
         }
         Operation::Put(put) => step.audit.is_none() && revokes(put),
-        // What the edge does for whoever operates the cluster, it does only once that is recorded.
+        // Operator actions run only after their audit entry is written.
         Operation::Look(Look::Other) => step.audit.as_ref().is_some_and(|stub| {
             stub.action == Action::Operate && stub.sealed.ciphertext.len() <= RECORD_BYTES_MAX
         }),
-        // What a revoked token took of the disks, and all that hangs on it, goes after a while.
+        // A revoked lease and its descendants are deleted soon afterwards, which frees space.
         Operation::Revoke { .. }
         | Operation::SetAuditRetention(_)
         | Operation::SetAuditAge { .. }

@@ -1,5 +1,5 @@
-//! One try of one proposal. Either a lane takes it, or its caller abandons it while it still waits;
-//! one atomic step decides, so that "nothing was done" is never said of a proposal that left.
+//! One attempt of a proposal. Either the queue takes it or its caller abandons it, decided by one atomic
+//! operation, so that "nothing was done" is never reported for a proposal that was sent.
 
 use super::lane::Admission;
 use crate::{command::Proposal, node::Answer};
@@ -10,38 +10,38 @@ use std::sync::{
 };
 use tokio::sync::oneshot;
 
-/// What one try came to. It also travels from the leader to the node that forwarded the proposal.
+/// The result of one attempt. The leader also sends it to the node that forwarded the proposal.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Tried {
-    /// Applied.
+    /// The proposal was applied.
     Applied(Answer),
-    /// Certainly not appended by this try: no leader there, or the message was not sent.
+    /// This attempt was certainly not appended: the target is not the leader, or the message was not sent.
     NotEntered,
     /// The leader's disk is below its reserve; not appended.
     NoSpace,
-    /// Too much waits on the leader; not appended.
+    /// The leader's queue is full; not appended.
     Overloaded,
     /// It may have been appended.
     Unknown,
 }
 
-/// The caller's half.
+/// The caller's half of an attempt.
 pub(crate) struct Claim {
     state: Arc<AtomicU8>,
     tried: oneshot::Receiver<Tried>,
 }
 
-/// The lane's half, while it waits.
+/// The queue's half of an attempt, while it is queued.
 pub(crate) struct Ticket {
     proposal: Proposal,
     state: Arc<AtomicU8>,
     reply: Reply,
 }
 
-/// The lane's half, once taken.
+/// The queue's half of an attempt, once it is taken.
 pub(crate) struct Reply {
     tried: oneshot::Sender<Tried>,
-    /// Bytes stay accounted for until the try ends, also when the caller has left.
+    /// The bytes count against the limit until the attempt ends, even if the caller has gone.
     _admission: Arc<Admission>,
 }
 
@@ -49,7 +49,7 @@ const WAITING: u8 = 0;
 const TAKEN: u8 = 1;
 const ABANDONED: u8 = 2;
 
-/// Makes both halves of a try.
+/// Creates both halves of an attempt.
 pub(super) fn issue(proposal: Proposal, admission: Arc<Admission>) -> (Ticket, Claim) {
     let state = Arc::new(AtomicU8::new(WAITING));
     let (sender, receiver) = oneshot::channel();
@@ -71,7 +71,7 @@ pub(super) fn issue(proposal: Proposal, admission: Arc<Admission>) -> (Ticket, C
 }
 
 impl Claim {
-    /// What became of the try.
+    /// Waits for the attempt's result.
     pub(crate) async fn tried(&mut self) -> Tried {
         match (&mut self.tried).await {
             Ok(tried) => tried,
@@ -80,7 +80,7 @@ impl Claim {
         }
     }
 
-    /// Gives the try up. True: it was never taken.
+    /// Abandons the attempt. Returns true if it was never taken.
     pub(crate) fn abandon(self) -> bool {
         self.settle(ABANDONED)
     }
@@ -93,12 +93,12 @@ impl Claim {
 }
 
 impl Ticket {
-    /// The bytes of its command.
+    /// Size of the encoded command.
     pub(super) fn command_bytes(&self) -> usize {
         self.proposal.command.len()
     }
 
-    /// Takes it, unless its caller has abandoned it.
+    /// Takes the attempt, unless its caller has abandoned it.
     pub(super) fn take(self) -> Option<(Proposal, Reply)> {
         self.state
             .compare_exchange(WAITING, TAKEN, Ordering::AcqRel, Ordering::Acquire)
@@ -106,14 +106,14 @@ impl Ticket {
             .then_some((self.proposal, self.reply))
     }
 
-    /// Sends it back untaken.
+    /// Fails the attempt without sending it.
     pub(super) fn refuse(self, why: Tried) {
         self.reply.say(why);
     }
 }
 
 impl Reply {
-    /// Tells the caller, if it still listens.
+    /// Sends the result to the caller, if it is still waiting.
     pub(super) fn say(self, tried: Tried) {
         let _ = self.tried.send(tried);
     }

@@ -1,17 +1,18 @@
-//! Reads that are no entries: read indexes confirmed by a quorum, and the staleness bound of polls
-//! (rule 6 of docs/architecture.md).
+//! Read barriers: quorum-confirmed read indexes for reads that bypass the log, and the staleness bound of
+//! polls (rule 6 of docs/architecture.md).
 //!
-//! Every confirmation notes this node's clocks before it asks. Once the index that comes back
-//! is applied here, the local state is as fresh as the noted time, whatever any other node's clock says.
-//! What a virtual machine's clocks both do not count, a pause by its hypervisor until the wall clock is set
-//! right, they cannot show: for up to the bound, polls may then be answered from a state older by that pause.
-//! The invariant: no poll is answered from a state whose noted time is older than the bound, on a
-//! leader as on a follower; nor from one that lacks a change which this very node answered, so that
-//! whoever talks to one node sees what it wrote.
+//! A confirmation reads this node's clocks before it sends its request. Once the returned index is applied
+//! here, the local state is at least as fresh as that reading, whatever other nodes' clocks say. One case
+//! goes undetected: a hypervisor pause that neither clock counts until the wall clock is corrected. For up to
+//! the bound, polls may then be served from a state that is older by that pause.
 //!
-//! | file     | idea                                                                  |
-//! |----------|-----------------------------------------------------------------------|
-//! | `round`  | questions asked together share a round that began after each of them  |
+//! Invariant: on the leader as on followers, no poll is served from a state confirmed longer ago than the
+//! bound, or from one that lacks a write that this node acknowledged. So a client of one node reads its own
+//! writes.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `round` | coalesces concurrent requests into one round that starts after all of them |
 
 mod round;
 
@@ -41,34 +42,34 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// How long one round may take at least. Longer than any healthy quorum that is near.
+/// Minimum timeout of a round. Longer than any healthy, nearby quorum needs.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// So many round trips to the farthest voter one round may take: a follower asks the leader, where a round may
-/// run that has to end before the one that answers it, and one is to spare. Shorter than the default bound at
-/// any distance that counts.
+/// Timeout of a round in round trips to the farthest voter: one to the leader, one for a round already
+/// running there, one for the new round and one spare. This stays below the default bound at any supported
+/// distance.
 const ROUND_TRIPS: u32 = 4;
 
-/// The pause after a round that failed while the leader stays the same.
+/// The pause after a failed round, unless the leader changes.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// A read index that a quorum confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ReadIndex {
-    /// Every entry committed when the question was asked has an index up to this.
+    /// Every entry committed before the request is at or below this index.
     pub(crate) index: u64,
     /// The leader's time in milliseconds when it confirmed.
     pub(crate) time_ms: u64,
 }
 
-/// A read index with the time by this node's clocks before which it was not asked for.
+/// A read index, with this node's clock reading from before it was requested.
 #[derive(Clone, Copy, Debug)]
 struct Confirmed {
     read_index: ReadIndex,
     asked: Noted,
 }
 
-/// The parts that a confirmation needs. Cheap to clone.
+/// The dependencies of a confirmation round. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Confirmations {
     pub(crate) raft: RaftNode,
@@ -78,23 +79,23 @@ pub(crate) struct Confirmations {
     pub(crate) leadership: watch::Receiver<Leadership>,
 }
 
-/// This node's barriers.
+/// This node's read and poll barriers.
 pub(crate) struct Barriers {
     raft: RaftNode,
     clocks: Arc<dyn Clocks>,
     leadership: watch::Receiver<Leadership>,
-    /// Rounds that only run while this node leads: its own and those of followers that ask.
+    /// Quorum rounds while this node is the leader, shared by its own reads and followers' requests.
     leading: Arc<SharedRounds<Option<ReadIndex>>>,
-    /// Rounds wherever the leader is.
+    /// This node's rounds, which go to the leader wherever it is.
     anywhere: SharedRounds<Option<Confirmed>>,
     latest: Arc<Mutex<Option<Confirmed>>>,
-    /// The index of the last change that this node answered.
+    /// The index of the last write that this node acknowledged.
     changed: AtomicU64,
     bound: Duration,
 }
 
 impl Barriers {
-    /// Starts the rounds' tasks, which end with the barriers.
+    /// Starts the rounds' tasks, which stop when the barriers are dropped.
     pub(crate) fn start(confirmations: Confirmations, bound: Duration) -> Self {
         let (raft, leadership) = (confirmations.raft.clone(), confirmations.leadership.clone());
         let clocks = confirmations.clocks.clone();
@@ -108,7 +109,7 @@ impl Barriers {
         let anywhere = SharedRounds::start(move || {
             let (confirmations, shared, keep) = (confirmations.clone(), shared.clone(), keep.clone());
             async move {
-                // Noted before anything is asked: the state is at least this fresh.
+                // Read the clocks before sending the request: the state will be at least this fresh.
                 let asked = confirmations.clocks.note();
                 let read_index = confirmations.wherever_the_leader_is(&shared).await?;
                 let confirmed = Confirmed { read_index, asked };
@@ -139,13 +140,13 @@ impl Barriers {
         })
     }
 
-    /// Within the bound: one confirmation serves every poll until it is used up.
+    /// Bounded staleness: one confirmation serves every poll until it is older than the bound.
     pub(crate) async fn poll(&self, deadline: Instant) -> Result<Freshness, ProposeError> {
         let mut confirmed = self.latest();
         loop {
             if let Some(confirmed) = confirmed.filter(|confirmed| self.age(confirmed) <= self.bound) {
                 let freshness = self.applied(confirmed, deadline).await?;
-                // Waiting took time, and perhaps the machine was suspended.
+                // Check again: the wait took time, and the host may have been suspended.
                 if self.age(&confirmed) <= self.bound {
                     metric_definitions::KEPT.polls_served.increment(1);
                     return Ok(freshness);
@@ -155,23 +156,24 @@ impl Barriers {
         }
     }
 
-    /// Notes that this node answers a change, which was applied elsewhere at `index`.
+    /// Records that this node acknowledges a write at `index`, which it may not have applied yet.
     pub(crate) fn changed(&self, index: u64) {
         self.changed.fetch_max(index, Ordering::Release);
     }
 
-    /// Answers a follower, if this node leads: a quorum confirms after this call began.
+    /// Serves a follower's read index request with a round that starts after this call. `None` unless this
+    /// node is the confirmed leader.
     pub(crate) async fn answer_as_leader(&self) -> Option<ReadIndex> {
         self.leading.next().await.flatten()
     }
 
-    /// How old the last confirmation is, once there was one.
+    /// Age of the last confirmation, if there was one.
     pub(crate) fn staleness(&self) -> Option<Duration> {
         self.latest().map(|confirmed| self.age(&confirmed))
     }
 
-    /// Confirms all the time, so that polls find a fresh confirmation and the status shows whether
-    /// a quorum answers. Never returns.
+    /// Confirms periodically, so that polls find a fresh confirmation and the status shows whether a quorum
+    /// responds. Never returns.
     pub(crate) async fn keep_fresh(&self) {
         loop {
             let started = Instant::now();
@@ -180,7 +182,7 @@ impl Barriers {
         }
     }
 
-    /// Ends the rounds' tasks, and with them their hold on the state.
+    /// Stops the rounds' tasks, which releases their references to the state.
     pub(crate) async fn stop(&self) {
         self.anywhere.stop().await;
         self.leading.stop().await;
@@ -273,7 +275,7 @@ impl Confirmations {
         }
         metrics::counter!(metric_definitions::READ_ROUNDS).increment(1);
         let index = self.raft.read_index(self.round_deadline()).await.ok()?;
-        // Before this term's first stamp the state's time is the leader's.
+        // Until this term's clock is set, the state time stands in for the leader's.
         let time_ms = self.clock.stamp(seen.term).map_or(0, |stamp| stamp.time_ms);
         Some(ReadIndex {
             index,
@@ -295,7 +297,7 @@ mod tests {
         let timeout_ms = |farthest_ms| round_timeout(Duration::from_millis(farthest_ms)).as_millis();
         assert_eq!(timeout_ms(0), 1000);
         assert_eq!(timeout_ms(150), 1000);
-        // Three round trips to the farthest that counts, within the default bound of 2 s.
+        // Four round trips at the largest supported distance are within the default bound of 2 s.
         assert_eq!(timeout_ms(400), 1600);
     }
 }

@@ -1,5 +1,5 @@
-//! Rounds that many share. Whoever asks while a round runs gets the next one: its question must not
-//! be answered by messages that were sent before it.
+//! Coalesces concurrent requests into shared rounds. A request that arrives during a round gets the next one,
+//! because messages sent before the request must not answer it.
 
 use conclave_raft::runtime::{AsyncRuntime, Runtime};
 use std::{
@@ -11,17 +11,17 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// The most that wait for one round; more wait to be queued.
+/// Maximum number of requests per round; further ones wait to be queued.
 const WAITERS: usize = 4096;
 
-/// A source of shared rounds, one at a time.
+/// Runs one round at a time and shares its result.
 pub(crate) struct SharedRounds<T> {
     ask: mpsc::Sender<oneshot::Sender<T>>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl<T: Clone + Send + 'static> SharedRounds<T> {
-    /// Starts a task that runs `round` whenever somebody asked.
+    /// Starts a task that runs `round` whenever a request is waiting.
     pub(crate) fn start<F, R>(round: F) -> Self
     where
         F: Fn() -> R + Send + 'static,
@@ -43,14 +43,14 @@ impl<T: Clone + Send + 'static> SharedRounds<T> {
         }
     }
 
-    /// The result of a round that begins after this call. `None` when there are no more rounds.
+    /// The result of a round that starts after this call. `None` once the task has stopped.
     pub(crate) async fn next(&self) -> Option<T> {
         let (answer, answered) = oneshot::channel();
         self.ask.send(answer).await.ok()?;
         answered.await.ok()
     }
 
-    /// Ends the task; nobody gets an answer any more.
+    /// Stops the task; waiting requests get `None`.
     pub(crate) async fn stop(&self) {
         let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(task) = task {
@@ -100,7 +100,7 @@ mod tests {
         while begun.load(Ordering::SeqCst) == 0 {
             tokio::task::yield_now().await;
         }
-        // These come while the first round runs: they share the second.
+        // These arrive during the first round, so they share the second.
         let later: Vec<_> = (0..10).map(|_| ask(&rounds)).collect();
         while rounds.ask.capacity() > WAITERS - 10 {
             tokio::task::yield_now().await;

@@ -1,9 +1,8 @@
-//! Which version is active at a place, for polls: nearly all of them ask for what the one before found. A
-//! row in RocksDB that nobody lately read costs as much as all else of a poll, and a poll reads three.
+//! Cache of the active version of each name key, for polls. Nearly all polls repeat an earlier one. An
+//! uncached poll reads three rows, and one cold row costs as much as the rest of the poll.
 //!
-//! Invariant: what is found at a moment is what the rows say at that moment. An answer holds from the
-//! moment at which it was read until its secret is written, and only such versions are remembered as time
-//! alone does not end.
+//! Invariant: a hit at a given moment equals what the rows say at that moment. A cached version is valid from
+//! when it was read until its secret is written. Versions with an expiry are not cached.
 
 use super::{moment::Moment, table::Table};
 use crate::model::{Place, SecretId, Version};
@@ -15,23 +14,23 @@ use std::{
     },
 };
 
-/// Parts with a lock of their own.
+/// Number of shards, each with its own lock.
 const PARTS: usize = 16;
-/// So many places of a part are remembered, of 33 bytes each: 1.8 million and 69 MB in all. It is just what
-/// a table of 2^17 takes before it grows.
+/// Capacity of a shard, at 33 bytes per name key: 1.8 million and 69 MB in total. It is the most that a hash
+/// table of 2^17 slots holds without growing.
 const PLACES_PER_PART: usize = (1 << 17) / 8 * 7;
-/// Secrets share so many marks of when they were written: with a million secrets a write makes the answers
-/// about three others be read again.
+/// Number of last-write marks, which secrets share by hash. With a million secrets, a write invalidates about
+/// three others.
 const MARKS: usize = 1 << 18;
 
-/// Active versions that were lately asked for.
+/// The cache of active versions.
 pub struct ActiveVersions {
     parts: [Mutex<HashMap<PlaceHash, Active>>; PARTS],
-    /// From which moment on the last write holds of any secret with this mark.
+    /// For each mark, the moment of the last write to any secret that hashes to it.
     written: Box<[AtomicU64]>,
 }
 
-/// Stands for a place: places themselves are three times as long.
+/// A name key's hash, a third of its size.
 type PlaceHash = [u8; 16];
 
 #[derive(Clone, Copy)]
@@ -51,42 +50,44 @@ impl Default for ActiveVersions {
 }
 
 impl ActiveVersions {
-    /// What is remembered of a place as it was at a moment.
+    /// The cached active version of a name key, if it is valid at the moment `at`.
     pub fn get(&self, place: &Place, at: Moment) -> Option<Version> {
         let hash = hash(place);
         let active = self.part(&hash).get(&hash).copied()?;
-        // Whoever writes leaves its mark before anybody can read at the moment after.
+        // A writer sets its mark before its write becomes visible to readers.
         let written = self.written[active.mark as usize].load(Ordering::Acquire);
         (active.since <= at && written <= active.since.entries()).then_some(active.version)
     }
 
-    /// Remembers what was read at a moment: this version of this secret is active there and available, and
-    /// no time ends that.
+    /// Caches a version that was active and available at the moment `since`. It must have no expiry.
     pub fn note(&self, place: &Place, secret: &SecretId, version: Version, since: Moment) {
         let hash = hash(place);
         let mark = mark(&secret.0);
         let mut part = self.part(&hash);
         if part.len() >= PLACES_PER_PART {
-            // All at once: an order of their last use would take more memory than they do.
+            // Evict everything: LRU order would take more memory than the entries.
             part.clear();
         }
         part.insert(hash, Active { version, mark, since });
     }
 
-    /// A row is written that holds from this moment on. To be told before anybody can read at that moment.
+    /// Invalidates the secret of a row that is written as of the moment `from`. Call it before that moment is
+    /// visible to readers.
     pub fn note_written(&self, table: Table, key: &[u8], from: Moment) {
-        // A place that comes to point to another secret left the one before, which is written then.
+        // When a name key changes its secret, the former secret's row is written too, so name key rows need
+        // no mark.
         if let (Table::Secret | Table::Version, Some(secret)) = (table, key.first_chunk()) {
             self.written[mark(secret) as usize].store(from.entries(), Ordering::Release);
         }
     }
 
-    /// Whether neither a secret nor one of its versions was written since a moment. It says no for some that were not.
+    /// Whether neither a secret nor its versions were written since a moment. May return false for an
+    /// unchanged secret.
     pub fn is_unwritten_since(&self, secret: &SecretId, since: u64) -> bool {
         self.written[mark(&secret.0) as usize].load(Ordering::Acquire) <= since
     }
 
-    /// Forgets everything.
+    /// Clears the cache.
     pub fn forget(&self) {
         for part in &self.parts {
             part.lock().unwrap_or_else(PoisonError::into_inner).clear();
@@ -104,7 +105,7 @@ fn hash(place: &Place) -> PlaceHash {
     *hash.as_bytes().first_chunk().expect("it has 32 bytes")
 }
 
-/// Ids are random: any of their bits do.
+/// IDs are random, so any of their bits make a good hash.
 fn mark(secret: &[u8; 16]) -> u32 {
     let [a, b, c, d, ..] = *secret;
     u32::from_le_bytes([a, b, c, d]) % MARKS as u32

@@ -1,8 +1,8 @@
 //! The RocksDB database of the state: opening it, its options, and its errors.
 //!
-//! It has no write-ahead log: Raft's log is that. What was written lies in memory until it is written out
-//! to tables, of all column families as of one moment; so a crash leaves the state as it was then, and the
-//! log brings it up to date.
+//! It has no write-ahead log, because the Raft log serves as one. Writes stay in memtables until all column
+//! families are flushed atomically. A crash leaves the state as of the last flush, and the Raft log replays
+//! the rest.
 //!
 //! Every error names the directory and the column family; RocksDB's own message names the file.
 
@@ -43,27 +43,27 @@ pub(super) fn count_row_read() {
     ROWS_READ.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Memory for blocks that were read. Rows that are asked for again are remembered by themselves: a block has many others.
+/// Size of the block cache. It is small, because hot rows have their own cache, which wastes no memory on
+/// their neighbors.
 const BLOCK_CACHE_BYTES: usize = 32 * 1024 * 1024;
-/// Memory for writes that are not in a table file yet, over all column families, before they are written out.
-/// After a crash so much has to be applied once more, and three times as much where the disk stood still.
+/// Total size of the memtables that triggers a flush. This much is replayed after a crash, or three times as
+/// much if the disk stalled.
 const WRITE_BUFFERS_BYTES: usize = 48 * 1024 * 1024;
-/// The same for one column family. Half of the whole, so that a busy one gets large files.
+/// Size of one column family's memtable: half of the total, so that a busy one gets large files.
 const WRITE_BUFFER_BYTES: usize = 24 * 1024 * 1024;
-/// So many memtables of one column family at most, while the disk is slow; then applies wait. Each time that
-/// they are written out every column family begins a new one, and a snapshot asks for that twice: with two,
-/// applies waited a second for the disk each time.
+/// Maximum number of memtables per column family before writes stall. Each flush starts a new one in every
+/// column family, and a snapshot flushes twice; with only two, apply would stall for a second each time.
 const WRITE_BUFFERS: i32 = 5;
-/// New table files of a column family that gather before they are merged with the older ones. All column
-/// families are written out together, and twice more for a snapshot, so that few would mean rewriting every
-/// table several times a minute, on all nodes at once. Half as many cost the read of a row some 2 µs.
+/// Number of level 0 files that triggers a compaction. All column families flush together, and twice more per
+/// snapshot, so a low number would rewrite every table several times a minute, on all nodes at once. Each six
+/// files add about 2 µs to a row's read.
 const NEW_FILES: i32 = 12;
-/// The same of [`Table::ChangedPlace`]: it is small, most of its rows are deleted soon, and where many secrets are in use
-/// each entry seeks in all of its files.
+/// The same for [`Table::ChangedPlace`]. It is small, most of its rows are soon deleted, and with many
+/// secrets in use every entry seeks in all of its files.
 const NEW_FILES_OF_CHANGED_PLACES: i32 = 3;
-/// Tables of which apply looks up rows by the thousand that nobody wrote lately. Their memtables have a filter. For
-/// each RocksDB counts a whole block of 1 MiB against [`WRITE_BUFFERS_BYTES`], also while it is empty: with one for every
-/// table it writes out without an end.
+/// Tables in which apply looks up many rows that were not written recently. Their memtables have a Bloom
+/// filter. RocksDB charges 1 MiB per filter to [`WRITE_BUFFERS_BYTES`], even if it is empty, so a filter on
+/// every table would cause endless flushes.
 const LOOKED_UP: [Table; 7] = [
     Table::Place,
     Table::Secret,
@@ -73,23 +73,23 @@ const LOOKED_UP: [Table; 7] = [
     Table::PlaceTree,
     Table::Lease,
 ];
-/// Bytes of such a filter: ten bits for each of 100,000 rows.
+/// Size of such a filter: ten bits for each of 100,000 rows.
 const MEMTABLE_FILTER_BYTES: u32 = 125_000;
 /// File descriptors for table files.
 const OPEN_FILES: i32 = 512;
-/// RocksDB's own message log: it names files and timings, never keys.
+/// Size limit of RocksDB's info log, which names files and timings but never keys.
 const MESSAGE_LOG_BYTES: usize = 1024 * 1024;
 
-/// An open database. Writers are serialised by the store; readers are many.
+/// An open database. The store serializes writers; readers are concurrent.
 pub struct Database {
     rocks: DB,
-    // Dropped after `rocks`, so that files go only once nobody reads them.
+    // Dropped after `rocks`, so that the files are deleted only after the database is closed.
     files: Files,
     figures: DatabaseFigures,
 }
 
 impl Database {
-    /// Opens a database, or makes one if the directory has none.
+    /// Opens the database in a directory, creating it if needed.
     pub fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let mut families = stored_families(directory);
@@ -120,12 +120,12 @@ impl Database {
         })
     }
 
-    /// Where it lies.
+    /// The database's directory.
     pub fn directory(&self) -> &Path {
         &self.files.directory
     }
 
-    /// The files are removed once the last reader is gone.
+    /// Marks the files for deletion once the last reader is gone.
     pub fn retire(&self) {
         self.files.retired.store(true, Ordering::Release);
     }
@@ -161,7 +161,7 @@ impl Database {
         }
     }
 
-    /// Writes a batch atomically, to memory only: the log is the durable copy.
+    /// Writes a batch atomically, to memory only: the Raft log is the durable copy.
     pub fn write(&self, batch: WriteBatch) -> io::Result<()> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
@@ -170,8 +170,7 @@ impl Database {
             .map_err(|error| rocks_error(self.directory(), None, &error))
     }
 
-    /// Writes out what is only in memory, and makes it durable. Other writes go on meanwhile. A failure must
-    /// not be retried.
+    /// Flushes all memtables durably, while other writes continue. A failure must not be retried.
     pub fn write_out(&self) -> io::Result<()> {
         let families = Table::ALL.map(|table| self.family(table));
         self.rocks
@@ -179,14 +178,14 @@ impl Database {
             .map_err(|error| rocks_error(self.directory(), None, &error))
     }
 
-    /// Writes a copy of the present state as hard links into `directory`, which must not exist.
+    /// Creates a RocksDB checkpoint (hard links) in `directory`, which must not exist.
     pub fn checkpoint(&self, directory: &Path) -> io::Result<()> {
         Checkpoint::new(&self.rocks)
             .and_then(|checkpoint| checkpoint.create_checkpoint(directory))
             .map_err(|error| rocks_error(self.directory(), None, &error))
     }
 
-    /// Shows metrics of its tables.
+    /// Exports the tables' metrics.
     pub fn show_metrics(&self) {
         metrics::counter!(STATE_ROWS_READ).absolute(ROWS_READ.load(Ordering::Relaxed));
         self.figures.show(Table::ALL.map(|table| {
@@ -198,7 +197,7 @@ impl Database {
         }));
     }
 
-    /// About how many bytes the rows of a table have, in files and in memory.
+    /// Approximate size of a table's rows, in files and in memory.
     pub fn approximate_bytes(&self, table: Table) -> u64 {
         let figure = |name| {
             let found = self.rocks.property_int_value_cf(self.family(table), name);
@@ -218,7 +217,7 @@ impl Database {
         &self.rocks
     }
 
-    /// Whether there is this table.
+    /// Whether the database has this table.
     pub fn has(&self, table: Table) -> bool {
         self.rocks.cf_handle(table.name()).is_some()
     }
@@ -230,12 +229,12 @@ impl Database {
             .expect("every table was opened as a column family")
     }
 
-    /// Decodes a stored row. One that cannot be decoded is local damage.
+    /// Decodes a stored row. A failure is corruption.
     pub fn decode<T: DeserializeOwned>(&self, table: Table, row: &[u8]) -> io::Result<T> {
         codec::decode(row).map_err(|error| self.damage(table, &error.to_string()))
     }
 
-    /// Local damage in a table.
+    /// Builds the error for corruption in a table.
     pub fn damage(&self, table: Table, what: &str) -> io::Error {
         io::Error::new(
             io::ErrorKind::InvalidData,
@@ -330,13 +329,13 @@ impl Drop for Files {
 }
 
 fn database_options() -> Options {
-    // Whoever stops in order writes out before; a state that is replaced, or cannot be written, just goes.
+    // A graceful shutdown flushes explicitly. A replaced or unwritable state is closed without a flush.
     let mut options = Options::default()
         .get_options_from_string("avoid_flush_during_shutdown=true")
         .expect("RocksDB has had this option since 5.1");
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    // All column families or none: without a write-ahead log nothing else keeps them together.
+    // Without a write-ahead log, only an atomic flush keeps the column families consistent.
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
     write_in_background(&mut options);
@@ -346,18 +345,18 @@ fn database_options() -> Options {
     options
 }
 
-/// The column families that a database has, those of a later version too: RocksDB opens all of them or none.
+/// The column families on disk, including those from a newer build: RocksDB must open all of them.
 fn stored_families(directory: &Path) -> BTreeSet<String> {
-    // Before the first start there is none; whatever else is wrong, opening says.
+    // There are none before the first start. Opening reports any other error.
     let stored = DB::list_cf(&Options::default(), directory).unwrap_or_default();
     stored.into_iter().collect()
 }
 
-/// Refuses a database of whose tables one is lost or was cut short. RocksDB itself looks at a few of them when it
-/// opens, and at the others when somebody reads them.
+/// Fails if a table file is missing or truncated. RocksDB checks only a few files when it opens, and the
+/// others when they are first read.
 fn check_tables(rocks: &DB, directory: &Path) -> io::Result<()> {
     let failed = |error| rocks_error(directory, None, &error);
-    // Merging begins with the opening: the files that it replaces meanwhile are not lost.
+    // Compaction starts on open, and files that it replaces during the check must not look lost.
     rocks.disable_file_deletions().map_err(failed)?;
     for table in rocks.live_files().map_err(failed)? {
         let path = directory.join(table.name.trim_start_matches('/'));
@@ -384,19 +383,19 @@ fn descriptors(families: BTreeSet<String>) -> Vec<ColumnFamilyDescriptor> {
     families.into_iter().map(described).collect()
 }
 
-/// `None`: one of a later version.
+/// `table` is `None` for a column family from a newer build.
 fn table_options(table: Option<Table>, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
-    // Each write reads the row that it replaces (for the digest); the filter answers for new ones.
+    // Each write reads the row that it replaces, for the digest. The filter makes that cheap for new keys.
     blocks.set_bloom_filter(10.0, false);
-    // Readers' snapshots come and go all the time: RocksDB would write every new table a second time, on all
-    // nodes at once, as soon as those were gone that were there when it was written.
+    // Readers' snapshots are short-lived. Without the delay, RocksDB would rewrite every new file, on all
+    // nodes at once, as soon as the snapshots older than it were released.
     let mut options = Options::default()
         .get_options_from_string("bottommost_file_compaction_delay=86400")
         .expect("RocksDB has had this option since 8.8");
     options.set_block_based_table_factory(&blocks);
-    // Ciphertext, digests and tokens do not compress.
+    // Ciphertext, digests and HMACs do not compress.
     options.set_compression_type(DBCompressionType::None);
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
@@ -452,7 +451,7 @@ mod tests {
                 check_tables(&rocks, folder.path()).unwrap();
             }
         });
-        // After the checks, what is replaced goes again.
+        // After the check, replaced files are deleted again.
         merge();
         drop(rocks);
         let files = fs::read_dir(folder.path()).unwrap();

@@ -1,26 +1,26 @@
-//! The multiset hash over every stored pair: replicas that agree have the same figure.
+//! The state digest: a multiset hash over every stored key-value pair, equal on replicas that agree.
 //!
-//! It is the sum, modulo 2^256, of BLAKE3 over each pair. A write adds the new pair and takes the
-//! old one away, in constant time, and a full scan gives the same figure in any order. A plain sum
-//! is enough against accidents (a bit that flipped, an apply that diverged); someone who may choose
-//! pairs could build a collision. Against adversaries there is the audit tree (rule 9 of
-//! docs/architecture.md).
+//! It is the sum, modulo 2^256, of the BLAKE3 hash of each pair. A write adds the new pair and subtracts the
+//! old one in constant time, and a full scan gives the same sum in any order. A plain sum detects accidents,
+//! such as a bit flip or a diverging apply, but an attacker who chooses pairs could build a collision.
+//! Tampering is detected by the audit log's Merkle tree instead (rule 9 of docs/architecture.md).
 
 use super::table::Table;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// At each index divisible by this the figure is kept, so that nodes can compare. Part of the rules.
+/// The digest is saved at each index divisible by this, so that nodes can compare. Changing it needs a new
+/// state machine version.
 pub const DIGEST_INTERVAL: u64 = 256;
 
-/// How many kept figures there are at most.
+/// Maximum number of saved digests.
 pub const DIGESTS_KEPT: u64 = 64;
 
 /// A multiset hash of stored pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Digest([u64; 4]);
 
-/// What one stored pair adds to it.
+/// One stored pair's summand in the digest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Term([u64; 4]);
 
@@ -30,7 +30,7 @@ impl Digest {
         self.add_term(Term::of(table, key, value));
     }
 
-    /// Adds what a stored pair adds.
+    /// Adds a pair's term.
     pub fn add_term(&mut self, term: Term) {
         let mut carry = 0;
         for (limb, term) in self.0.iter_mut().zip(term.0) {
@@ -40,7 +40,7 @@ impl Digest {
         }
     }
 
-    /// Takes away what a stored pair added.
+    /// Subtracts a pair's term.
     pub fn remove_term(&mut self, term: Term) {
         let mut borrow = false;
         for (limb, term) in self.0.iter_mut().zip(term.0) {
@@ -51,7 +51,7 @@ impl Digest {
         }
     }
 
-    /// The figure as bytes, little-endian.
+    /// The digest as bytes, little-endian.
     pub fn to_bytes(self) -> [u8; 32] {
         let mut bytes = [0; 32];
         for (chunk, limb) in bytes.chunks_exact_mut(8).zip(self.0) {
@@ -70,7 +70,7 @@ impl fmt::Debug for Digest {
 }
 
 impl Term {
-    /// That of a pair.
+    /// Hashes a pair.
     pub fn of(table: Table, key: &[u8], value: &[u8]) -> Self {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&[table as u8]);

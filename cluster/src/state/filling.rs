@@ -1,15 +1,15 @@
-//! A state that is made from its pairs, as a backup holds them.
+//! Builds a state database from the key-value pairs of a backup.
 
 use super::{database::Database, digest::Digest, generation, table::Table, transaction::RUNNING_DIGEST_KEY};
 use conclave_raft::codec;
 use rocksdb::WriteBatch;
 use std::{io, path::Path};
 
-/// A state that is being filled. Nobody reads it before it is finished.
+/// A state database under construction. It must not be read before [`Self::finish`].
 pub struct Filling(Database);
 
 impl Filling {
-    /// Begins in a directory that has no state.
+    /// Creates the database in a directory that has no state.
     pub fn begin(root: &Path) -> io::Result<Self> {
         Database::open(&generation::current(root)?).map(Self)
     }
@@ -23,7 +23,8 @@ impl Filling {
         self.0.write(batch)
     }
 
-    /// Ends it, durably, with the digest that all pairs are to give: whoever opens the state checks that.
+    /// Stores the expected state digest and flushes. The caller must verify the digest after opening the
+    /// state.
     pub fn finish(self, digest: &Digest) -> io::Result<()> {
         let digest = codec::encode(digest);
         self.add([(Table::Digest, RUNNING_DIGEST_KEY, &digest[..])].into_iter())?;

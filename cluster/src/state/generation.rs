@@ -1,10 +1,9 @@
-//! Which directory holds the state: replaced atomically when a snapshot is installed.
+//! Selects the directory that holds the state, and switches it atomically when a snapshot is installed.
 //!
-//! The state's directory holds generations (`generation-7`), and the file `current`, which names
-//! the one in use. Installing takes a verified checkpoint over as the next generation, syncs it, and
-//! then replaces `current` by a rename: a crash leaves the old state or the new one, and the next
-//! start removes the other. The checkpoint itself stays as it is: it is a snapshot that others may
-//! ask for.
+//! The state directory holds generations (`generation-7`) and the file `current`, which names the one in use.
+//! Installing copies a verified RocksDB checkpoint to the next generation, syncs it, and replaces `current`
+//! by a rename. A crash leaves the old state or the new one, and the next start removes the other. The
+//! checkpoint stays intact, because other nodes may need it as a snapshot.
 
 use conclave_raft::storage::durable_directory::{make_durable, replace_file, sync_directory};
 use std::{
@@ -16,7 +15,7 @@ use std::{
 const POINTER: &str = "current";
 const PREFIX: &str = "generation-";
 
-/// The generation in use: one that is there, or the first of an empty directory.
+/// The directory of the generation in use. Creates the first generation if `root` is empty.
 pub fn current(root: &Path) -> io::Result<PathBuf> {
     make_durable(root)?;
     let pointer = root.join(POINTER);
@@ -38,8 +37,8 @@ pub fn current(root: &Path) -> io::Result<PathBuf> {
     }
 }
 
-/// Makes the files in `directory` the next generation and the one in use; returns where they lie.
-/// `directory` must be on the same file system, and stays as it is.
+/// Copies `directory` to the next generation, switches to it and returns its path. `directory` must be on the
+/// same file system, and is not changed.
 pub fn replace(root: &Path, current: &Path, directory: &Path) -> io::Result<PathBuf> {
     let before = current.file_name().and_then(|name| number(name.to_str()?));
     let before = before.ok_or_else(|| damage(current, "it is no generation"))?;
@@ -55,8 +54,8 @@ pub fn replace(root: &Path, current: &Path, directory: &Path) -> io::Result<Path
     Ok(next)
 }
 
-/// Makes a state in `to`, where there is none, that is as the one in `root` was last written out. Nobody may have
-/// that open; it stays as it is, on the same file system.
+/// Copies the flushed state in `root` to a new state in `to`, on the same file system. `root` must not be
+/// open, and is not changed.
 pub fn copy(root: &Path, to: &Path) -> io::Result<()> {
     let directory = current(root)?;
     make_durable(to)?;
@@ -67,7 +66,7 @@ pub fn copy(root: &Path, to: &Path) -> io::Result<()> {
     point(to, &name)
 }
 
-/// Table files never change and are shared by links; the few others are copied.
+/// Hard-links the immutable table files and copies the few others.
 fn take_over(directory: &Path, next: &Path) -> io::Result<()> {
     fs::create_dir(next)?;
     for entry in fs::read_dir(directory)? {

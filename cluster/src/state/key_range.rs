@@ -2,12 +2,12 @@
 
 use std::cmp;
 
-/// Which keys of a table.
+/// A range of keys in a table.
 #[derive(Clone, Debug, Default)]
 pub struct KeyRange {
-    /// The first, included.
+    /// The start, inclusive.
     pub start: Vec<u8>,
-    /// The end, excluded; `None` for the table's end.
+    /// The end, exclusive; `None` for the table's end.
     pub end: Option<Vec<u8>>,
 }
 

@@ -1,6 +1,7 @@
-//! Leases as they are stored, and whether one lives.
+//! Reads leases and decides whether they are valid (rule 16).
 //!
-//! That is judged by time and by what is above a lease, never by whether rows are left of it: those go later.
+//! Validity depends on the time and on the lease's ancestors, never on whether its rows exist: those are
+//! deleted later.
 
 use super::{
     key_range::{Direction, KeyRange},
@@ -14,12 +15,12 @@ use crate::{
 };
 use std::io;
 
-/// So many bytes of contents a page has at most, or one content.
+/// Maximum size of the contents in one page. A single lease may exceed it.
 const PAGE_BYTES: usize = 16 * 1024 * 1024;
 
 impl StateView {
-    /// A lease. `now_ms` is the time at which it is to live, or that of the state if that is later; a reader has it
-    /// from [`crate::node::Freshness::now_ms`], for the time of an idle cluster's state stands still.
+    /// Looks up a lease. Its validity is evaluated at the later of `now_ms` and the state time. Take `now_ms`
+    /// from [`crate::node::Freshness::now_ms`], because an idle cluster's state time does not advance.
     pub fn lease(&self, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseView>> {
         match self.get::<LeaseRecord>(Table::Lease, &lease.0)? {
             Some(record) => self.seen(lease, record, now_ms),
@@ -28,7 +29,7 @@ impl StateView {
     }
 
     fn seen(&self, lease: LeaseId, record: LeaseRecord, now_ms: u64) -> io::Result<Option<LeaseView>> {
-        // Of one that was released, the row alone stays for those that hung on it.
+        // A released lease keeps only its record, for its orphans.
         let Some(content) = self.get::<Sealed>(Table::LeaseContent, &lease.0)? else {
             return Ok(None);
         };
@@ -37,7 +38,7 @@ impl StateView {
         Ok(Some(record.view(lease, content, is_living)))
     }
 
-    /// The lease with this handle in its store, as [`Self::lease`] shows it.
+    /// Like [`Self::lease`], by store and handle.
     pub fn lease_by_handle(&self, store: Token, handle: Token, now_ms: u64) -> io::Result<Option<LeaseView>> {
         let lease = self.get::<LeaseId>(Table::LeaseByHandle, &lease_handle_key(store, handle))?;
         match lease {
@@ -46,8 +47,8 @@ impl StateView {
         }
     }
 
-    /// The next leases of a store by handle after `after`, as [`Self::lease`] shows them: at most `limit`, and fewer
-    /// where they are large. After the last there are none.
+    /// A page of a store's leases in handle order, after `after`. It has at most `limit`, fewer if they are
+    /// large, and is empty at the end.
     pub fn leases_of(
         &self,
         store: Token,
@@ -75,8 +76,8 @@ impl StateView {
         Ok(leases)
     }
 
-    /// The next leases of all stores by id after `after`, at the state's time: at most `limit`, and fewer where they
-    /// are large. After the last there are none.
+    /// A page of all leases in ID order, after `after`, evaluated at the state time. It has at most `limit`,
+    /// fewer if they are large, and is empty at the end.
     pub fn leases(&self, after: Option<LeaseId>, limit: usize) -> io::Result<Vec<LeaseView>> {
         let start = after.map_or_else(Vec::new, |after| [&after.0[..], &[0]].concat());
         let mut cursor = self.cursor(Table::Lease, &KeyRange::from(start), Direction::Ascending);
@@ -95,7 +96,7 @@ impl StateView {
         Ok(leases)
     }
 
-    /// How many rows there are of leases, for tests.
+    /// Number of rows in all lease tables, for tests.
     #[doc(hidden)]
     pub fn lease_rows(&self) -> io::Result<u64> {
         let mut rows = 0;
@@ -116,7 +117,7 @@ impl StateView {
     }
 }
 
-/// A lease that lives at this time, and all that it hangs on.
+/// A lease's record, if it and all its ancestors are valid at `now_ms`.
 pub fn living_lease(rows: &impl Rows, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseRecord>> {
     let record: Option<LeaseRecord> = rows.get(Table::Lease, &lease.0)?;
     match record.filter(|record| record.stands(now_ms)) {
@@ -125,8 +126,8 @@ pub fn living_lease(rows: &impl Rows, lease: LeaseId, now_ms: u64) -> io::Result
     }
 }
 
-/// Whether all that a lease hangs on `lives`. It hangs on nothing above one that was released: the row of that stays as
-/// long as anything hangs directly on it. Any other that is missing died.
+/// Whether all ancestors of a lease satisfy `lives`. The chain stops at a released lease, whose row stays
+/// while it has children. So a missing ancestor has ended.
 pub fn all_above(
     rows: &impl Rows,
     record: &LeaseRecord,
@@ -136,8 +137,8 @@ pub fn all_above(
     for _ in 0..record.depth {
         let Some(id) = parent else { break };
         let above: Option<LeaseRecord> = rows.get(Table::Lease, &id.0)?;
-        // A younger one has the id of one that died: whoever has a node's certificate revives nothing by granting it
-        // anew.
+        // A parent newer than its child reuses the ID of an ended lease. This keeps an attacker with a node
+        // certificate from reviving a child by recreating its parent.
         let Some(above) = above.filter(|above| above.made_ms <= made_ms) else {
             return Ok(false);
         };

@@ -1,4 +1,4 @@
-//! What the state knows of itself: one small row, rewritten by every entry.
+//! The rows of the `meta` table: the applied position, the state time, counters and settings.
 
 use super::key_range::KeyRange;
 use crate::{
@@ -16,45 +16,47 @@ pub const MEMBERSHIP_KEY: &[u8] = b"membership";
 /// The key of [`Joined`].
 pub const JOINED_KEY: &[u8] = b"joined";
 
-/// The key of [`AuditTreeMeta`]; there is none before the tree began.
+/// The key of [`AuditTreeMeta`]; absent before the tree starts.
 pub const AUDIT_TREE_KEY: &[u8] = b"audit_tree";
 
-/// The key of [`AuditKeeping`]; there is none before somebody set or noted what is in it.
+/// The key of [`AuditKeeping`]; absent until an age limit or archive progress is set.
 pub const AUDIT_KEEPING_KEY: &[u8] = b"audit_keeping";
 
-/// The key of the list of [`FoundedOn`]; there is none before a cluster was founded on this state.
+/// The key of the list of [`FoundedOn`]; absent until the first restore or recovery.
 pub const FOUNDINGS_KEY: &[u8] = b"foundings";
 
-/// A cluster that was founded on this state, by a restore or a recovery.
+/// One restore or recovery of this state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FoundedOn {
-    /// How many records the audit had.
+    /// Number of audit entries at that time.
     pub records: u64,
-    /// When that was, in microseconds since 1970 by the founder's clock.
+    /// Unix time in microseconds, by the founding node's clock.
     pub time_us: u64,
 }
 
-/// The key of the list of [`RenamedLog`]; there is none where versions founded clusters that did not name logs anew.
+/// The key of the list of [`RenamedLog`]. A restore by a build that did not rename the audit log has no item
+/// in it.
 pub const RENAMED_LOGS_KEY: &[u8] = b"renamed_logs";
 
-/// The audit has another name since a cluster was founded on this state: that cluster's id.
+/// A change of the audit log's name. After a restore or recovery, the log is named by the new cluster's ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RenamedLog {
-    /// How many records it had then.
+    /// Number of audit entries at that time.
     pub records: u64,
-    /// The cluster that was founded.
+    /// The new cluster's ID.
     pub cluster: ClusterId,
 }
 
-/// The key of [`LeaseMeta`]; there is none before the first lease.
+/// The key of [`LeaseMeta`]; absent before the first lease.
 pub const LEASES_KEY: &[u8] = b"leases";
 
-/// Where leases that are due begin, so that no entry looks through those that went before, or looks at all in vain.
+/// Lower bounds for the two indexes of due leases, so that apply neither scans deleted rows nor scans when
+/// nothing is due.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeaseMeta {
-    /// None is due by its end before this state time in milliseconds.
+    /// No lease expires before this state time.
     pub first_end_ms: u64,
-    /// None that is left ended before this index.
+    /// No remaining lease ended before this log index.
     pub first_ended_index: u64,
 }
 
@@ -67,63 +69,62 @@ impl Default for LeaseMeta {
     }
 }
 
-/// When each member came: its Raft id, and the state time in milliseconds at which a membership first
-/// named it (0 for those that formed the cluster).
+/// Each member's join time: Raft ID → the state time of the first membership that named it (0 for the
+/// founders).
 pub type Joined = BTreeMap<u64, u64>;
 
 /// The audit limit of a new cluster, until [`crate::command::Operation::SetAuditRetention`].
 pub const DEFAULT_AUDIT_LIMIT_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 
-/// The state's own figures.
+/// The state's main metadata row, which every Raft entry rewrites.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Meta {
     /// The last applied entry.
     pub applied: Option<LogPosition>,
-    /// State time in milliseconds; never goes back.
+    /// State time in milliseconds; never decreases.
     pub time_ms: u64,
-    /// The version of apply's rules that is in force.
+    /// The current state machine version.
     pub rules_version: u32,
-    /// The next Raft id to give out: above every one that a membership ever named.
+    /// The next Raft ID to allocate, above every ID that a membership ever named.
     pub next_raft_id: u64,
-    /// The window of outcomes.
+    /// The retry window's counters.
     pub window: WindowMeta,
-    /// The audit's figures.
+    /// The audit log's counters.
     pub audit: AuditMeta,
-    /// How much audit is kept.
+    /// The audit log's size limit.
     pub retention: AuditRetention,
 }
 
-/// Figures of the window of outcomes.
+/// The counters of the retry window.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct WindowMeta {
-    /// Outcomes of entries up to this index have left the window; a proposal that was made before
-    /// it is refused.
+    /// Outcomes up to this log index have left the window. A proposal created before it is rejected.
     pub floor_index: u64,
     /// How many outcomes the window holds.
     pub outcomes: u64,
-    /// Their bytes.
+    /// Total size of those outcomes.
     pub bytes: u64,
-    /// How many values linger.
+    /// Number of values whose deletion is deferred.
     pub lingering: u64,
-    /// No value lingers since an entry before this index.
+    /// No deferred deletion dates from before this log index.
     pub lingering_from: u64,
 }
 
-/// Figures of the audit.
+/// The counters of the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AuditMeta {
-    /// Bytes of records and their keys.
+    /// Size of the stored audit entries and their keys.
     pub bytes: u64,
-    /// How many records there are.
+    /// Number of stored audit entries.
     pub records: u64,
-    /// The last record that was pruned.
+    /// The last audit entry that was pruned.
     pub pruned_through: Option<AuditKey>,
-    /// Whether pruning goes on until the audit is well below its limit.
+    /// Whether pruning is in progress. It continues until the log is well below its limit.
     pub pruning: bool,
 }
 
 impl AuditMeta {
-    /// The keys of the records that are left, without those that were pruned before them.
+    /// The key range of the remaining audit entries. Scanning it skips the tombstones of pruned ones.
     pub(crate) fn left(&self) -> KeyRange {
         let start = self
             .pruned_through
@@ -132,41 +133,40 @@ impl AuditMeta {
     }
 }
 
-/// What decides, beside the limit in bytes, which audit records are pruned.
+/// The audit log's age limit and archive progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AuditKeeping {
-    /// Records are pruned that are older than so many milliseconds; `None`: none is for its age.
+    /// Entries older than this are pruned; `None`: no age limit.
     pub keep_ms: Option<u64>,
-    /// State time in milliseconds from which it is looked for them again.
+    /// The state time of the next check for old entries.
     pub look_ms: u64,
-    /// So many records, from the first on, are archived.
+    /// Number of archived entries, counted from the first.
     pub archived: u64,
-    /// All records of the log's entries before this one are.
+    /// The audit entries of all Raft entries before this index are archived.
     pub archived_before: u64,
 }
 
 impl AuditKeeping {
-    /// Whether somebody ever said for how long records are kept. Whoever does begins to look for old ones.
+    /// Whether the age limit was ever set, even to `None`. Setting it schedules a check.
     pub fn is_age_set(&self) -> bool {
         self.look_ms > 0
     }
 }
 
-/// Figures of the audit's tree and of the map of places.
+/// The counters of the audit log's Merkle tree and map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AuditTreeMeta {
     /// How many leaves the tree has.
     pub size: u64,
-    /// The first leaf that is stored: of pruned records only some are.
+    /// The first stored leaf. Only some leaves of pruned audit entries are retained.
     pub first_leaf: u64,
-    /// The entry from which on leaves are stored.
+    /// The first Raft entry whose leaves are stored.
     pub first_entry: u64,
-    /// State time in milliseconds of the last record that was pruned, or that is older than the tree; 0 if there
-    /// is none.
+    /// State time of the last audit entry that was pruned or predates the tree; 0 if there is none.
     pub gone_until_ms: u64,
-    /// How many places have a record that the map does not have yet.
+    /// Number of name keys that are out of date in the map.
     pub changed_places: u64,
-    /// How many pairs of roots are kept.
+    /// Number of saved pairs of roots.
     pub roots: u64,
 }
 

@@ -1,24 +1,25 @@
-//! The state as it is stored: one RocksDB database whose every pair counts in the digest.
+//! Storage of the state: one RocksDB database, whose key-value pairs are covered by the state digest.
 //!
-//! | file              | idea                                                            |
-//! |-------------------|-----------------------------------------------------------------|
-//! | `table`           | which column families there are                                 |
-//! | `rows`            | keys, and rows that are no records of the model                 |
-//! | `key_range`       | ranges of keys, and the direction of a scan                     |
-//! | `meta`            | what the state knows of itself                                  |
-//! | `digest`          | the multiset hash by which replicas prove that they agree       |
-//! | `transaction`     | reads and writes of apply, until one batch carries them         |
-//! | `residents`       | what a put changes of a secret, in the row of its place         |
-//! | `recent`          | what apply is to find quickly: rows, and the window's outcomes   |
-//! | `active_versions` | what polls are to find quickly                                  |
-//! | `store`           | the state machine that the log feeds                            |
-//! | `view`            | the state at one index, for readers                             |
-//! | `outlines`        | what listings show of secrets, read for many at once            |
-//! | `leases`          | what is presented and ends by itself, and whether it lives      |
-//! | `upkeep`          | when time alone would end something                             |
-//! | `generation`      | which directory is in use, replaced atomically                  |
-//! | `filling`         | a state made from its pairs, as a backup holds them             |
-//! | `database`        | RocksDB, its options and errors                                 |
+//! | module | purpose |
+//! |---|---|
+//! | `store` | the `StateMachine` that Raft applies entries to |
+//! | `view` | read-only snapshots of the state |
+//! | `transaction` | buffers the writes of apply until one batch commits them |
+//! | `table` | the column families |
+//! | `rows` | key encodings, and row types that are not in `model` |
+//! | `key_range` | key ranges and scan directions |
+//! | `meta` | the applied position, counters and settings |
+//! | `digest` | the multiset hash by which replicas are compared |
+//! | `residents` | the fields of a secret that are stored inline in its name key's row |
+//! | `recent` | the caches of apply: rows, the retry window and deferred deletions |
+//! | `active_versions` | the cache for polls |
+//! | `moment` | the version of the state that a cached row is valid from |
+//! | `outlines` | bulk reads of version summaries, for listings |
+//! | `leases` | lease lookups and validity |
+//! | `upkeep` | when the next time-driven maintenance is due |
+//! | `generation` | switches the database directory atomically |
+//! | `filling` | builds a database from a backup |
+//! | `database` | RocksDB, its options and errors |
 
 mod active_versions;
 mod database;
@@ -71,11 +72,11 @@ pub(crate) use table::Table;
 pub(crate) use transaction::Transaction;
 pub(crate) use view::applied;
 
-/// Where the state lies within the data directory.
+/// The state's subdirectory of the data directory.
 pub(crate) const DIRECTORY: &str = "state";
 
 pub(crate) mod keys {
-    //! Keys of rows.
+    //! Key encodings.
     pub(crate) use super::rows::{
         audit_kind_prefix, audit_lease_prefix, audit_place_prefix, audit_principal_prefix, due_lease_key,
         due_lease_of_key, index_at_start, lease_below_key, lease_handle_key, lease_of_below_key,

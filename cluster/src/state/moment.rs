@@ -2,17 +2,17 @@
 
 use conclave_raft::state_machine::LogPosition;
 
-/// A state: how many entries of the log are in it.
+/// A version of the state: the number of log entries applied to it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Moment(pub(super) u64);
 
 impl Moment {
-    /// With everything applied up to this position.
+    /// The moment after applying this position.
     pub fn after(applied: Option<LogPosition>) -> Self {
         Self(applied.map_or(0, |position| position.index + 1))
     }
 
-    /// How many entries those are.
+    /// Number of applied entries.
     pub fn entries(self) -> u64 {
         self.0
     }

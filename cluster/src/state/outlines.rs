@@ -1,5 +1,5 @@
-//! What listings show of secrets. They ask for very many at once, so rows are read in the order in which they lie, with
-//! one cursor for each table; and what was read holds until its secret is written, or until a time that it names.
+//! Bulk reads of secrets' version summaries ("outlines"), for listings. Rows are read in key order, with one
+//! cursor per table. An outline stays valid until its secret is written or its `until_ms` passes.
 
 use super::{
     database::Cursor,
@@ -12,7 +12,7 @@ use super::{
 use crate::model::{NumberRanges, SecretId, SecretRecord, Version, VersionRecord, VersionState};
 use std::io;
 
-/// What a listing shows of a secret.
+/// The summary of a secret's versions that a listing shows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outline {
     /// The active version, unless that is deleted.
@@ -21,29 +21,28 @@ pub struct Outline {
     pub held: NumberRanges,
     /// How many versions are not destroyed.
     pub count: u32,
-    /// Whether the secret is deleted recoverably, and lies at no place.
+    /// Whether the secret is soft-deleted.
     pub is_deleted: bool,
-    /// State time in milliseconds from which on this has to be read again, also if nobody writes the secret.
+    /// The state time at which a version's expiry makes this outline stale.
     pub until_ms: Option<u64>,
 }
 
-/// So many rows are passed one by one before it is looked for the next wanted one.
+/// How many rows a cursor steps over before it seeks instead.
 const STEPS: usize = 16;
 
 impl StateView {
-    /// How many entries of the log are in this state.
+    /// Number of log entries applied to this state.
     pub fn entries(&self) -> u64 {
         Moment::after(self.meta().applied).entries()
     }
 
-    /// Whether a secret's outline and active version are still as they were in a state with so many entries; its
-    /// revision and times need not be. It says no for some that are.
+    /// Whether a secret's outline and active version are unchanged since `entries` entries were applied. Its
+    /// revision and timestamps may differ. May return false for an unchanged secret.
     pub fn is_unwritten_since(&self, secret: &SecretId, entries: u64) -> bool {
         self.recent_rows().is_unwritten_since(secret, entries)
     }
 
-    /// Outlines of secrets, whose ids are in ascending order, at a state time in milliseconds. `None`: nothing has this
-    /// id.
+    /// The outlines of secrets at a state time. The IDs must be in ascending order. `None` for an unknown ID.
     pub fn outlines(&self, secrets: &[SecretId], now_ms: u64) -> io::Result<Vec<Option<Outline>>> {
         let Some(first) = secrets.first() else {
             return Ok(Vec::new());
@@ -105,7 +104,7 @@ impl Outline {
 /// A cursor that only goes forward.
 struct Passing<'v> {
     cursor: Cursor<'v>,
-    /// Whether the cursor stands on a row.
+    /// Whether the cursor is positioned on a row.
     stands: bool,
 }
 
@@ -123,13 +122,13 @@ impl<'v> Passing<'v> {
         Ok(next)
     }
 
-    /// The first row from this key on. Keys that are asked for ascend.
+    /// The first row at or after `wanted`. Successive calls must pass ascending keys.
     fn at_or_after(&mut self, wanted: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
         if self.stands {
             for _ in 0..STEPS {
                 match self.cursor.current()? {
                     Some((key, _)) if key < wanted => {}
-                    // The borrow checker wants it to be looked up anew.
+                    // Read it again to satisfy the borrow checker.
                     Some(_) => return self.cursor.current(),
                     None => return Ok(None),
                 }
@@ -154,7 +153,7 @@ mod tests {
 
     const SECRETS: std::ops::RangeInclusive<u8> = 1..=9;
 
-    /// What a look shows, as an outline.
+    /// The outline that corresponds to a metadata read.
     fn outline_of(view: &SecretView) -> (Option<u32>, NumberRanges) {
         let mut held = NumberRanges::default();
         let versions = view.versions.iter();

@@ -1,5 +1,5 @@
-//! What whoever applies entries has at hand. All of it follows from the stored rows, and is read from
-//! them again where it might not.
+//! The in-memory caches of apply. All are derived from the stored rows, and are rebuilt if they may have
+//! diverged.
 
 use super::{
     database::Database, recent_lingering::RecentLingering, recent_rows::RecentRows,
@@ -7,7 +7,7 @@ use super::{
 };
 use std::{io, sync::Arc};
 
-/// It agrees with the database, but for what a run that goes on has noted.
+/// The caches. They match the database, plus the writes of the run in progress.
 pub struct Recent {
     pub rows: Arc<RecentRows>,
     pub window: RecentWindow,
@@ -15,7 +15,7 @@ pub struct Recent {
 }
 
 impl Recent {
-    /// As the database is now, with the rows that its readers share.
+    /// Loads the caches from the database. `rows` is shared with readers.
     pub fn of(database: &Database, rows: Arc<RecentRows>) -> io::Result<Self> {
         Ok(Self {
             rows,

@@ -1,4 +1,4 @@
-//! Where lingering values are written down, so that no entry searches in RocksDB for those that are due.
+//! In-memory index of deferred value deletions, so that apply need not search RocksDB for those that are due.
 
 use super::{
     database::Database,
@@ -8,16 +8,16 @@ use super::{
 use rocksdb::ReadOptions;
 use std::{collections::VecDeque, io};
 
-/// It says what the stored rows say.
+/// Mirrors the keys of the `lingering` and `lingering_values` tables.
 pub struct RecentLingering {
-    /// Whether any value may have a row of its own: by later rules none gets one.
+    /// Whether any value may have its own row, as before state machine version 7.
     pub has_single: bool,
-    /// The keys of rows that name several, the oldest first.
+    /// The keys of the rows that list several values, oldest first.
     pub rows: VecDeque<Vec<u8>>,
 }
 
 impl RecentLingering {
-    /// The stored ones.
+    /// Loads the index from the database.
     pub fn of(database: &Database) -> io::Result<Self> {
         let (all, order) = (KeyRange::default(), Direction::Ascending);
         let cursor = |table| database.cursor(table, &all, order, ReadOptions::default());

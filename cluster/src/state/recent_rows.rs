@@ -1,10 +1,9 @@
-//! Rows that apply or readers lately met, so that whoever comes next for the same place or secret finds
-//! them without a search in RocksDB. A poll reads three of them, and most name the same few secrets.
+//! Row cache in front of RocksDB, shared by apply and readers. A poll reads three rows, and most polls are
+//! for the same few secrets.
 //!
-//! Invariant: what is found at a moment is what the database holds at that moment. Apply and readers of
-//! several moments share the rows, so each says since when it holds; a row that is written is noted as
-//! such before anybody can read at the moment after, and what a reader found is noted only while nobody
-//! has begun to write over it.
+//! Invariant: a hit at a given moment equals what the database holds at that moment. Readers use snapshots of
+//! different moments, so each cached row has the moment from which it is valid. A write is cached before it
+//! becomes visible, and a read is cached only if no later write has begun.
 
 use super::{active_versions::ActiveVersions, digest::Term, moment::Moment, rows::Row, table::Table};
 use crate::model::SecretId;
@@ -18,17 +17,17 @@ use std::{
     },
 };
 
-/// Memory for one table's rows in bytes: those of 20,000 places fit.
+/// Cache size per table, enough for 20,000 name keys.
 const TABLE_BYTES: usize = 12 * 1024 * 1024;
-/// Parts with a lock of their own.
+/// Number of shards, each with its own lock.
 const PARTS: usize = 16;
-/// Rows beyond this many bytes are not remembered: few would displace many.
+/// Larger rows are not cached, because a few would evict many.
 const ROW_BYTES_MAX: usize = 4 * 1024;
-/// What a row takes beside its key and value: what it adds to the digest, the map's and the list's links, an
+/// Memory per row in addition to its key and value: its digest term, the map's and list's links, and an
 /// allocation.
 const ROW_OVERHEAD_BYTES: usize = 168;
-/// Tables whose rows are read again soon: those of a write name the same rows as the one before, most disclosures are of the
-/// same few values, and whoever presents a lease does so for each request.
+/// The cached tables. Successive writes touch the same rows, most reads are of the same few values, and a
+/// lease is read on every request that presents it.
 const REMEMBERED: [Table; 11] = [
     Table::Meta,
     Table::Place,
@@ -43,20 +42,20 @@ const REMEMBERED: [Table; 11] = [
     Table::VersionCount,
 ];
 
-/// What recent keys hold; `None` for one that is not there.
+/// The row cache. It also caches the absence of a key.
 pub struct RecentRows {
-    /// What polls found in them.
+    /// The cache for polls, which this one invalidates.
     pub active_versions: ActiveVersions,
     /// The moment of the database when it was opened.
     opened: Moment,
-    /// The moment up to which writes were noted, or are being noted now.
+    /// The moment of the latest write that is cached or being cached.
     written: AtomicU64,
     hasher: DefaultHasher,
     parts: [Mutex<[Part; REMEMBERED.len()]>; PARTS],
 }
 
 impl RecentRows {
-    /// Nothing is remembered of a database that is at this moment.
+    /// An empty cache for a database at this moment.
     pub fn new(now: Moment) -> Self {
         Self {
             active_versions: ActiveVersions::default(),
@@ -67,39 +66,39 @@ impl RecentRows {
         }
     }
 
-    /// Whether a secret's outline and active version are as they were when so many entries were applied. It says no
-    /// for some that are, and for all if that was another database.
+    /// Whether a secret's outline and active version are unchanged since `entries` entries were applied. May
+    /// return false for an unchanged secret, and always does if the database was opened after that.
     pub fn is_unwritten_since(&self, secret: &SecretId, entries: u64) -> bool {
         self.opened.0 <= entries && self.active_versions.is_unwritten_since(secret, entries)
     }
 
-    /// What is remembered of a key as it was at a moment.
+    /// The row at the moment `at`: `None` on a miss, `Some(None)` if the key is known to be absent.
     pub fn get(&self, table: Table, key: &[u8], at: Moment) -> Option<Option<Row>> {
         let stored = self.get_with_term(table, key, at)?;
         Some(stored.map(|(row, _)| row))
     }
 
-    /// The same, with what it adds to the digest, if that is remembered.
+    /// Like [`Self::get`], with the row's digest term if that is cached.
     pub fn get_with_term(&self, table: Table, key: &[u8], at: Moment) -> Option<Option<(Row, Option<Term>)>> {
         let position = remembered(table)?;
         let part = self.part(key);
-        // Rows that were noted last stay longest: to put each first that is looked at would touch two others.
+        // A hit does not update the LRU order, because that would touch two other rows.
         let row = part[position].rows.peek(key)?;
         (row.since <= at).then(|| row.value.clone())
     }
 
-    /// Remembers what was read at a moment, unless a later one is written already.
+    /// Caches a row read at the moment `at`, unless a later write has begun.
     pub fn note_read(&self, table: Table, key: &[u8], value: Option<&Row>, at: Moment) {
         let Some(position) = remembered(table) else { return };
         let mut part = self.part(key);
-        // Whoever writes says so before it takes this lock: if it is not to be seen here, it will come
-        // and put its own row over this one.
+        // A writer updates `written` before it takes this lock. If that is not visible here, the writer comes
+        // later and overwrites this row.
         if self.written.load(Ordering::Acquire) <= at.0 {
             part[position].note(key, value.map(|row| (row.clone(), None)), at);
         }
     }
 
-    /// From here on rows are written that hold from this moment on. To be called before they are noted.
+    /// Announces the writes of the moment `from`. Call it before [`Self::note_written`].
     pub fn begin_writing(&self, from: Moment) {
         self.written.store(from.0, Ordering::Release);
     }
@@ -109,19 +108,20 @@ impl RecentRows {
         Moment(self.written.load(Ordering::Acquire))
     }
 
-    /// Remembers what is written, and what it adds to the digest.
+    /// Caches a written row and its digest term.
     pub fn note_written(&self, table: Table, key: &[u8], value: Option<(&Row, Option<Term>)>, from: Moment) {
         self.active_versions.note_written(table, key, from);
         let Some(position) = remembered(table) else { return };
         let part = &mut self.part(key)[position];
-        // A new version is asked for in the row of its place, and most values never.
+        // Do not cache new versions and values: a new version is read from its name key's row, and most
+        // values are never read.
         if !matches!(table, Table::Version | Table::Value) || part.rows.contains(key) {
             let value = value.map(|(row, term)| (row.clone(), term));
             part.note(key, value, from);
         }
     }
 
-    /// Forgets everything: what was noted is perhaps not what was written.
+    /// Clears the cache, which may hold writes that never reached the database.
     pub fn forget(&self) {
         self.active_versions.forget();
         for part in &self.parts {
@@ -135,12 +135,12 @@ impl RecentRows {
     }
 }
 
-/// A table's position among those that are remembered.
+/// A table's index in [`REMEMBERED`].
 fn remembered(table: Table) -> Option<usize> {
     REMEMBERED.iter().position(|remembered| *remembered == table)
 }
 
-/// A row's key, beside the row: the longest is that of a place.
+/// An inline row key. The longest is a name key.
 type Key = ArrayVec<u8, 48>;
 
 struct Part {
@@ -256,7 +256,8 @@ mod tests {
 
     #[test]
     fn readers_beside_a_writer_find_only_what_held_at_their_moment() {
-        // A row holds its moment; readers of a moment that was published find just that, or nothing.
+        // Each row's value is its moment, so a reader at a published moment must find exactly that value or
+        // miss.
         let (rows, published) = (RecentRows::new(Moment(0)), AtomicU64::new(0));
         std::thread::scope(|scope| {
             for _ in 0..3 {

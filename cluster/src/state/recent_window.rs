@@ -1,5 +1,5 @@
-//! The window's rows as apply asks for them: which entry applied a proposal, and whose outcomes leave next. Nearly
-//! every proposal is new, and every entry asks for both: told here, neither is a search in RocksDB.
+//! In-memory index of the retry window: which Raft entry applied a proposal, and which outcomes expire next.
+//! Every entry needs both, and nearly every proposal is new, so this saves RocksDB searches.
 
 use super::{
     database::Database,
@@ -16,32 +16,32 @@ use std::{
     io,
 };
 
-/// It says what the stored window says.
+/// Mirrors the `window` table, without the outcomes.
 #[derive(Default)]
 pub struct RecentWindow {
-    /// Every proposal in it, with its entry's index. Only ever asked for one: its order is none.
+    /// The log index of each proposal in the window. It is never iterated, so its order cannot affect apply.
     proposals: HashMap<ProposalId, u64, DefaultHasher>,
-    /// The oldest first.
+    /// The window's rows, oldest first.
     rows: VecDeque<RememberedRow>,
 }
 
-/// What apply has to know of a row to forget it.
+/// What apply needs in order to delete a row of the window without reading it.
 pub struct RememberedRow {
-    /// The entry's.
+    /// The Raft entry's index.
     pub index: u64,
-    /// State time in milliseconds of the entry.
+    /// The Raft entry's state time.
     pub time_ms: u64,
-    /// Of the row without its key.
+    /// Size of the row without its key.
     pub size_bytes: u64,
-    /// Whose outcomes it has.
+    /// The proposals whose outcomes the row holds.
     pub proposals: Box<[ProposalId]>,
     pub(super) key: Vec<u8>,
-    /// What the row adds to the digest.
+    /// The row's term in the state digest.
     pub(super) term: Term,
 }
 
 impl RecentWindow {
-    /// The stored one.
+    /// Loads the index from the database.
     pub fn of(database: &Database) -> io::Result<Self> {
         let mut window = Self::default();
         let mut rows = database.cursor(
@@ -62,17 +62,17 @@ impl RecentWindow {
         Ok(window)
     }
 
-    /// The entry that applied a proposal, if its outcome is remembered.
+    /// The index of the entry that applied a proposal, if it is in the window.
     pub fn entry_of(&self, proposal: ProposalId) -> Option<u64> {
         self.proposals.get(&proposal).copied()
     }
 
-    /// A proposal was applied. The row with its outcome follows.
+    /// Adds an applied proposal. [`Self::add_row`] follows with its row.
     pub fn remember(&mut self, proposal: ProposalId, index: u64) {
         self.proposals.insert(proposal, index);
     }
 
-    /// A row was added behind all others.
+    /// Appends a row.
     pub fn add_row(&mut self, index: u64, key: Vec<u8>, row: &WindowRow, encoded: &[u8]) {
         let term = Term::of(Table::Window, &key, encoded);
         self.rows.push_back(RememberedRow {
@@ -85,12 +85,12 @@ impl RecentWindow {
         });
     }
 
-    /// The row that leaves next.
+    /// The row that expires next.
     pub fn oldest_row(&self) -> Option<&RememberedRow> {
         self.rows.front()
     }
 
-    /// It left.
+    /// Removes and returns the oldest row.
     pub fn forget_oldest_row(&mut self) -> Option<RememberedRow> {
         let row = self.rows.pop_front()?;
         for proposal in &row.proposals {

@@ -1,9 +1,10 @@
-//! What a put changes of a secret lies in the row of its place, by later rules: the put's own audit record writes that row
-//! anyway, and whoever asks which version is active at a place reads nothing else.
+//! The layout of a name key's row. From state machine version 8, it holds inline the fields of its secret
+//! that a put changes. The put's audit entry rewrites that row anyway, and a poll then needs to read no
+//! other.
 //!
-//! By these rules a place's row is a [`PlaceRecord`], then the keys of the last audit records about the place, as long as no
-//! row of the index names them, and then a [`Resident`], if a put by these rules wrote the secret that lies there. The
-//! secret's own row says the same as it was when anything else about the secret was written last.
+//! The row is a [`PlaceRecord`], then the keys of the name key's latest audit entries that are not indexed
+//! yet, then a [`Resident`] if the secret has one. The secret's own row is rewritten only when another field
+//! changes, so its copies of the inline fields can be stale.
 
 use super::{
     rows::{Rows, VersionCount},
@@ -17,20 +18,21 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::{ByteBuf, Bytes};
 use std::{io, mem};
 
-/// So many bytes a resident has at most: each audit record about the place writes them anew. A part of the rules.
+/// Maximum size of the inline fields, because each audit entry of the name key rewrites them. Changing it
+/// needs a new state machine version.
 pub const RESIDENT_BYTES_MAX: usize = 512;
 
-/// So many records about a place are named by one row of the index. A part of the rules.
+/// Number of audit entries per row of the index by name key. Changing it needs a new state machine version.
 pub const RECORDS_TOGETHER: usize = 8;
 
-/// Both, here: tests come to them with little.
+/// Both limits, lowered in tests.
 const BYTES_MAX_AND_TOGETHER: (usize, usize) = if cfg!(test) {
     (112, 3)
 } else {
     (RESIDENT_BYTES_MAX, RECORDS_TOGETHER)
 };
 
-/// What a put changes of the secret that lies at a place, and what the next put or disclosure asks for.
+/// The inline fields of a secret: those that a put changes, and those that the next put or read needs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Resident {
     /// [`SecretRecord::changed_ms`].
@@ -43,14 +45,14 @@ pub struct Resident {
     pub revision: u64,
     /// [`SecretRecord::sealed_revision`].
     pub sealed_revision: u64,
-    /// How many versions there are, where there are many.
+    /// The version count, if there are many versions.
     pub count: Option<VersionCount>,
-    /// Copies of versions' rows: of the active version and of the one with the highest number.
+    /// Copies of the active and the highest-numbered version.
     pub versions: Vec<(Version, VersionRecord)>,
 }
 
 impl Resident {
-    /// The secret's record, of which its own row said this.
+    /// The secret's current record: its own row, overridden by the inline fields.
     pub fn complete(&self, stored: SecretRecord) -> SecretRecord {
         SecretRecord {
             changed_ms: self.changed_ms,
@@ -62,7 +64,7 @@ impl Resident {
         }
     }
 
-    /// Whether a secret's own row says the rest of its record.
+    /// Whether the secret's own row already matches `record` in all other fields, and so needs no rewrite.
     pub fn completes(stored: &SecretRecord, record: &SecretRecord) -> bool {
         let SecretRecord {
             place,
@@ -89,19 +91,19 @@ impl Resident {
     }
 }
 
-/// A place's row, taken apart.
+/// A decoded name key row.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct PlaceRow {
-    /// What is known of the place.
+    /// The name key's record.
     pub record: PlaceRecord,
-    /// Keys of records, one after the other.
+    /// Concatenated keys of the latest audit entries.
     records: Vec<u8>,
-    /// The encoded [`Resident`]; empty where there is none.
+    /// The encoded [`Resident`]; empty if there is none.
     resident: Vec<u8>,
 }
 
 impl PlaceRow {
-    /// Reads the row of a place.
+    /// Reads a name key's row. A missing row reads as empty.
     pub fn of<R: Rows>(rows: &R, place: Place) -> io::Result<Self> {
         let Some(row) = rows.row(Table::Place, &place.to_key())? else {
             return Ok(Self::default());
@@ -109,7 +111,7 @@ impl PlaceRow {
         Self::decode(&row).map_err(|error| rows.damage(Table::Place, &error.to_string()))
     }
 
-    /// Takes a row apart, but for the resident.
+    /// Decodes a row, leaving the inline fields encoded.
     pub fn decode(row: &[u8]) -> Result<Self, CodecError> {
         let (record, length) = codec::decode_beginning(row)?;
         let rest = &row[length..];
@@ -127,19 +129,19 @@ impl PlaceRow {
         })
     }
 
-    /// Keys of the last audit records about the place, one after the other.
+    /// Concatenated keys of the name key's latest audit entries.
     pub fn records(&self) -> &[u8] {
         &self.records
     }
 
-    /// Adds a record's key, the last one. Once they are some, they are given out, for a row of the index.
+    /// Appends an audit entry's key. Once there are enough for an index row, removes and returns them.
     pub fn add_record(&mut self, key: AuditKey) -> Option<Vec<u8>> {
         self.records.extend_from_slice(&key.to_key());
         let is_enough = self.records.len() >= BYTES_MAX_AND_TOGETHER.1 * AuditKey::BYTES;
         is_enough.then(|| mem::take(&mut self.records))
     }
 
-    /// What a put changes of a secret, if that lies there and it is written here.
+    /// The inline fields, if the name key points to `secret` and has them.
     pub fn resident_of<R: Rows>(&self, rows: &R, secret: SecretId) -> io::Result<Option<Resident>> {
         if self.record.secret == Some(secret) {
             self.resident(rows)
@@ -148,7 +150,7 @@ impl PlaceRow {
         }
     }
 
-    /// What a put changes of the secret that lies there, if it is written here.
+    /// The inline fields of the name key's current secret, if any.
     pub fn resident<R: Rows>(&self, rows: &R) -> io::Result<Option<Resident>> {
         if self.resident.is_empty() {
             return Ok(None);
@@ -158,7 +160,8 @@ impl PlaceRow {
         Ok(Some(resident))
     }
 
-    /// Replaces it. One that is too large loses its copies; it answers whether it is small enough then.
+    /// Replaces the inline fields, dropping the copies of versions if they are too large. Returns whether
+    /// they fit.
     pub fn set_resident(&mut self, resident: &mut Resident) -> bool {
         self.encode_resident(resident);
         if self.resident.len() > BYTES_MAX_AND_TOGETHER.0 {
@@ -172,12 +175,12 @@ impl PlaceRow {
         fits
     }
 
-    /// Whoever lay there left.
+    /// Removes the inline fields.
     pub fn clear_resident(&mut self) {
         self.resident.clear();
     }
 
-    /// Writes the row.
+    /// Encodes the row.
     pub fn encode_into(&self, row: &mut Vec<u8>) {
         codec::encode_into(&self.record, row);
         if !(self.records.is_empty() && self.resident.is_empty()) {
@@ -192,15 +195,15 @@ impl PlaceRow {
     }
 }
 
-/// What is known of a place that has this row.
+/// Decodes only the [`PlaceRecord`] of a name key's row.
 pub fn place_of_row<R: Rows>(rows: &R, row: &[u8]) -> io::Result<PlaceRecord> {
     let beginning = codec::decode_beginning(row);
     let (record, _) = beginning.map_err(|error| rows.damage(Table::Place, &error.to_string()))?;
     Ok(record)
 }
 
-/// The place in whose row it may be written what a put changes of a secret. Edges hear of each put in the system's namespace,
-/// by the secret's own row.
+/// The name key whose row may hold a secret's inline fields. `None` in the system namespace, where every put
+/// must write the secret's own row to trigger a change notification.
 pub fn residence(secret: &SecretRecord) -> Option<Place> {
     secret
         .place

@@ -1,6 +1,6 @@
-//! Rows that are not records of the model, and the keys of all rows.
+//! The key encodings of all tables, and the row types that are not in `model`.
 //!
-//! Keys are fixed-width and big-endian, so that they sort as they are meant to be read.
+//! Keys are fixed-width and big-endian, so that they sort numerically.
 
 use super::{
     digest::Term,
@@ -13,10 +13,10 @@ use conclave_raft::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{io, ops::ControlFlow, sync::Arc};
 
-/// The bytes of a stored row, shared by whoever reads it.
+/// The bytes of a stored row, shared between readers.
 pub type Row = Arc<[u8]>;
 
-/// The rows of a state that is being changed, or of one that is only read.
+/// Read access to rows, implemented by both transactions and views.
 pub trait Rows {
     /// Reads a row as it is stored.
     fn row(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>>;
@@ -41,22 +41,22 @@ pub trait Rows {
         visit: impl FnMut(&[u8], &[u8]) -> io::Result<ControlFlow<()>>,
     ) -> io::Result<()>;
 
-    /// Local damage in a table.
+    /// Builds the error for corruption in a table.
     fn damage(&self, table: Table, what: &str) -> io::Error;
 }
 
 /// A version's value as it is stored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StoredValue {
-    /// The value.
+    /// The encrypted value.
     pub sealed: Sealed,
-    /// The secret's sealed revision when it was sealed. Here as well as in the version, because the
-    /// value may outlive that for a while.
+    /// The secret's `sealed_revision` when the value was encrypted. The version has it too, but the value can
+    /// outlive the version's row.
     pub sealed_revision: u64,
 }
 
 impl StoredValue {
-    /// Stands for one that was not looked up.
+    /// A placeholder for a value that was not loaded.
     pub fn nothing() -> Self {
         Self {
             sealed: Sealed::nothing(),
@@ -65,42 +65,38 @@ impl StoredValue {
     }
 }
 
-/// How many versions of a secret there are.
+/// The number of a secret's versions.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VersionCount {
-    /// Those that have a row.
+    /// Versions that have a row.
     pub rows: u32,
-    /// Those of them that have a value.
+    /// Versions that also have a value.
     pub values: u32,
 }
 
-/// A value that no version shows any more.
+/// A value whose deletion is deferred.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LingeringValue {
-    /// Whose it was.
     pub secret: SecretId,
-    /// Of which version.
     pub version: Version,
-    /// What it adds to the digest, so that nobody has to read it when it goes.
+    /// The value's term in the state digest, so that deleting it needs no read.
     pub term: Term,
 }
 
-/// Outcomes of one entry's proposals that are remembered: all of them, or as many as a row may have.
+/// A row of the retry window: the outcomes of one Raft entry, or as many of them as fit.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WindowRow {
-    /// State time in milliseconds of the entry.
+    /// The Raft entry's state time.
     pub time_ms: u64,
-    /// In the order in which they were applied.
+    /// The outcomes, in the order in which they were applied.
     pub outcomes: Vec<WindowOutcome>,
 }
 
-/// The outcome of a proposal that is remembered.
+/// A proposal's outcome in the retry window.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WindowOutcome {
-    /// Which proposal's.
     pub proposal: ProposalId,
-    /// What became of it: an encoded [`crate::command::Outcome`], decoded only when a copy comes. It
-    /// holds nothing of a disclosed value.
+    /// The encoded [`crate::command::Outcome`], without any value. It is decoded only for a duplicate.
     pub outcome: Bytes,
 }
 
@@ -115,23 +111,23 @@ pub fn version_of_key(key: &[u8]) -> Option<Version> {
     Version::new(u32::from_be_bytes(number))
 }
 
-/// Key of a value that lingers since the entry at `index`.
+/// Key of one deferred deletion scheduled by the entry at `index`.
 pub fn lingering_key(index: u64, secret: SecretId, version: Version) -> Vec<u8> {
     [&index.to_be_bytes()[..], &secret.0, &version.get().to_be_bytes()].concat()
 }
 
-/// Key of some of the values that linger since the entry at `index`.
+/// Key of a group of deferred deletions scheduled by the entry at `index`.
 pub fn lingering_values_key(index: u64, number: u32) -> Vec<u8> {
     [&index.to_be_bytes()[..], &number.to_be_bytes()].concat()
 }
 
-/// Key of the outcomes of an entry from a position on.
+/// Key of the outcomes of the entry at `index`, starting at `position`.
 pub fn window_key(index: u64, position: u32) -> Vec<u8> {
     [&index.to_be_bytes()[..], &position.to_be_bytes()].concat()
 }
 
-/// Keys in the audit's indexes begin with one of these. An entry's index follows, and by place also the
-/// rest of the record's key.
+/// The key prefix in an audit index. The log index follows, and in the index by name key also the rest of the
+/// audit entry's key.
 pub fn audit_place_prefix(place: &Place) -> Vec<u8> {
     place.to_key().to_vec()
 }
@@ -146,7 +142,7 @@ pub fn audit_kind_prefix(action: crate::model::Action, outcome: crate::model::Ou
     vec![action as u8, outcome as u8]
 }
 
-/// See [`audit_place_prefix`]. The rest of the record's key follows here too.
+/// See [`audit_place_prefix`]. The rest of the audit entry's key follows here too.
 pub fn audit_lease_prefix(lease: LeaseId) -> Vec<u8> {
     lease.0.to_vec()
 }
@@ -159,7 +155,7 @@ pub fn lease_handle_key(store: Token, handle: Token) -> [u8; 32] {
     key
 }
 
-/// Key of a lease among those that hang directly on another.
+/// Key of a lease in the index by parent.
 pub fn lease_below_key(parent: LeaseId, lease: LeaseId) -> [u8; 32] {
     let mut key = [0; 32];
     key[..16].copy_from_slice(&parent.0);
@@ -167,12 +163,12 @@ pub fn lease_below_key(parent: LeaseId, lease: LeaseId) -> [u8; 32] {
     key
 }
 
-/// The lease that hangs on the other, in a key of [`lease_below_key`]; `None` for another length.
+/// The child in a key of [`lease_below_key`]; `None` for another length.
 pub fn lease_of_below_key(key: &[u8]) -> Option<LeaseId> {
     Some(LeaseId(key.get(16..)?.try_into().ok()?))
 }
 
-/// Key of a lease among those that are due in the order of a time or an index.
+/// Key of a lease in an index ordered by expiry time or by log index.
 pub fn due_lease_key(due: u64, lease: LeaseId) -> [u8; 24] {
     let mut key = [0; 24];
     key[..8].copy_from_slice(&due.to_be_bytes());
@@ -186,15 +182,15 @@ pub fn due_lease_of_key(key: &[u8]) -> Option<(u64, LeaseId)> {
     Some((u64::from_be_bytes(*due), LeaseId(lease.try_into().ok()?)))
 }
 
-/// Key in the audit's tree: of the leaves of an entry (level 0), or of the `number`th subtree of 256^level
-/// leaves.
+/// Key in the Merkle tree: at level 0 of a Raft entry's leaves, otherwise of the `number`th subtree of
+/// 256^level leaves.
 pub fn tree_key(level: u8, number: u64) -> [u8; 9] {
     let mut key = [level; 9];
     key[1..].copy_from_slice(&number.to_be_bytes());
     key
 }
 
-/// The index at the beginning of a key.
+/// The log index at the beginning of a key.
 pub fn index_at_start(key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(key.get(..8)?.try_into().ok()?))
 }

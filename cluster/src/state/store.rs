@@ -1,8 +1,8 @@
-//! The state machine that the log feeds: one database, applied to in order, read by many.
+//! [`Store`], the `StateMachine` that Raft applies entries to: one database with one writer and many readers.
 //!
-//! A run of entries ends in one write, atomic with the applied position and the digest. It stays in memory
-//! until that is written out: after a crash the log replays what was lost. A write may wait for the disk, and
-//! whoever reads never waits for it: all of a node's work would stand still, and a leader would be deposed.
+//! A run of consecutive entries is one write, atomic with the applied position and the digest. It stays in
+//! memory until the next flush; after a crash, the Raft log replays it. A write may stall on the disk, but
+//! readers never wait for it. Otherwise the whole node would stall, and a leader would lose its leadership.
 
 use super::{
     database::Database,
@@ -36,44 +36,43 @@ use std::{
 };
 use tokio::sync::{broadcast, watch};
 
-/// How many changes a slow receiver may be behind before it must rebuild.
+/// How many change notifications a slow receiver may lag before it must rebuild its cache.
 const CHANGES_KEPT: usize = 64 * 1024;
-/// So many states at which roots were kept are remembered, and for so many entries: RocksDB keeps for them what
-/// was overwritten since.
+/// How many snapshots of the state are retained for audit proofs, and for how many entries. Each makes
+/// RocksDB keep the rows overwritten since.
 const VIEWS_OF_ROOTS: usize = 4;
 const VIEWS_OF_ROOTS_ENTRIES: u64 = 10_000;
-/// How often a replaced state is looked at, whether anybody still reads it.
+/// How often a replaced state is checked for remaining readers.
 const READERS_PAUSE: Duration = Duration::from_millis(100);
 
 /// The stored state of one node.
 pub struct Store {
     root: PathBuf,
     current: RwLock<Current>,
-    /// Held by whoever changes the state, with what apply has at hand then; `None` where it has to be
-    /// read again.
+    /// The writer's lock, which guards the caches of apply; `None` if they must be reloaded.
     writing: Mutex<Option<Recent>>,
     changes: broadcast::Sender<Change>,
-    /// After the last entries that kept the audit's roots.
+    /// Snapshots taken after the last entries that saved the audit log's roots.
     views_of_roots: Mutex<VecDeque<Arc<StateView>>>,
-    /// Notified when roots were kept, or came with another state.
+    /// Notified when roots are saved or a snapshot is installed.
     roots_kept: watch::Sender<()>,
 }
 
-/// The database in use, and the state that everybody sees.
+/// The database in use, and the view that readers get.
 struct Current {
     database: Arc<Database>,
     digest: Digest,
-    /// Rows that apply and views share.
+    /// The row cache, shared by apply and views.
     recent_rows: Arc<RecentRows>,
-    /// Taken when a run was written, before anything else could be.
+    /// Taken after each run, before the next write.
     view: Arc<StateView>,
 }
 
 impl Store {
-    /// Opens the state in a directory of its own, or begins an empty one.
+    /// Opens the state in its directory, or creates an empty one.
     ///
     /// # Errors
-    /// Damage refuses to open, naming directory, column family or file.
+    /// The state is corrupt. The error names the directory, column family or file.
     pub fn open(root: &Path) -> io::Result<Self> {
         let current = Current::of(Database::open(&generation::current(root)?)?)?;
         let recent = Recent::of(&current.database, current.recent_rows.clone())?;
@@ -87,22 +86,22 @@ impl Store {
         })
     }
 
-    /// The state as it is now.
+    /// A snapshot of the current state.
     pub fn view(&self) -> Arc<StateView> {
         self.read().view.clone()
     }
 
-    /// Changes from now on, each sent once it can be seen in a [`Self::view`].
+    /// Subscribes to changes. Each is sent once it is visible in a [`Self::view`].
     pub fn changes(&self) -> broadcast::Receiver<Change> {
         self.changes.subscribe()
     }
 
-    /// Shows metrics of the database in use.
+    /// Exports the metrics of the database in use.
     pub fn show_metrics(&self) {
         self.database().show_metrics();
     }
 
-    /// A notice whenever the audit's roots were kept, once they can be seen in a [`Self::view`].
+    /// Notifies whenever the audit log's roots are saved, once they are visible in a [`Self::view`].
     pub fn roots_kept(&self) -> watch::Receiver<()> {
         self.roots_kept.subscribe()
     }
@@ -129,7 +128,8 @@ impl Store {
         Ok(responses)
     }
 
-    /// Applies entries in one write: all of them, or up to one whose state is to be looked at.
+    /// Applies entries in one write. Stops after an entry that saves the audit log's roots, so that a view of
+    /// that state can be taken.
     fn apply_run(&self, entries: &[CommittedEntry], order: apply::Order) -> io::Result<Vec<Bytes>> {
         let mut writing = self.begin_writing();
         let (database, rows, mut meta, digest) = {
@@ -140,7 +140,7 @@ impl Store {
         let mut recent = match writing.take() {
             Some(recent) => recent,
             None => {
-                // A run that failed may have noted what it did not write.
+                // A failed run may have cached rows that it did not write.
                 rows.forget();
                 Recent::of(&database, rows)?
             }
@@ -165,21 +165,22 @@ impl Store {
             self.roots_kept.send_replace(());
         }
         for (index, secret) in finished.changed {
-            // Nobody may be listening.
+            // Fails only if there is no subscriber.
             let _ = self.changes.send(Change::Secret { secret, index });
         }
         *writing = Some(recent);
         Ok(responses)
     }
 
-    /// Notes that this cluster is founded on this state, at a time in microseconds since 1970. Nobody else has it open, and
-    /// all other nodes will get it from this one.
+    /// Records a restore or recovery as `cluster`, at a Unix time in microseconds. It bypasses the Raft log:
+    /// no other process has the state open, and all other nodes get it from this one.
     pub(crate) fn note_founding(&self, cluster: ClusterId, time_us: u64) -> io::Result<()> {
         self.write_at_rest(|transaction| {
             let tree: AuditTreeMeta = transaction.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default();
             let foundings: Option<Vec<FoundedOn>> = transaction.get(Table::Meta, FOUNDINGS_KEY)?;
             let mut foundings = foundings.unwrap_or_default();
-            // Above every number that was given out (see `conclave_service::stream`), though the clock went back.
+            // Stay above every event ID issued so far (see `conclave_service::stream`), even if the clock
+            // went back.
             let last_number = foundings
                 .last()
                 .map_or(tree.size, |last| last.time_us + (tree.size - last.records));
@@ -199,8 +200,8 @@ impl Store {
         })
     }
 
-    /// Removes the leases that do not survive before a cluster is founded on this state, and returns how many do.
-    /// Nobody else has the state open.
+    /// Removes the leases that do not survive a restore or recovery, and returns how many do. The node must
+    /// not be running.
     pub(crate) fn keep_selected_leases(&self, selects: &dyn Fn(&LeaseRecord) -> bool) -> io::Result<u64> {
         let mut living = 0;
         for table in [Table::EndedLease, Table::Lease] {
@@ -229,7 +230,7 @@ impl Store {
         Ok(living)
     }
 
-    /// Writes what no entry does.
+    /// Writes to the state outside the Raft log.
     fn write_at_rest<T>(&self, change: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>) -> io::Result<T> {
         let mut writing = self.begin_writing();
         let (database, meta, digest) = {
@@ -254,16 +255,16 @@ impl Store {
         Ok(result)
     }
 
-    /// The state just after an entry that kept the audit's roots, if that is not long ago: in later ones the map
-    /// of places has another root.
+    /// The state just after a recent entry that saved the audit log's roots. Proofs need it, because later
+    /// states have another map root.
     pub fn view_of_roots(&self, index: u64) -> Option<Arc<StateView>> {
         let views = self.views_of_roots.lock().unwrap_or_else(PoisonError::into_inner);
         let view = views.iter().find(|view| view.applied_index() == Some(index));
         view.cloned()
     }
 
-    /// Remembers the present state if somebody had roots kept for what it is, and forgets those of long ago. What
-    /// is remembered keeps values on the disk that are destroyed meanwhile.
+    /// Retains the current view if proofs will be requested from it, and drops old ones. A retained view
+    /// keeps destroyed values on disk.
     fn remember_view(&self, is_wanted: bool) {
         let mut views = self.views_of_roots.lock().unwrap_or_else(PoisonError::into_inner);
         if views.is_empty() && !is_wanted {
@@ -284,7 +285,7 @@ impl Store {
         }
     }
 
-    /// From here on everybody sees the database as it is now, at `meta`. Only for whoever changes the state.
+    /// Publishes a view of the database at `meta`. The caller must hold the writer's lock.
     fn show(&self, meta: Meta, digest: Digest) {
         let view = {
             let current = self.read();
@@ -294,13 +295,13 @@ impl Store {
         let mut current = self.write();
         let before = mem::replace(&mut current.view, view);
         current.digest = digest;
-        // RocksDB's own lock, which letting go of a view takes, is not to be waited for under this one.
+        // Dropping a view takes RocksDB's own lock, so release this one first.
         drop(current);
         drop(before);
     }
 
-    /// Tells what an entry would answer, and the digest after it; nothing is written. What the state itself
-    /// needs of memory is taken before.
+    /// A dry run: the closure returns an entry's response and the resulting digest without writing. The
+    /// caches are allocated beforehand, so that tests can measure the entry's own memory.
     #[cfg(test)]
     pub(crate) fn apply_without_writing(
         &self,
@@ -321,7 +322,7 @@ impl Store {
         })
     }
 
-    /// Changes a stored pair behind the digest's back, as damage would.
+    /// Simulates corruption: changes a stored pair without updating the digest.
     #[cfg(test)]
     pub(crate) fn overwrite_for_test(&self, table: super::Table, key: &[u8], value: &[u8]) {
         let mut writing = self.begin_writing();
@@ -338,7 +339,7 @@ impl Store {
         self.show(meta, digest);
     }
 
-    /// Makes writes wait, as RocksDB does while the disk is too slow for them.
+    /// Stalls writes, as RocksDB does when the disk is too slow.
     #[cfg(test)]
     pub(crate) fn hold_writes_for_test(&self, hold: bool) {
         let database = self.database();
@@ -350,7 +351,7 @@ impl Store {
         set.expect("it can be set while the database is open");
     }
 
-    /// Tells, without a look at this store, whether the next apply has all that it writes.
+    /// Returns a probe, independent of this store's locks, for whether the next apply has reached its write.
     #[cfg(test)]
     pub(crate) fn next_write_for_test(&self) -> impl Fn() -> bool + use<> {
         let current = self.read();
@@ -361,7 +362,7 @@ impl Store {
         move || rows.written() > now
     }
 
-    /// How many rows, of all tables, are in no file yet.
+    /// Number of unflushed rows in all tables.
     #[cfg(test)]
     pub(crate) fn rows_in_memory_for_test(&self) -> u64 {
         let database = self.database();
@@ -443,7 +444,7 @@ impl StateMachine for Store {
         let directory = generation::replace(&self.root, old.directory(), &checkpoint.directory)?;
         let next = Current::of(Database::open(&directory)?)?;
         let before = mem::replace(&mut *self.write(), next);
-        // Its rows in memory are many, and are given back without the lock.
+        // Freeing the row cache takes time, so do it outside the lock.
         drop(before);
         self.views_of_roots
             .lock()
@@ -451,7 +452,7 @@ impl StateMachine for Store {
             .clear();
         old.retire();
         close_once_unread(old);
-        // Nobody may be listening.
+        // Fails only if there is no subscriber.
         let _ = self.changes.send(Change::Replaced);
         self.roots_kept.send_replace(());
         Ok(())
@@ -478,8 +479,8 @@ impl Current {
     }
 }
 
-/// Closes a replaced state and removes its files once nobody reads it any more. That takes long, so that it is
-/// nobody's work who has other things to do.
+/// Closes a replaced state and deletes its files once it has no readers. That is slow, so it gets its own
+/// thread.
 fn close_once_unread(database: Arc<Database>) {
     let close = move || {
         while Arc::strong_count(&database) > 1 {
@@ -495,7 +496,7 @@ fn close_once_unread(database: Arc<Database>) {
     }
 }
 
-/// Checks that a received checkpoint is whole: every pair counts in the digest that it carries.
+/// Checks that a received snapshot is intact: its pairs must match the digest that it carries.
 fn verify(checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
     let refuse = |what: &str| {
         let what = format!("checkpoint {}: {what}", checkpoint.directory.display());

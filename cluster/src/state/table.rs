@@ -1,4 +1,5 @@
-//! The tables of the state: one column family per idea.
+//! The tables of the state, each a RocksDB column family. The comments give each key's parts with their sizes
+//! in bytes; "index" is a Raft log index.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,43 +9,45 @@ use serde::{Deserialize, Serialize};
 pub enum Table {
     /// [`super::meta::Meta`] and the membership.
     Meta = 0,
-    /// Place (48 bytes) → [`super::residents::PlaceRow`].
+    /// Name key (48) → [`super::residents::PlaceRow`].
     Place = 1,
-    /// Secret id (16) → `SecretRecord`, of which the row of its place perhaps says more.
+    /// Secret ID (16) → `SecretRecord`. Inline fields in the name key's row override it.
     Secret = 2,
     /// Secret id (16), number (4) → `VersionRecord`.
     Version = 3,
     /// Secret id (16), number (4) → [`super::rows::StoredValue`].
     Value = 4,
-    /// Index (8), secret id (16), number (4) → size in bytes of a value that no version shows any
-    /// more, and that is kept until the outcomes up to that index have left the window.
+    /// Index (8), secret ID (16), number (4) → size of a value whose deletion is deferred until that index
+    /// has left the retry window.
     Lingering = 5,
-    /// Ids (16) of secrets that were destroyed, so that no id is used twice → nothing.
+    /// ID (16) of a destroyed secret → nothing. It prevents the ID's reuse.
     SpentSecret = 6,
     /// Index (8), position of the first outcome (4) → [`super::rows::WindowRow`].
     Window = 7,
     /// `AuditKey` (14) → `AuditRecord`.
     Audit = 8,
-    /// Place (48), `AuditKey` (14) → nothing, or since rules 8 the keys of some records, of which that is the last.
+    /// Name key (48), `AuditKey` (14) → nothing or, from state machine version 8, the keys of a group of
+    /// audit entries that ends with this one.
     AuditByPlace = 9,
-    /// Principal's token (16), index (8) of an entry with records of it → nothing.
+    /// Principal's HMAC (16), index (8) of an entry with audit entries of that principal → nothing.
     AuditByPrincipal = 10,
-    /// Action (1), outcome (1), index (8) of an entry with such records → nothing.
+    /// Action (1), outcome (1), index (8) of an entry with such audit entries → nothing.
     AuditByKind = 11,
-    /// The running digest and the last kept ones. The only table outside the digest.
+    /// The running digest and the last saved ones. The only table outside the digest.
     Digest = 12,
-    /// The audit's Merkle tree: 0 (1), index of an entry (8) → number of its first leaf (8), leaf hashes;
+    /// The audit log's Merkle tree: 0 (1), index (8) → number of the entry's first leaf (8), leaf hashes;
     /// level (1), number (8) → hash of that subtree of 256^level leaves.
     AuditTree = 13,
-    /// The map from each place to its last record: how deep (1), the path up to there (32) → `Branch`.
+    /// The Merkle map of name keys: depth (1), path prefix (up to 32) → `Branch`.
     PlaceTree = 14,
-    /// Path of a place (32) whose leaf in that map is older than its last record → the place (48).
+    /// Path (32) of a name key that is out of date in that map → the name key (48).
     ChangedPlace = 15,
     /// Index (8) → `KeptRoots`.
     AuditRoots = 16,
-    /// Place (48) → [`crate::audit::PrunedRecord`].
+    /// Name key (48) → [`crate::audit::PrunedRecord`].
     LastPruned = 17,
-    /// Secret id (16) → [`super::rows::VersionCount`], where there are many and no place's row says it.
+    /// Secret ID (16) → [`super::rows::VersionCount`], if there are many versions and the count is not
+    /// inline.
     VersionCount = 18,
     /// Lease id (16) → `LeaseRecord`.
     Lease = 19,
@@ -52,19 +55,19 @@ pub enum Table {
     LeaseContent = 20,
     /// Store (16), handle (16) → lease id.
     LeaseByHandle = 21,
-    /// State time in milliseconds (8), lease id (16) → nothing: when a living lease ends.
+    /// Expiry in state time (8), lease ID (16) → nothing.
     LeaseEnd = 22,
-    /// Index (8), lease id (16) → the last of those below it that were ended for it, if any was: a lease that ended or
-    /// was released there, until no outcome up to there is remembered.
+    /// Index (8), ID (16) of a lease that this entry ended or released → the last child ended so far, if any.
+    /// The row stays until that index has left the retry window.
     EndedLease = 23,
     /// Lease id (16), `AuditKey` (14) → nothing.
     AuditByLease = 24,
-    /// Lease id (16), id of one that hangs directly on it (16) → nothing.
+    /// Parent's lease ID (16), child's lease ID (16) → nothing.
     LeaseBelow = 25,
-    /// Secret id (16) → nothing: beside the versions that it keeps, none has a row.
+    /// Secret ID (16) → nothing. Marks a secret that has rows only for the versions that it retains.
     Trimmed = 26,
-    /// Index (8), number among those of the entry (4) → [`super::rows::LingeringValue`]s, which linger as those of
-    /// [`Self::Lingering`] do. Since rules 7 they lie here.
+    /// Index (8), sequence number (4) → [`super::rows::LingeringValue`]s. Replaces [`Self::Lingering`] from
+    /// state machine version 7.
     LingeringValues = 27,
 }
 
@@ -135,7 +138,7 @@ impl Table {
         }
     }
 
-    /// Whether the table's pairs count in the digest.
+    /// Whether the state digest covers the table.
     pub fn is_digested(self) -> bool {
         self != Self::Digest
     }

@@ -1,8 +1,9 @@
-//! Reads and writes of apply, over the database, until one batch carries them all.
+//! The write buffer of apply: layers uncommitted writes over the database until one batch commits them.
 //!
-//! What an entry writes lies over what the entries before it in the run wrote. A part of a command is an
-//! attempt: kept, or undone as if it had not been. When an entry ends, the digest takes up its writes, so
-//! that the figure at an index does not depend on how entries were cut into runs.
+//! A run is a sequence of Raft entries that share a batch. The current entry's writes override those of the
+//! run's earlier entries. Within an entry, an attempt is a savepoint that is kept or rolled back. The digest
+//! is updated at the end of each entry, so its value at an index does not depend on how entries were grouped
+//! into runs.
 
 use super::{
     database::Database,
@@ -29,33 +30,33 @@ use std::{
 /// The key of the running digest in its table.
 pub const RUNNING_DIGEST_KEY: &[u8] = b"running";
 
-/// What a batch takes for itself, and for each write beside its key and value, at most: kind, table and two lengths.
+/// Maximum overhead of a batch, and of each write in it: kind, table and two lengths.
 const WRITE_OVERHEAD_BYTES: usize = 16;
 
 /// A run of entries that is being applied.
 pub struct Transaction<'d> {
     database: &'d Database,
     recent: &'d mut Recent,
-    /// Before the run.
+    /// The state's moment before the run.
     before: Moment,
-    /// By the entries that have ended.
+    /// The writes of the run's finished entries.
     run: Writes,
-    /// By the entry that is being applied.
+    /// The writes of the current entry.
     entry: Writes,
-    /// What each key's first write in an attempt replaced in `entry`, the last one last.
+    /// The undo log: what each key's first write in an attempt replaced in `entry`, oldest first.
     replaced: Vec<(Table, Vec<u8>, Option<Write>)>,
-    /// The attempts that go on: their numbers, and how long `replaced` was when each began.
+    /// The open attempts: each one's number, and the length of `replaced` when it began.
     attempts: Vec<(u64, usize)>,
-    /// How many there were.
+    /// Number of attempts begun so far.
     begun: u64,
-    /// Where records are encoded: rows get memory of just their size.
+    /// A scratch buffer for encoding, so that each row is allocated at its exact size.
     encoded: Vec<u8>,
     digest: Digest,
     changed: BTreeSet<(u64, SecretId)>,
     is_view_wanted: bool,
 }
 
-/// What was written, by table.
+/// Buffered writes, by table.
 #[derive(Default)]
 struct Writes([BTreeMap<Vec<u8>, Write>; Table::ALL.len()]);
 
@@ -63,27 +64,27 @@ struct Writes([BTreeMap<Vec<u8>, Write>; Table::ALL.len()]);
 struct Write {
     /// `None`: deleted.
     value: Option<Row>,
-    /// Before this entry the key was never written, so that there is nothing that it replaces.
+    /// The key did not exist before this entry, so there is no old row to subtract from the digest.
     is_new: bool,
-    /// What the pair adds to the digest, once its entry has ended.
+    /// The pair's term in the digest, once its entry has ended.
     term: Option<Term>,
-    /// The attempt that made it, which knows what was there before; 0: none did.
+    /// The attempt that made the write and has the old value in the undo log; 0 outside any attempt.
     attempt: u64,
 }
 
-/// What a run of entries leaves.
+/// The result of a run of entries.
 pub struct Finished {
     /// Everything to write, the digests included.
     pub batch: WriteBatch,
-    /// The digest after it.
+    /// The digest after the run.
     pub digest: Digest,
-    /// Secrets of which edges have to hear ([`crate::node::Change::Secret`]), with the index of the entry.
+    /// The secrets to send a [`crate::node::Change::Secret`] for, with the entry's index.
     pub changed: BTreeSet<(u64, SecretId)>,
 }
 
 impl<'d> Transaction<'d> {
-    /// Begins a run over a state at this moment with this digest, with which `recent` agrees. It runs
-    /// ahead from here on: whoever does not write what is finished drops it.
+    /// Begins a run on a state with this moment and digest. `recent` must match that state, and runs ahead of
+    /// it from here on: if the batch is not written, the caller must discard `recent`.
     pub fn new(database: &'d Database, before: Moment, digest: Digest, recent: &'d mut Recent) -> Self {
         Self {
             database,
@@ -115,7 +116,7 @@ impl<'d> Transaction<'d> {
         }
     }
 
-    /// Undoes what the last attempt wrote.
+    /// Rolls back what the last attempt wrote.
     pub fn undo(&mut self) {
         let (_, from) = self.attempts.pop().expect("begin came before undo");
         for (table, key, before) in self.replaced.drain(from..).rev() {
@@ -133,7 +134,7 @@ impl<'d> Transaction<'d> {
         self.write(table, key, Some(row), false);
     }
 
-    /// Writes a record whose key no earlier entry ever wrote, and tells how many bytes it takes.
+    /// Writes a record under a key that no earlier entry wrote, and returns its size.
     pub fn put_new<T: Serialize>(&mut self, table: Table, key: &[u8], record: &T) -> usize {
         let row = self.encode(record);
         let size_bytes = row.len();
@@ -141,12 +142,12 @@ impl<'d> Transaction<'d> {
         size_bytes
     }
 
-    /// As [`Self::put_new`], with bytes as they are; none where a key says all by being there.
+    /// Like [`Self::put_new`], with raw bytes, which may be empty.
     pub fn put_new_bytes(&mut self, table: Table, key: &[u8], bytes: &[u8]) {
         self.write(table, key, Some(bytes.into()), true);
     }
 
-    /// Writes what is encoded into a buffer.
+    /// Writes the bytes that `encode` appends to a buffer.
     pub fn put_with(&mut self, table: Table, key: &[u8], encode: impl FnOnce(&mut Vec<u8>)) {
         self.encoded.clear();
         encode(&mut self.encoded);
@@ -154,7 +155,7 @@ impl<'d> Transaction<'d> {
         self.write(table, key, Some(row), false);
     }
 
-    /// Writes a key that says all by being there.
+    /// Writes a key with an empty value.
     pub fn put_key(&mut self, table: Table, key: &[u8]) {
         self.write(table, key, Some([].into()), false);
     }
@@ -164,7 +165,8 @@ impl<'d> Transaction<'d> {
         self.write(table, key, None, false);
     }
 
-    /// What a stored pair adds to the digest, if there is one. Whoever asks lets it go: it is not remembered as read.
+    /// A pair's term in the digest, if the key exists. The row is not cached, because the caller is about to
+    /// delete it.
     pub fn term(&self, table: Table, key: &[u8]) -> io::Result<Option<Term>> {
         if let Some(write) = self.entry.0[table.position()].get(key) {
             let row = write.value.as_ref();
@@ -177,15 +179,15 @@ impl<'d> Transaction<'d> {
         Ok(stored.map(|(row, term)| term.unwrap_or_else(|| Term::of(table, key, &row))))
     }
 
-    /// Deletes a key without reading what it replaces, which adds this to the digest. No attempt goes on, and the entry
-    /// has not written the key.
+    /// Deletes a key whose digest term is known, without reading it. No attempt may be open, and the current
+    /// entry must not have written the key.
     pub fn delete_known(&mut self, table: Table, key: Vec<u8>, term: Term) {
         debug_assert!(self.attempts.is_empty() && !self.entry.0[table.position()].contains_key(&key));
         self.digest.remove_term(term);
         self.run.0[table.position()].insert(key, Write::of(None));
     }
 
-    /// Deletes a key, under the same conditions, and answers what it held.
+    /// Deletes a key and returns its row, under the conditions of [`Self::delete_known`].
     pub fn take(&mut self, table: Table, key: Vec<u8>) -> io::Result<Row> {
         let row = self.read(table, &key)?;
         let row = row.ok_or_else(|| self.damage(table, "a row is missing"))?;
@@ -194,22 +196,22 @@ impl<'d> Transaction<'d> {
         Ok(row)
     }
 
-    /// Where lingering values are written down. Whoever writes there says so.
+    /// The index of deferred deletions. Code that writes their tables must update it.
     pub fn lingering(&mut self) -> &mut RecentLingering {
         &mut self.recent.lingering
     }
 
-    /// The entry that applied a proposal, if its outcome is remembered.
+    /// The index of the entry that applied a proposal, if it is in the retry window.
     pub fn entry_of(&self, proposal: ProposalId) -> Option<u64> {
         self.recent.window.entry_of(proposal)
     }
 
-    /// Notes that the window will have a proposal's outcome.
+    /// Adds a proposal to the retry window's index.
     pub fn note_remembered(&mut self, proposal: ProposalId, index: u64) {
         self.recent.window.remember(proposal, index);
     }
 
-    /// Writes outcomes of an entry, of which the first has this position, and tells how many bytes they take.
+    /// Writes a row of the retry window, whose first outcome is at `first_position`, and returns its size.
     pub fn put_outcomes(&mut self, index: u64, first_position: u32, row: &WindowRow) -> u64 {
         let (key, encoded) = (window_key(index, first_position), codec::encode(row));
         self.put_new_bytes(Table::Window, &key, &encoded);
@@ -217,20 +219,20 @@ impl<'d> Transaction<'d> {
         encoded.len() as u64
     }
 
-    /// The window's row that leaves next.
+    /// The retry window's oldest row.
     pub fn oldest_outcomes(&self) -> Option<&RememberedRow> {
         self.recent.window.oldest_row()
     }
 
-    /// Deletes it. The entry has not begun to write.
+    /// Deletes the retry window's oldest row. Call it before the entry's other writes.
     pub fn forget_oldest_outcomes(&mut self) {
         if let Some(row) = self.recent.window.forget_oldest_row() {
             self.delete_known(Table::Window, row.key, row.term);
         }
     }
 
-    /// Ends an entry: its writes become part of the run and of the digest. A figure is kept where
-    /// the index says so.
+    /// Ends an entry: merges its writes into the run and the digest. Saves the digest every
+    /// [`DIGEST_INTERVAL`] entries.
     pub fn end_entry(&mut self, index: u64) -> io::Result<()> {
         assert!(self.attempts.is_empty(), "an entry ends after all of its parts");
         let entry = std::mem::take(&mut self.entry);
@@ -276,22 +278,22 @@ impl<'d> Transaction<'d> {
         Ok(())
     }
 
-    /// Notes that somebody will ask for the state as it is after this run.
+    /// Asks the store to retain a view of the state after this run.
     pub fn want_view(&mut self) {
         self.is_view_wanted = true;
     }
 
-    /// Whether somebody will.
+    /// Whether [`Self::want_view`] was called.
     pub fn is_view_wanted(&self) -> bool {
         self.is_view_wanted
     }
 
-    /// Whether an entry of the run kept the audit's roots.
+    /// Whether an entry of the run saved the audit log's roots.
     pub fn has_kept_roots(&self) -> bool {
         !self.run.0[Table::AuditRoots.position()].is_empty()
     }
 
-    /// Ends the run, after which the state is at this moment.
+    /// Ends the run, which brings the state to the moment `after`.
     pub fn finish(mut self, after: Moment) -> Finished {
         self.run.0[Table::Digest.position()].insert(
             RUNNING_DIGEST_KEY.to_vec(),
@@ -320,7 +322,7 @@ impl<'d> Transaction<'d> {
         }
     }
 
-    /// Whether there is such a key.
+    /// Whether the key exists.
     pub fn contains(&self, table: Table, key: &[u8]) -> io::Result<bool> {
         Ok(self.read(table, key)?.is_some())
     }
@@ -336,7 +338,7 @@ impl<'d> Transaction<'d> {
         self.encoded.as_slice().into()
     }
 
-    /// A key that was new to the entry still is when the entry writes it again.
+    /// Buffers a write. A key that is new in this entry stays new if the entry writes it again.
     fn write(&mut self, table: Table, key: &[u8], value: Option<Row>, is_new: bool) {
         let attempt = self.attempts.last().map_or(0, |(number, _)| *number);
         let writes = &mut self.entry.0[table.position()];
@@ -373,7 +375,7 @@ impl<'d> Transaction<'d> {
         Ok(before.map(|(row, _)| row))
     }
 
-    /// What a key held when the entry began, with what that adds to the digest, if that is known.
+    /// A key's row before the current entry, with its digest term if that is known.
     fn before_entry(&self, table: Table, key: &[u8]) -> io::Result<Option<(Row, Option<Term>)>> {
         if let Some(stored) = self.recent_before_entry(table, key) {
             return Ok(stored);
@@ -384,7 +386,7 @@ impl<'d> Transaction<'d> {
         Ok(stored.map(|row| (row, None)))
     }
 
-    /// The same, if nobody has to search in RocksDB for it.
+    /// Like [`Self::before_entry`], but `None` if it would need a RocksDB lookup.
     fn recent_before_entry(&self, table: Table, key: &[u8]) -> Option<Option<(Row, Option<Term>)>> {
         if let Some(write) = self.run.0[table.position()].get(key) {
             return Some(write.value.clone().map(|row| (row, write.term)));
@@ -392,12 +394,12 @@ impl<'d> Transaction<'d> {
         self.recent.rows.get_with_term(table, key, self.before)
     }
 
-    /// Whether edges cache what a secret's record said before.
+    /// Whether a write to a secret's row changes what the API layer caches.
     fn concerns_edges(&self, before: Option<&[u8]>, after: Option<&[u8]>) -> io::Result<bool> {
         let (Some(before), Some(after)) = (before, after) else {
             return Ok(true);
         };
-        // A record begins with just that: its place, name, metadata and settings. A put changes none of them.
+        // The cached fields come first: name key, name, metadata and settings. A put changes none of them.
         let beginning =
             codec::decode_beginning::<(Option<Place>, Sealed, Option<Sealed>, SecretSettings)>(after);
         let ((place, ..), length) =
@@ -406,7 +408,7 @@ impl<'d> Transaction<'d> {
         Ok(place.is_some_and(is_the_clusters) || before.get(..length) != after.get(..length))
     }
 
-    /// What was written in a range, in order, deletions included: by the entry over what the run wrote before.
+    /// The buffered writes in a range, in order, including deletions. The entry's override the run's.
     fn written<'t>(
         &'t self,
         table: Table,
@@ -479,7 +481,7 @@ impl Rows for Transaction<'_> {
 }
 
 impl Writes {
-    /// No batch with all of them is larger.
+    /// An upper bound on the size of a batch with all these writes.
     fn batch_bytes(&self) -> usize {
         let size_bytes = |(key, write): (&Vec<u8>, &Write)| {
             let value_bytes = write.value.as_ref().map_or(0, |row| row.len());

@@ -1,4 +1,5 @@
-//! When time alone would end something, so that an idle leader knows to propose a tick.
+//! Computes when the next time-driven maintenance is due, so that an idle leader knows when to propose a
+//! tick.
 
 use super::{
     key_range::{Direction, KeyRange},
@@ -20,8 +21,8 @@ pub(super) fn due_ms(view: &StateView) -> io::Result<Option<u64>> {
     Ok(due.into_iter().flatten().min())
 }
 
-/// When the oldest audit record is too old, or at once if more are to go than one entry prunes. Records of gaps alone
-/// may stay.
+/// When the oldest audit entry reaches the age limit, or immediately if pruning is in progress. Gap entries
+/// alone are never due.
 fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
     let (meta, keeping) = (view.meta(), view.audit_keeping()?.unwrap_or_default());
     let mut records = view.cursor(Table::Audit, &meta.audit.left(), Direction::Ascending);
@@ -39,7 +40,7 @@ fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
             return Ok(None);
         };
         let record: AuditRecord = view.decode(Table::Audit, row)?;
-        // A full portion of gap records is merged into one, so the search ends there.
+        // A full portion of gap entries is merged into one, so the search ends there.
         gaps += 1;
         if record.action != Action::Prune || gaps >= Portions::of(meta.rules_version).pruned {
             let too_old_ms = record.time_ms.saturating_add(keep_ms);
@@ -49,7 +50,7 @@ fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
     Ok(None)
 }
 
-/// When the next lease ends, or at once if some that ended are to go.
+/// When the next lease expires, or immediately if ended leases can be deleted.
 fn leases_due_ms(view: &StateView) -> io::Result<Option<u64>> {
     let leases: LeaseMeta = view.get(Table::Meta, LEASES_KEY)?.unwrap_or_default();
     let window = &view.meta().window;

@@ -1,4 +1,4 @@
-//! The state at one applied index, for readers.
+//! [`StateView`], a read-only snapshot of the state at one applied index.
 
 use super::{
     database::{Cursor, Database, count_row_read},
@@ -41,10 +41,10 @@ self_cell!(
     }
 );
 
-/// The state at one applied index. Shared by whoever asks at that index; holds a storage snapshot while it
-/// lives.
+/// The state at one applied index. Readers at that index share it, and it holds a RocksDB snapshot until it
+/// is dropped.
 ///
-/// Every `Err` means local damage: the caller reports it and the node halts.
+/// Every `Err` is a local read failure or corruption: the caller reports it and the node halts.
 pub struct StateView {
     pinned: PinnedSnapshot,
     meta: Meta,
@@ -52,8 +52,8 @@ pub struct StateView {
 }
 
 impl StateView {
-    /// Pins the present state. `meta` must be the one that is stored, and `recent_rows` what whoever writes
-    /// to the database notes its rows in.
+    /// Takes a snapshot. `meta` must be the stored one, and `recent_rows` the cache that the database's
+    /// writer updates.
     pub(super) fn new(database: Arc<Database>, meta: Meta, recent_rows: Arc<RecentRows>) -> Self {
         Self {
             pinned: PinnedSnapshot::new(database, |database| database.rocks().snapshot()),
@@ -62,7 +62,7 @@ impl StateView {
         }
     }
 
-    /// Pins the state of a database that nobody writes.
+    /// Takes a snapshot of a database that has no writer.
     pub(super) fn of(database: Arc<Database>) -> io::Result<Self> {
         let meta = stored_meta(&database)?;
         let recent_rows = Arc::new(RecentRows::new(Moment::after(meta.applied)));
@@ -79,7 +79,7 @@ impl StateView {
         self.meta.time_ms
     }
 
-    /// The state's own figures: rules, window, audit, retention.
+    /// The state's metadata: version, retry window, audit counters and retention.
     pub fn meta(&self) -> &Meta {
         &self.meta
     }
@@ -89,29 +89,30 @@ impl StateView {
         self.get(Table::Meta, MEMBERSHIP_KEY)
     }
 
-    /// When each member of the last applied membership came.
+    /// The join time of each member of the last applied membership.
     pub(crate) fn joined(&self) -> io::Result<Joined> {
         Ok(self.get(Table::Meta, JOINED_KEY)?.unwrap_or_default())
     }
 
-    /// State time in milliseconds from which a [`crate::command::Operation::Tick`] has something to
-    /// do; `None` while there is nothing that time alone would end.
+    /// The state time from which a [`crate::command::Operation::Tick`] has work to do; `None` if nothing will
+    /// expire.
     pub fn upkeep_due_ms(&self) -> io::Result<Option<u64>> {
         upkeep::due_ms(self)
     }
 
-    /// What is known of a place.
+    /// A name key's record.
     pub fn place(&self, place: &Place) -> io::Result<Option<PlaceRecord>> {
         let row = self.row(Table::Place, &place.to_key())?;
         row.map(|row| residents::place_of_row(self, &row)).transpose()
     }
 
-    /// What is known of each place of a store, by its name's token.
+    /// The records of all name keys in a store, by the HMAC of the name.
     pub fn places(&self, namespace: Token, store: Token) -> io::Result<Vec<(Token, PlaceRecord)>> {
         self.places_after(namespace, store, &[], None, usize::MAX)
     }
 
-    /// The same of at most `limit` places whose names' tokens begin so, those after one of them.
+    /// Like [`Self::places`], but only up to `limit` names whose HMAC starts with `beginning` and follows
+    /// `after`.
     pub fn places_after(
         &self,
         namespace: Token,
@@ -137,7 +138,7 @@ impl StateView {
         Ok(places)
     }
 
-    /// A secret.
+    /// A secret's current record, including its inline fields.
     pub fn secret(&self, secret: &SecretId) -> io::Result<Option<SecretRecord>> {
         let Some(stored) = self.get(Table::Secret, &secret.0)? else {
             return Ok(None);
@@ -152,18 +153,18 @@ impl StateView {
         }))
     }
 
-    /// What its own row says of a secret: all but what a put changes.
+    /// The fields of a secret that its own row keeps current. Cheaper than [`Self::secret`].
     pub fn secret_description(&self, secret: &SecretId) -> io::Result<Option<SecretDescription>> {
         let stored: Option<SecretRecord> = self.get(Table::Secret, &secret.0)?;
         Ok(stored.map(SecretDescription::from))
     }
 
-    /// A version.
+    /// A version's record.
     pub fn version(&self, secret: &SecretId, version: Version) -> io::Result<Option<VersionRecord>> {
         self.get(Table::Version, &rows::version_key(*secret, version))
     }
 
-    /// The version that is active at a place, if its value may be disclosed at the given state time.
+    /// The active version under a name key, if it can be read at the given state time.
     pub fn active_version(&self, place: &Place, now_ms: u64) -> io::Result<Option<Version>> {
         let now = Moment::after(self.meta.applied);
         let active_versions = &self.recent_rows.active_versions;
@@ -196,12 +197,12 @@ impl StateView {
         Ok(Some(number))
     }
 
-    /// A secret with its versions, as a look at it would answer at the state's time.
+    /// The view of a secret and its versions at the state time.
     pub fn secret_view(&self, secret: &SecretId) -> io::Result<Option<SecretView>> {
         self.secret_view_at(secret, self.meta.time_ms)
     }
 
-    /// The same at a later time: a state without new entries stays behind it.
+    /// Like [`Self::secret_view`] at a later time, because an idle cluster's state time lags.
     pub fn secret_view_at(&self, secret: &SecretId, now_ms: u64) -> io::Result<Option<SecretView>> {
         let Some(record) = self.secret(secret)? else {
             return Ok(None);
@@ -209,7 +210,7 @@ impl StateView {
         Ok(Some(record.view(*secret, self.versions_at(secret, now_ms)?)))
     }
 
-    /// A secret's versions, as a look at this state time would answer.
+    /// The views of a secret's versions at the given state time.
     pub fn versions_at(&self, secret: &SecretId, now_ms: u64) -> io::Result<Vec<VersionView>> {
         let mut versions = Vec::new();
         let mut cursor = self.cursor(Table::Version, &KeyRange::prefix(&secret.0), Direction::Ascending);
@@ -222,9 +223,8 @@ impl StateView {
         Ok(versions)
     }
 
-    /// A stored value. Only for openings without a disclosure (rule 10 of docs/architecture.md): what is
-    /// needed to re-seal or to decide rights. `None` once the version is destroyed, even while the
-    /// value lingers.
+    /// A stored value, for unaudited decryption only (rule 10 of docs/architecture.md): re-encryption and
+    /// authorization. `None` once the version is destroyed, even while the value is still on disk.
     pub fn sealed_value(&self, secret: &SecretId, version: Version) -> io::Result<Option<Sealed>> {
         let alive = self
             .version(secret, version)?
@@ -236,7 +236,7 @@ impl StateView {
         Ok(value.map(|value| value.sealed))
     }
 
-    /// The next secrets by id after `after`, at most `limit`.
+    /// Up to `limit` secrets in ID order, after `after`.
     pub fn secrets(
         &self,
         after: Option<SecretId>,
@@ -257,34 +257,34 @@ impl StateView {
         Ok(secrets)
     }
 
-    /// An audit record, if it lies there and was not pruned.
+    /// An audit entry, if it exists and is not pruned.
     pub fn audit_record(&self, key: AuditKey) -> io::Result<Option<AuditRecord>> {
         self.get(Table::Audit, &key.to_key())
     }
 
-    /// The tree over every audit record; empty before it began.
+    /// The audit log's Merkle tree; empty before it starts.
     pub fn audit_tree(&self) -> io::Result<AuditTree<'_, Self>> {
         let tree: Option<AuditTreeMeta> = self.get(Table::Meta, AUDIT_TREE_KEY)?;
         Ok(AuditTree::new(self, &tree.unwrap_or_default()))
     }
 
-    /// How many places have a record that the map of places does not have yet.
+    /// Number of name keys that are out of date in the Merkle map.
     pub(crate) fn changed_places(&self) -> io::Result<u64> {
         let tree: Option<AuditTreeMeta> = self.get(Table::Meta, AUDIT_TREE_KEY)?;
         Ok(tree.unwrap_or_default().changed_places)
     }
 
-    /// What decides, beside the limit in bytes, which audit records are pruned; `None`: nothing does.
+    /// The audit log's age limit and archive progress; `None` if neither was set.
     pub fn audit_keeping(&self) -> io::Result<Option<AuditKeeping>> {
         self.get(Table::Meta, AUDIT_KEEPING_KEY)
     }
 
-    /// The roots that were kept after an entry.
+    /// The roots that were saved after the entry at `index`.
     pub fn kept_roots(&self, index: u64) -> io::Result<Option<KeptRoots>> {
         self.get(Table::AuditRoots, &index.to_be_bytes())
     }
 
-    /// The roots that were kept last, each with its entry, the newest first; at most `limit`.
+    /// Up to `limit` saved roots with their log indexes, newest first.
     pub fn newest_roots(&self, limit: usize) -> io::Result<Vec<(u64, KeptRoots)>> {
         let mut cursor = self.cursor(Table::AuditRoots, &KeyRange::default(), Direction::Descending);
         let mut newest = Vec::new();
@@ -298,33 +298,34 @@ impl StateView {
         Ok(newest)
     }
 
-    /// What the map says of a place. It is up to date only in a view at an entry whose roots were kept.
+    /// The Merkle map's proof for a name key. The map is up to date only in a view at an entry that saved the
+    /// roots.
     pub fn prove_place(&self, place: &Place) -> io::Result<PlaceProof> {
         places::prove(self, PlacePath::of(*place))
     }
 
-    /// The clusters that were founded on this state, the oldest first.
+    /// The restores and recoveries of this state, oldest first.
     pub fn foundings(&self) -> io::Result<Vec<FoundedOn>> {
         Ok(self.get(Table::Meta, FOUNDINGS_KEY)?.unwrap_or_default())
     }
 
-    /// Since when the audit has which names; none, while it has its first.
+    /// The changes of the audit log's name, oldest first.
     pub fn renamed_logs(&self) -> io::Result<Vec<RenamedLog>> {
         Ok(self.get(Table::Meta, RENAMED_LOGS_KEY)?.unwrap_or_default())
     }
 
-    /// What is kept of the last record about a place that was pruned.
+    /// The leaf preimage of a name key's last pruned audit entry.
     pub fn last_pruned(&self, place: &Place) -> io::Result<Option<PrunedRecord>> {
         self.get(Table::LastPruned, &place.to_key())
     }
 
-    /// The digest that was kept while applying.
+    /// The digest that apply maintains.
     pub fn running_digest(&self) -> io::Result<[u8; 32]> {
         let digest: Option<Digest> = self.get(Table::Digest, RUNNING_DIGEST_KEY)?;
         Ok(digest.unwrap_or_default().to_bytes())
     }
 
-    /// The kept digests, oldest first: at most [`super::DIGESTS_KEPT`], each with its index.
+    /// The saved digests with their indexes, oldest first; at most [`super::DIGESTS_KEPT`].
     pub fn kept_digests(&self) -> io::Result<Vec<(u64, [u8; 32])>> {
         let mut cursor = self.cursor(Table::Digest, &KeyRange::default(), Direction::Ascending);
         let mut digests = Vec::new();
@@ -338,16 +339,16 @@ impl StateView {
         Ok(digests)
     }
 
-    /// The digest that was kept at an index.
+    /// The digest that was saved at an index.
     pub fn kept_digest(&self, index: u64) -> io::Result<Option<[u8; 32]>> {
         let digest: Option<Digest> = self.get(Table::Digest, &index.to_be_bytes())?;
         Ok(digest.map(Digest::to_bytes))
     }
 
-    /// Rescans every stored pair as fast as the disk, and compares. Blocks for as long as that takes.
+    /// Scans every stored pair at full speed and compares with the running digest. Blocks until done.
     ///
     /// # Errors
-    /// The stored state is not what was written, or cannot be read.
+    /// The stored state is corrupt or cannot be read.
     pub(crate) fn check_digest(&self) -> io::Result<()> {
         match self.scan_digest(None, || true)? {
             Some(digest) if digest.scanned == digest.running => Ok(()),
@@ -358,9 +359,8 @@ impl StateView {
         }
     }
 
-    /// Rescans every stored pair, at most so many bytes per second (`None`: as fast as the disk).
-    /// Blocks for as long as that takes. `go_on` is asked now and then; `None` is returned when it
-    /// says no.
+    /// Scans every stored pair, at most `bytes_per_s` (`None`: unlimited). Blocks until done. Calls `go_on`
+    /// periodically, and returns `None` if that returns false.
     pub fn scan_digest(
         &self,
         bytes_per_s: Option<u64>,
@@ -369,7 +369,7 @@ impl StateView {
         self.scan_digest_telling(bytes_per_s, |_| go_on())
     }
 
-    /// As [`Self::scan_digest`], telling now and then how many bytes were read.
+    /// Like [`Self::scan_digest`], but passes the number of bytes read to `go_on`.
     pub fn scan_digest_telling(
         &self,
         bytes_per_s: Option<u64>,
@@ -393,7 +393,7 @@ impl StateView {
         }))
     }
 
-    /// About how many bytes a scan reads, by the database's own figures.
+    /// RocksDB's estimate of how many bytes a scan reads.
     pub fn approximate_bytes(&self) -> u64 {
         self.digested_tables()
             .map(|table| self.database().approximate_bytes(table))
@@ -405,7 +405,7 @@ impl StateView {
             .cursor(table, range, direction, self.read_options())
     }
 
-    /// For whoever reads everything: it sees the disk, and does not push out what others use.
+    /// A cursor for full scans: it verifies checksums and does not fill the block cache.
     pub(crate) fn cursor_on_disk(&self, table: Table, range: &KeyRange) -> Cursor<'_> {
         let mut options = self.read_options();
         options.fill_cache(false);
@@ -421,7 +421,7 @@ impl StateView {
         self.database().decode(table, row)
     }
 
-    /// Those that count in the digest.
+    /// The tables that the digest covers.
     pub(crate) fn digested_tables(&self) -> impl Iterator<Item = Table> {
         let counts = |table: &Table| table.is_digested() && self.database().has(*table);
         Table::ALL.into_iter().filter(counts)
@@ -480,19 +480,19 @@ impl Rows for StateView {
     }
 }
 
-/// The last entry that is in a state that nobody has open.
+/// The last applied entry of a state that is not open.
 pub(crate) fn applied(root: &Path) -> io::Result<Option<LogPosition>> {
     let database = Database::open_read_only(&generation::current(root)?)?;
     Ok(stored_meta(&database)?.applied)
 }
 
-/// The stored figures of a state.
+/// Reads the stored [`Meta`].
 pub(super) fn stored_meta(database: &Database) -> io::Result<Meta> {
     let row = database.get(Table::Meta, META_KEY)?;
     row.map_or_else(|| Ok(Meta::default()), |row| database.decode(Table::Meta, &row))
 }
 
-/// Keeps a scan at a rate in bytes per second.
+/// Rate limiter of a scan.
 struct Pace {
     bytes_per_s: Option<u64>,
     started: Instant,
@@ -501,7 +501,7 @@ struct Pace {
 }
 
 impl Pace {
-    /// So many bytes are read between two looks at the clock.
+    /// Bytes read between two checks of the clock.
     const STRIDE_BYTES: usize = 64 * 1024;
     /// The longest single pause, so that a scan can be stopped.
     const LONGEST_PAUSE: Duration = Duration::from_millis(500);
@@ -515,7 +515,7 @@ impl Pace {
         }
     }
 
-    /// Counts what was read and pauses as is due. True now and then.
+    /// Counts bytes read and sleeps if the scan is ahead. Returns true once per stride.
     fn read(&mut self, bytes: usize) -> bool {
         self.bytes += bytes as u64;
         self.since_pause += bytes;

@@ -1,25 +1,22 @@
-//! The two clocks of a node: what people call the time, and what measures how long ago something
-//! was.
+//! A node's two clocks: the wall clock, and a monotonic boot clock that counts time in suspend.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The clocks of one node: a parameter, so that a test or a simulation can set them.
+/// A node's clocks, injected so that tests and the simulation can set them.
 pub trait Clocks: Send + Sync + 'static {
-    /// Milliseconds since 1970-01-01T00:00:00Z, as this machine believes. May jump either way.
+    /// Unix time in milliseconds. May jump in either direction.
     fn wall_ms(&self) -> u64;
 
-    /// Time since some fixed moment: only goes forward, and goes on while this machine's own kernel has suspended
-    /// it. It may stop while a hypervisor pauses a virtual machine, which the guest cannot notice by itself.
+    /// Monotonic time since a fixed point, including time in suspend. It may stop while a hypervisor pauses
+    /// the virtual machine, which the guest cannot detect.
     fn since_boot(&self) -> Duration;
 }
 
 /// The operating system's clocks: the wall clock, and CLOCK_BOOTTIME.
 ///
-/// For tests of whole processes only: the environment variable
-/// `CONCLAVE_TEST_WALL_CLOCK_OFFSET_MS` (a whole number, may be negative) is added to it. A clock
-/// set so is wrong in the same way as one that an administrator set wrong, and is caught in the same
-/// way.
+/// For process-level tests, the environment variable `CONCLAVE_TEST_WALL_CLOCK_OFFSET_MS` (an integer, may be
+/// negative) shifts the wall clock. The skew is detected like that of any misconfigured clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClocks {
     offset_ms: i64,
@@ -55,24 +52,24 @@ impl Clocks for SystemClocks {
     }
 }
 
-/// A moment by both clocks, to tell how long ago it was at most.
+/// A reading of both clocks, from which an upper bound on the elapsed time can be computed.
 #[derive(Clone, Copy, Debug)]
 pub struct Noted {
     boot: BootTime,
     wall_ms: u64,
 }
 
-/// A moment by [`Clocks::since_boot`].
+/// A reading of [`Clocks::since_boot`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct BootTime(Duration);
 
 impl dyn Clocks {
-    /// Now, by the clock that counts suspension.
+    /// Reads the boot clock.
     pub(crate) fn boot_time(&self) -> BootTime {
         BootTime(self.since_boot())
     }
 
-    /// Notes the present moment.
+    /// Reads both clocks.
     pub(crate) fn note(&self) -> Noted {
         Noted {
             boot: self.boot_time(),
@@ -80,14 +77,14 @@ impl dyn Clocks {
         }
     }
 
-    /// How long ago a moment was by the clock that went further since. After a pause by a hypervisor that may be the
-    /// wall clock alone, as soon as it is right again; one that was set forward only makes what is old look older.
+    /// The greater of the two clocks' elapsed times. After a hypervisor pause, only the corrected wall clock
+    /// may show it. A wall clock that was set forward only overestimates the age, which is safe.
     pub(crate) fn longest_since(&self, noted: Noted) -> Duration {
         let by_wall = Duration::from_millis(self.wall_ms().saturating_sub(noted.wall_ms));
         self.elapsed_since(noted.boot).max(by_wall)
     }
 
-    /// How long ago a moment was (zero if it was not).
+    /// Elapsed time by the boot clock, saturating at zero.
     pub(crate) fn elapsed_since(&self, earlier: BootTime) -> Duration {
         self.since_boot().saturating_sub(earlier.0)
     }
@@ -128,9 +125,9 @@ mod tests {
         let noted = before.note();
         for (boot_ms, wall_ms, age_ms) in [
             (600, 10_100, 100),
-            // A hypervisor paused the machine, whose wall clock was put right since.
+            // A hypervisor paused the guest, whose wall clock has since been corrected.
             (600, 70_000, 60_000),
-            // An administrator put the wall clock back.
+            // An administrator set the wall clock back.
             (900, 3_000, 400),
         ] {
             let after: &dyn Clocks = &at(boot_ms, wall_ms);

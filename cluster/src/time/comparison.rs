@@ -1,25 +1,25 @@
-//! What the voters' clocks say of this node's. A pure function of their distances.
+//! Compares this node's wall clock with the median of the voters' clocks. No I/O.
 
-/// The distance of one voter's wall clock from this node's, in milliseconds: positive when theirs is
-/// ahead. This node's own is 0.
+/// The offset of a voter's wall clock from this node's, in milliseconds; positive if the voter is ahead. This
+/// node's own is 0.
 pub(crate) type Distance = i64;
 
-/// What a comparison came to.
+/// The result of a comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Agreement {
-    /// A majority of the voters lies within the bound of the median.
+    /// A quorum of the voters is within the bound of the median.
     Agreed {
-        /// The median's distance from this node's clock, in milliseconds.
+        /// The median's offset from this node's clock.
         median_ms: Distance,
-        /// Whether this node's clock lies within the bound of it.
+        /// Whether this node's clock is within the bound of the median.
         within_bound: bool,
     },
-    /// Too few answered, or those that did are too far apart.
+    /// Too few voters responded, or their clocks are too far apart.
     NoMajority,
 }
 
-/// Compares the clocks of the voters that answered (this node's among them, where it votes) among
-/// `voters` voters.
+/// Compares the clocks of the voters that responded, including this node's if it votes. `voters` is their
+/// total number.
 pub(crate) fn compare(distances: &[Distance], voters: usize, bound_ms: i64) -> Agreement {
     let majority = voters / 2 + 1;
     let mut sorted = distances.to_vec();
@@ -98,8 +98,8 @@ mod tests {
     }
 
     proptest! {
-        /// While a majority's clocks are together, no wrong minority makes a right node hand over,
-        /// nor the median wrong by more than their distance.
+        /// While a quorum's clocks agree, a wrong minority cannot make a correct node transfer leadership, or
+        /// move the median outside the quorum's spread.
         #[test]
         fn a_minority_cannot_depose_a_right_clock(
             right in prop::collection::vec(-1_000_i64..1_000, 2..4),

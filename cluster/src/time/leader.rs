@@ -1,32 +1,32 @@
-//! The clock of one term in office.
+//! The leader's clock, which timestamps the entries of one Raft term.
 
 use super::clocks::{BootTime, Clocks, whole_ms};
 use crate::command::Stamp;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Stamps entries while this node leads. Between anchors it goes forward with the boot clock, so
-/// that an administrator who sets the wall clock does not move it.
+/// Timestamps entries while this node is the leader. Once set, it advances with the boot clock, so changes to
+/// the wall clock do not move it.
 pub(crate) struct LeaderClock {
     clocks: Arc<dyn Clocks>,
     anchor: watch::Sender<Option<Anchor>>,
 }
 
-/// Where the clock of a term was set.
+/// The point at which a term's clock was set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Anchor {
     /// The term that it is bound to.
     pub(crate) term: u64,
     /// When it was set, by the boot clock.
     at: BootTime,
-    /// What it was set to, in milliseconds since 1970-01-01T00:00:00Z.
+    /// The Unix time that it was set to.
     time_ms: u64,
-    /// Whether a majority of the voters agreed on the time; otherwise it goes on from the state's.
+    /// Whether a quorum agreed on the time; otherwise the clock continues from the state time.
     agreed: bool,
 }
 
 impl LeaderClock {
-    /// Unset; goes forward with this node's boot clock.
+    /// Creates an unset clock.
     pub(crate) fn new(clocks: Arc<dyn Clocks>) -> Self {
         Self {
             clocks,
@@ -34,7 +34,7 @@ impl LeaderClock {
         }
     }
 
-    /// Sets the clock for a term, never back within one.
+    /// Sets the clock for a term. Within one term it never goes back.
     pub(super) fn set(&self, term: u64, time_ms: u64, agreed: bool) {
         self.anchor.send_modify(|anchor| {
             let floor_ms = anchor
@@ -54,7 +54,7 @@ impl LeaderClock {
         self.anchor.send_if_modified(|anchor| anchor.take().is_some());
     }
 
-    /// Whether the clock of this term is set to a time that a majority agreed on.
+    /// Whether a quorum agreed on this term's time; `None` if the clock is not set for it.
     pub(super) fn agreed(&self, term: u64) -> Option<bool> {
         self.anchor
             .borrow()
@@ -71,7 +71,7 @@ impl LeaderClock {
         })
     }
 
-    /// A notice of each setting.
+    /// Notifies whenever the clock is set or unset.
     pub(crate) fn anchor(&self) -> watch::Receiver<Option<Anchor>> {
         self.anchor.subscribe()
     }

@@ -1,16 +1,15 @@
-//! Time, as the cluster agrees on it (rule 3 of docs/architecture.md).
+//! Cluster time (rule 3 of docs/architecture.md).
 //!
-//! The leader stamps entries from a clock that only goes forward, anchored when it took office and
-//! bound to that term; the state machine takes the greater of the stamp and its own time. The
-//! invariant kept here: no entry is stamped before the voters' clocks were compared in this term,
-//! and none by a node whose wall clock a majority of the voters contradicts.
+//! The leader timestamps entries from a monotonic clock that it sets when it is elected and that is bound to
+//! its term. The state machine takes the later of the stamp and its own time. Invariant: no entry is stamped
+//! before the voters' clocks were compared in this term, or by a node whose wall clock a quorum contradicts.
 //!
-//! | file         | idea                                                                  |
-//! |--------------|-----------------------------------------------------------------------|
-//! | `clocks`     | the wall clock and the clock that counts suspension, both injectable  |
-//! | `comparison` | the median of the voters, and whether a majority agrees on the time   |
-//! | `leader`     | the anchor of one term, and the stamps made from it                   |
-//! | `watcher`    | compares all the time, anchors, and hands over when it must           |
+//! | module | purpose |
+//! |---|---|
+//! | `clocks` | the injectable wall clock and boot clock |
+//! | `comparison` | the voters' median, and whether a quorum agrees on the time |
+//! | `leader` | the leader's clock for one term |
+//! | `watcher` | measures skew, sets the leader's clock, and transfers leadership on skew |
 
 mod clocks;
 mod comparison;

@@ -1,6 +1,6 @@
-//! Compares this node's wall clock with the voters', sets the leader's clock, and takes a node whose
-//! clock is wrong out of office. No command enters the log until that clock is set, so this is also where a new cluster
-//! is [bootstrapped](crate::bootstrap).
+//! The clock skew monitor: compares this node's wall clock with the voters', sets the leader's clock, and
+//! transfers leadership if this node's clock is wrong. No command enters the log until that clock is set, so
+//! this is also where a new cluster is [bootstrapped](crate::bootstrap).
 
 use super::{
     clocks::{Clocks, whole_ms},
@@ -27,37 +27,36 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
-/// How often a leader, or a node that is kept from leading, compares; others half as often.
+/// Comparison interval of the leader and of a node that skew keeps from leading. Other nodes use twice this.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a voter that is near may take to tell its time. Less than a client notices when a leader has just
-/// taken office beside a dead voter.
+/// Timeout for a nearby voter's clock reading. Short enough that clients do not notice a new leader waiting
+/// for a dead voter.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// A far one may take so many round trips: it may have to be connected to first.
+/// Timeout for a distant voter, in round trips. It may need a new connection first.
 const ANSWER_ROUND_TRIPS: u32 = 8;
 
-/// The pause before a new cluster's leader asks again, while a founder has not answered.
+/// The pause before a new cluster's leader retries a founder that has not responded.
 const FOUNDERS_PAUSE: Duration = Duration::from_millis(20);
 
-/// How long a hand-over may take before it is tried again.
+/// Timeout of a leadership transfer, after which it is retried.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the last comparison said.
+/// The result of the last comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ClockReport {
-    /// This node's distance from the voters' median in milliseconds (positive: this node's is
-    /// ahead), once a majority agreed.
+    /// This node's offset from the voters' median (positive: ahead), once a quorum has agreed.
     pub(crate) skew_ms: Option<i64>,
-    /// Whether the clock keeps this node from leading.
+    /// Whether clock skew keeps this node from being the leader.
     pub(crate) refuses_lead: bool,
-    /// The highest version of apply's rules that every member knows; `None` until all have said.
+    /// The highest state machine version that every member supports; `None` until all have responded.
     pub(crate) rules_known_by_all: Option<u32>,
-    /// A majority of the voters known here says that this node is no member.
+    /// A quorum of the voters known here reports that this node is not a member.
     pub(crate) others_miss_us: bool,
 }
 
-/// The task that compares.
+/// The background task that compares clocks.
 pub(crate) struct ClockWatcher {
     pub(crate) raft: RaftNode,
     pub(crate) clocks: Arc<dyn Clocks>,
@@ -69,7 +68,7 @@ pub(crate) struct ClockWatcher {
     pub(crate) report: watch::Sender<ClockReport>,
 }
 
-/// What one round of questions brought.
+/// The responses of one round.
 #[derive(Default)]
 struct Readings {
     distances: Vec<Distance>,
@@ -79,8 +78,8 @@ struct Readings {
 }
 
 impl Readings {
-    /// The highest version of the rules that all of them know; `None` while one has not said, and while this node
-    /// does not know yet who they are.
+    /// The highest state machine version that all members support. `None` if one has not responded, or the
+    /// membership is not known yet.
     fn rules_known_by_all<'m>(&self, members: impl Iterator<Item = &'m RaftId>) -> Option<u32> {
         // `None` is less than any version.
         let known = members.map(|member| self.rules_known.get(member).copied());
@@ -88,7 +87,7 @@ impl Readings {
     }
 }
 
-/// What one member said.
+/// One member's response.
 struct Reading {
     distance: Distance,
     rules_known: u32,
@@ -96,28 +95,29 @@ struct Reading {
 }
 
 impl ClockWatcher {
-    /// Compares for as long as the node runs.
+    /// Runs until the node stops.
     pub(crate) async fn run(self) {
         let mut leadership = self.leadership.clone();
         loop {
             let seen = leadership.borrow_and_update().clone();
             if self.clock.agreed(seen.term).is_none() || !seen.leads_here() {
-                // Another term's anchor is worth nothing, and a follower's clock stamps nothing.
+                // An earlier term's clock is invalid, and a follower stamps nothing.
                 self.clock.unset();
             }
             let was_waited_for = self.is_waited_for(&seen);
             let compared_in_time = tokio::select! {
                 biased;
                 () = self.compare_once(&seen) => true,
-                // Whoever takes office is not kept waiting for a comparison begun before.
+                // A new leader must not wait for a comparison that started before its election.
                 _ = leadership.changed() => false,
             };
             if !compared_in_time {
                 leadership.mark_changed();
                 continue;
             }
-            // That comparison may have ended before all had said which rules they know. A cluster restored from old data
-            // serves meanwhile, and its audit's tree takes in only so much of what was recorded before it began.
+            // That comparison may have stopped at a quorum, before all members reported their versions, so
+            // repeat it now. A cluster restored from old data is already serving, and its Merkle tree can
+            // adopt only a limited number of earlier audit entries.
             let may_raise_rules = self.store.view().meta().rules_version < self.rules_known;
             if was_waited_for && !self.is_waited_for(&seen) && may_raise_rules {
                 continue;
@@ -132,7 +132,7 @@ impl ClockWatcher {
         }
     }
 
-    /// Whether entries wait for a first stamp.
+    /// Whether proposals are waiting for this term's clock to be set.
     fn is_waited_for(&self, seen: &Leadership) -> bool {
         seen.leads_here() && self.clock.agreed(seen.term).is_none()
     }
@@ -159,7 +159,7 @@ impl ClockWatcher {
                 median_ms,
                 within_bound,
             } => (Some(-median_ms), !within_bound),
-            // Nobody knows the time better than this node does.
+            // Without a quorum's time, nothing shows that this node's clock is wrong.
             Agreement::NoMajority => (self.report.borrow().skew_ms, false),
         };
         let others_miss_us = readings.missing_us > voters / 2;
@@ -192,7 +192,7 @@ impl ClockWatcher {
                 median_ms,
                 within_bound: true,
             } => self.clocks.wall_ms().saturating_add_signed(median_ms),
-            // This node hands leadership over, and its successor bootstraps.
+            // This node transfers leadership, and its successor bootstraps.
             Agreement::Agreed { .. } => return,
             Agreement::NoMajority => meta.time_ms,
         };
@@ -257,7 +257,7 @@ impl ClockWatcher {
         else {
             return None;
         };
-        // The voter read its clock somewhere between; half the round trip is the best guess.
+        // The voter read its clock during the round trip; the midpoint is the best estimate.
         let theirs_ms = wall_ms.saturating_add(whole_ms(asked.elapsed() / 2));
         let distance = i128::from(theirs_ms) - i128::from(self.clocks.wall_ms());
         let distance = i64::try_from(distance).unwrap_or(if distance > 0 { i64::MAX } else { i64::MIN });
