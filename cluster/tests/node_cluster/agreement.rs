@@ -1,4 +1,4 @@
-//! Replicas that no longer agree are found, and stop.
+//! Tests that a corrupt or diverged replica is detected and halts.
 
 use crate::{
     commands::{place, put},
@@ -41,7 +41,7 @@ async fn one_changed_stored_byte_in_a_cold_row_is_found_and_halts_the_node() {
     for n in 0..50 {
         node.propose(put(place(n), &[0xA7; 4_000]), soon()).await.unwrap();
     }
-    // Only what lies in table files can be cold; opening a state writes what its log holds into one.
+    // Only rows in table files can be cold, so restart the node to flush them.
     cluster.stop(damaged).await;
     cluster.run(damaged).await;
     cluster.stop(damaged).await;
@@ -67,13 +67,13 @@ async fn one_changed_stored_byte_in_a_cold_row_is_found_and_halts_the_node() {
     cluster
         .status(damaged, |status| status.raft.halted.is_some())
         .await;
-    // Its supervisor starts it again.
+    // Restart it, as its supervisor would.
     cluster.kill(damaged).await;
     let refusal = cluster.refusal(damaged).await;
     assert!(refusal.contains("conclave server --rescan"), "{refusal}");
     let found = cluster.rescan(damaged).await.unwrap_err();
     assert!(found.contains(".sst"), "the file is not named: {found}");
-    // The row is whole again, as after a reading that went wrong.
+    // Repair the row, as if the read error had been transient.
     flip_a_bit(&file, at);
     let refusal = cluster.refusal(damaged).await;
     assert!(refusal.contains("conclave server --rescan"), "{refusal}");
@@ -95,7 +95,7 @@ async fn a_leader_whose_state_differs_halts_and_is_replaced() {
     halts_when_its_state_differs(true).await;
 }
 
-/// Makes one node apply another entry than the others have at the same place of the log.
+/// Makes one node apply a different entry than the others at the same log index.
 async fn halts_when_its_state_differs(leading: bool) {
     let mut cluster = TestCluster::start(3).await;
     let odd = cluster.follower().await;
@@ -130,7 +130,7 @@ async fn halts_when_its_state_differs(leading: bool) {
             .await
             .unwrap();
     }
-    // Past the next index at which the digests are kept.
+    // Write past the next index at which digests are saved.
     loop {
         let answers =
             join_all((0..8).map(|n| cluster.node(sound).propose(put(place(n), b"more"), soon()))).await;
@@ -147,12 +147,12 @@ async fn halts_when_its_state_differs(leading: bool) {
         .await
         .unwrap();
     assert!(cluster.node(sound).status().borrow().raft.halted.is_none());
-    // Its supervisor starts it again.
+    // Restart it, as its supervisor would.
     cluster.kill(odd).await;
     let refusal = cluster.refusal(odd).await;
     assert!(refusal.contains("differs"), "{refusal}");
     assert!(refusal.contains("conclave cluster replace"), "{refusal}");
-    // A look at its own data shows nothing, and does not bring it back.
+    // A rescan finds its data self-consistent, and does not clear the halt.
     cluster.rescan(odd).await.unwrap();
     let refusal = cluster.refusal(odd).await;
     assert!(refusal.contains("differs"), "{refusal}");

@@ -1,4 +1,5 @@
-//! Clocks an hour apart: the one that is wrong does not lead, nothing expires early, writes go on.
+//! Tests with clocks an hour apart: the node with the wrong clock does not lead, nothing expires early, and
+//! writes continue.
 
 use crate::{
     commands::{place, put},
@@ -39,7 +40,7 @@ async fn a_leader_whose_clock_jumps_hands_over_and_time_goes_on() {
         .await
         .unwrap();
     assert!(after.time_ms >= before.time_ms);
-    // The wrong hour reached no entry.
+    // No entry has the wrong time.
     let right = (wrong + 1) % 3;
     assert!(after.time_ms < cluster.walls[right].wall_ms() + 60_000);
 
@@ -47,7 +48,7 @@ async fn a_leader_whose_clock_jumps_hands_over_and_time_goes_on() {
     cluster.status(wrong, |status| !status.clock_refuses_lead).await;
 }
 
-/// Also the very first one: whoever takes office with a clock that nobody has looked at stamps nothing.
+/// A new leader stamps nothing, not even its first entry, before the clocks are compared.
 #[tokio::test(flavor = "multi_thread")]
 async fn clocks_are_compared_before_the_first_stamp() {
     let cluster = TestCluster::start(3).await;
@@ -59,7 +60,7 @@ async fn clocks_are_compared_before_the_first_stamp() {
         let record = cluster.record(leader).await;
         cluster.walls[wrong].shift(HOUR_MS);
         let shortly = Instant::now() + Duration::from_secs(3);
-        // There is always something that waits for its stamp at the node that takes office.
+        // Keep proposals waiting for a stamp at the node that becomes the leader.
         let writing = async {
             loop {
                 let node = cluster.node(wrong);
@@ -83,7 +84,7 @@ async fn clocks_are_compared_before_the_first_stamp() {
         if led == id.ok_or(OperateError::NoLeader) {
             return;
         }
-        // It looked at its clock just before, and never took office.
+        // It detected its skew just before, and was never elected.
         assert!(Instant::now() < deadline, "nobody took office: {led:?}");
     }
 }
@@ -109,7 +110,7 @@ async fn without_agreement_on_the_time_writes_go_on_from_the_state() {
         .await
         .unwrap();
     assert!(second.time_ms >= first.time_ms);
-    // Nobody's hour was taken for the time.
+    // No node's wall clock was used.
     assert!(second.time_ms < 3_600_000, "{}", second.time_ms);
     assert!(!cluster.node(leader).status().borrow().clock_refuses_lead);
 }

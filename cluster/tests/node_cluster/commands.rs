@@ -1,4 +1,4 @@
-//! Commands as an edge would make them, with bytes that stand for sealed ones.
+//! Builds commands as the API layer would, with plain bytes in place of ciphertext.
 
 use bytes::Bytes;
 use conclave_cluster::{
@@ -9,7 +9,7 @@ use conclave_cluster::{
     model::{Action, AuditStub, Place, Sealed, SecretId, SecretSettings, Token, ValueDigest, ValueId},
 };
 
-/// A sealed record of who asked.
+/// An audit stub.
 pub fn stub(action: Action) -> AuditStub {
     AuditStub {
         action,
@@ -94,12 +94,12 @@ pub fn disclose(place: Place) -> Command {
     )
 }
 
-/// The record of an operation on the cluster.
+/// A command that audits an operator action.
 pub fn operate() -> Command {
     step(Operation::Look(Look::Other), Action::Operate)
 }
 
-/// The version that a put made.
+/// The version that a put created.
 pub fn made(outcome: &Outcome) -> u32 {
     match outcome {
         Outcome::Done(answers) => match answers.as_slice() {
@@ -110,7 +110,7 @@ pub fn made(outcome: &Outcome) -> u32 {
     }
 }
 
-/// What a disclosure disclosed.
+/// The result of a secret read.
 pub fn disclosed(outcome: Outcome) -> Disclosed {
     match outcome {
         Outcome::Done(answers) => match answers.into_iter().next() {

@@ -1,4 +1,4 @@
-//! The last node of a cluster founds another one with all that it has.
+//! Tests recovery of a cluster from its last surviving node.
 
 use crate::{
     commands::{disclose, disclosed, place, put},
@@ -21,7 +21,7 @@ async fn the_last_node_goes_on_with_the_state_that_it_had() {
     for lost in (0..3).filter(|&node| node != last) {
         cluster.kill(lost).await;
     }
-    // The node's log may hold entries that it never applied: those of the leader's own upkeep.
+    // The node's log may hold unapplied maintenance entries from the leader.
     cluster.kill(last).await;
 
     let survivor = find(&cluster, last).await;

@@ -1,4 +1,4 @@
-//! Nodes of one cluster in one process: real storage, real TLS over loopback, real Raft.
+//! Tests of whole clusters in one process, with real storage, Raft and TLS over loopback.
 
 mod agreement;
 mod clocks;

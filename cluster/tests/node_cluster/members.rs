@@ -1,4 +1,4 @@
-//! Members come, go and are replaced.
+//! Tests of adding, removing and replacing members.
 
 use crate::{
     commands::{disclose, disclosed, place, put},
@@ -113,7 +113,7 @@ async fn by_hand_a_wiped_node_waits_for_the_operator() {
         .replace_member(old_id, record, soon())
         .await
         .unwrap();
-    // The membership with both is in effect for a moment.
+    // The joint membership is briefly in effect.
     cluster
         .status(wiped, |status| {
             let members = &status.raft.members;
@@ -134,7 +134,7 @@ async fn a_node_is_added_promoted_and_removed_from_any_node() {
         .add_member("node-3", record, soon())
         .await
         .unwrap();
-    // A command sees what the one before it did, through whichever node.
+    // Each command sees the previous one's effect, through any node.
     for (number, node) in cluster.running() {
         let members = node.raft_status_now(soon()).await.members;
         assert!(members.contains_key(&raft_id), "node {number}: {members:?}");
@@ -170,7 +170,7 @@ async fn a_node_is_added_promoted_and_removed_from_any_node() {
     assert!(matches!(again, OperateError::Refused(_)), "{again:?}");
 }
 
-/// The leader obeys no member's word that its edge wrote a record, nor its own edge's.
+/// The leader verifies the audit entry of every change, including its own node's.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_changed_without_a_record_of_its_own() {
     let cluster = TestCluster::start(3).await;
@@ -239,7 +239,7 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
     cluster.kill(down).await;
     let until_seen = soon();
     loop {
-        // Until the leader has noticed that the node does not answer, the removal could go through.
+        // The removal could succeed until the leader notices that the node does not respond.
         let members = cluster.node(leader).status().borrow().raft.members.clone();
         let heard_ms = members[&down_id].last_acknowledged_ms;
         if heard_ms.is_some_and(|ms| ms > 2_000) || Instant::now() > until_seen {
@@ -261,8 +261,7 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
         .unwrap();
 }
 
-/// What a member may ask of the leader, a node that was removed may not, although its certificate is
-/// as good as before.
+/// The leader serves no requests from a removed node, although its certificate is still valid.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_has_no_powers() {
     let mut cluster = TestCluster::start(3).await;
@@ -297,7 +296,7 @@ async fn a_removed_node_has_no_powers() {
     assert!(operated.is_err(), "{operated:?}");
     assert!(cluster.status(removed, |status| status.removed).await.removed);
 
-    // Its name is a member's no more: emptied, it waits for an operator.
+    // Its name is not a member's, so after a wipe it waits for an operator.
     cluster.kill(removed).await;
     cluster.wipe(removed);
     cluster.run(removed).await;
@@ -321,7 +320,7 @@ async fn a_removed_node_has_no_powers() {
     );
 }
 
-/// A disk that fails again and again cannot fill the membership, also if all nodes are restarted.
+/// A disk that keeps failing cannot fill the membership, even if all nodes restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn how_often_a_name_joins_by_itself_survives_a_restart_of_all() {
     let mut cluster = TestCluster::start(3).await;
@@ -349,7 +348,7 @@ async fn how_often_a_name_joins_by_itself_survives_a_restart_of_all() {
     let asked = (wiped + 1) % 3;
     cluster.status(asked, |status| status.raft.leader.is_some()).await;
     assert!(!joins_within(&cluster, wiped, Duration::from_secs(4)).await);
-    // An operator may let it in.
+    // An operator can admit it.
     let record = cluster.record(asked).await;
     let successor = cluster
         .node(asked)
@@ -359,7 +358,7 @@ async fn how_often_a_name_joins_by_itself_survives_a_restart_of_all() {
     assert!(successor > id);
 }
 
-/// Whether a node with an empty directory is let in.
+/// Whether a node with an empty directory is admitted within `time`.
 async fn joins_within(cluster: &TestCluster, number: usize, time: Duration) -> bool {
     let mut status = cluster.node(number).status();
     let joined = status.wait_for(|status| status.raft.raft_id.is_some());

@@ -1,4 +1,4 @@
-//! A network in memory: it knows every node, and says who is at the other end.
+//! An in-memory network that authenticates peers by their node name.
 
 use conclave_raft::transport::{
     in_force::InForce,
@@ -12,12 +12,12 @@ use std::{
 };
 use tokio::{io::DuplexStream, sync::mpsc};
 
-/// Bytes that may be under way in one direction of a connection.
+/// Buffer size for each direction of a connection.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 type Arrivals = mpsc::Receiver<(String, DuplexStream)>;
 
-/// Who listens where. Clones share it.
+/// The listeners by address. Clones share them.
 #[derive(Clone, Default)]
 pub struct MemoryNetwork {
     listening: Arc<Mutex<BTreeMap<String, Listening>>>,
@@ -29,13 +29,13 @@ struct Listening {
     connecting: mpsc::Sender<(String, DuplexStream)>,
 }
 
-/// One node's way into the network.
+/// One node's dialer.
 struct MemoryPort {
     node_name: String,
     network: MemoryNetwork,
 }
 
-/// The way of others to one node.
+/// One node's listener.
 struct MemoryListener {
     arrivals: Arrivals,
 }

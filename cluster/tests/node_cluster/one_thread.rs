@@ -1,4 +1,4 @@
-//! Whole nodes over given parts: on one thread, with a network and logs in memory.
+//! Tests of whole nodes with injected dependencies: one thread, and an in-memory network and logs.
 
 use super::{
     commands::{place, put},
@@ -21,7 +21,7 @@ use futures::future::{BoxFuture, join_all};
 use std::{io, path::Path, sync::Arc, time::Duration};
 use tokio::{runtime::Builder, time::Instant};
 
-/// Clocks of a machine that was started a moment ago, in 2027.
+/// The clocks of a host that has just booted, in 2027.
 struct SimulatedClocks {
     started: Instant,
 }
@@ -44,7 +44,7 @@ impl SpaceProbe for MuchSpace {
     }
 }
 
-/// It takes a while to connect to the last node: the others are a majority before it has said anything.
+/// Delays connections to the last node, so that the others form a quorum before it responds.
 struct LastIsFar(Arc<dyn Network>);
 
 impl Network for LastIsFar {
@@ -60,7 +60,7 @@ impl Network for LastIsFar {
 
 #[test]
 fn a_cluster_over_given_parts_forms_and_replicates() {
-    // Without a driver for sockets: whoever opens one panics.
+    // No I/O driver, so opening a socket panics.
     let runtime = Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(Runtime::seeded(7, form_and_replicate()));
 }
@@ -78,7 +78,7 @@ async fn form_and_replicate() {
     join_all(nodes.iter().map(Cluster::crash)).await;
 }
 
-/// The last founder answers later than a quorum does, and the clients propose before there is a leader.
+/// The last founder responds later than a quorum does, and the clients propose before there is a leader.
 #[test]
 fn the_first_commands_of_a_new_cluster_apply_under_the_newest_rules() {
     for seed in 1..=5 {
@@ -137,7 +137,7 @@ async fn start_three() -> (TestCluster, Vec<Arc<SimulatedDisk>>, Vec<Cluster>) {
     (prepared, disks, nodes)
 }
 
-/// Addresses that lead nowhere else than into the given network.
+/// Addresses that resolve only in the injected network.
 fn name_addresses(options: &mut [ClusterOptions]) {
     let nodes: Vec<_> = (0..options.len())
         .map(|number| (format!("node-{number}"), format!("node-{number}.invalid:1")))

@@ -1,4 +1,4 @@
-//! Proposals: from any node, in shared entries, once each, whatever happens to the leader.
+//! Tests of proposals: from any node, batched, and applied once across leader failures.
 
 use crate::{
     commands::{disclose, disclosed, made, place, put},
@@ -72,7 +72,7 @@ async fn an_idle_leader_ends_the_window_of_outcomes() {
         );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // Nobody proposes anything from here on.
+    // No client proposes anything from here on.
     cluster.walls[0].suspend(10 * 60 * 1000);
     while node.view().meta().window.floor_index < answer.index {
         assert!(
@@ -98,7 +98,7 @@ async fn a_leader_keeps_the_audits_roots_when_there_were_records_for_long_enough
         }
         kept().unwrap()
     };
-    // The first are kept at once; the next records wait for their time.
+    // The first roots are saved immediately; later audit entries wait for the interval.
     let (first, _) = all_are_covered().await;
     let answer = node.propose(put(place(1), b"value"), soon()).await.unwrap();
     assert!(node.wait_applied(answer.index, soon()).await);
@@ -106,7 +106,7 @@ async fn a_leader_keeps_the_audits_roots_when_there_were_records_for_long_enough
     let (second, roots) = all_are_covered().await;
     assert!(second > first);
 
-    // Nothing new: time alone ends the window of outcomes, and nothing else.
+    // Without new audit entries, time only expires the retry window.
     cluster.walls[0].suspend(10 * 60 * 1000);
     while node.view().meta().window.floor_index < second {
         assert!(Instant::now() < deadline, "{:?}", node.view().meta());
@@ -124,7 +124,7 @@ async fn what_is_too_large_for_one_answer_is_answered_in_turns() {
         .propose(put(place(1), &value), soon())
         .await
         .unwrap();
-    // 48 MiB, asked for at once: three times what one entry answers.
+    // 48 MiB requested concurrently: three times one entry's response limit.
     for number in [cluster.leader().await, cluster.follower().await] {
         let node = cluster.node(number);
         let answers = join_all((0..96).map(|_| node.propose(disclose(place(1)), soon()))).await;
@@ -152,11 +152,11 @@ async fn the_clusters_own_operations_are_refused_from_other_nodes() {
             .propose(own.clone(), Instant::now() + Duration::from_millis(300))
             .await;
         if cluster.leader().await != leader {
-            // The asker may have led meanwhile.
+            // The node may have become the leader in the meantime.
             continue;
         }
         assert!(matches!(asked, Err(ProposeError::NoLeader)), "{asked:?}");
-        // Of what the same node proposes for a client nothing is refused.
+        // The same node's client commands are accepted.
         asker.propose(put(place(1), b"value"), soon()).await.unwrap();
         return;
     }
@@ -199,7 +199,7 @@ async fn a_killed_leader_is_replaced_and_each_proposal_is_applied_once() {
     let node = cluster.node(follower).clone();
     node.propose(put(place(1), b"first"), soon()).await.unwrap();
 
-    // Sixteen writers go on while the leader dies.
+    // Sixteen writers continue while the leader is killed.
     const WRITERS: u32 = 16;
     const WRITES: u32 = 40;
     let writers = (0..WRITERS).map(|writer| {
@@ -263,7 +263,7 @@ async fn copies_of_a_proposal_are_applied_once_and_answered_alike() {
         }
         let after = node.propose(put(place(1), b"after"), soon()).await.unwrap();
         assert_eq!(made(&after.outcome), before + 2);
-        // A disclosure's value is given again as well.
+        // A read's value is returned again too.
         for answer in node.propose_copies(disclose(place(1)), 4, soon()).await {
             assert_eq!(&disclosed(answer.unwrap().outcome).value.ciphertext[..], b"after");
         }

@@ -1,4 +1,4 @@
-//! Barriers: linearizable reads, and polls within the staleness bound.
+//! Tests of barriers: linearizable reads, and polls within the staleness bound.
 
 use crate::{
     commands::{made, place, put},
@@ -83,7 +83,7 @@ async fn an_old_leader_and_its_follower_cut_off_answer_no_more_polls() {
     for number in [leader, follower] {
         cluster.node(number).poll_barrier(soon()).await.unwrap();
     }
-    // The other three are gone for these two: nobody is left to confirm that the leader leads.
+    // Kill the other three, so that no quorum can confirm the leader.
     for number in (0..5).filter(|&number| number != leader && number != follower) {
         cluster.kill(number).await;
     }
@@ -100,7 +100,7 @@ async fn an_old_leader_and_its_follower_cut_off_answer_no_more_polls() {
         last_answer
     };
     for last_answer in join_all([leader, follower].map(last_answer)).await {
-        // What was asked for later could only be older than the bound.
+        // Any later response would be older than the bound.
         assert!(last_answer.is_none_or(|last| last <= bound), "{last_answer:?}");
     }
     for number in [leader, follower] {

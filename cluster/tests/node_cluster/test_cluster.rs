@@ -1,4 +1,4 @@
-//! A cluster for one test: certificates, directories, addresses and nodes, gone with it.
+//! The cluster fixture: certificates, directories, addresses and nodes, all removed when it is dropped.
 
 use crate::{commands, loopback::own_address};
 use conclave_cluster::{
@@ -43,7 +43,7 @@ impl TestWall {
         self.offset_ms.store(offset_ms, Ordering::SeqCst);
     }
 
-    /// As if the machine had been suspended for so long, for the clock that counts suspension.
+    /// Advances the boot clock, as if the host had been suspended for this long.
     pub fn suspend(&self, for_ms: u64) {
         self.suspended_ms.fetch_add(for_ms, Ordering::SeqCst);
     }
@@ -70,7 +70,7 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Starts so many nodes and waits until they serve.
+    /// Starts `count` nodes and waits until they are ready.
     pub async fn start(count: usize) -> Self {
         Self::start_with(count, |_| {}).await
     }
@@ -85,7 +85,7 @@ impl TestCluster {
         cluster
     }
 
-    /// Everything but the nodes.
+    /// Prepares the configuration without starting any node.
     pub fn prepare(count: usize, change: impl Fn(&mut ClusterOptions)) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let key = KeyPair::generate().unwrap();
@@ -118,7 +118,7 @@ impl TestCluster {
         cluster
     }
 
-    /// One more configured node, that does not run yet.
+    /// Configures one more node without starting it.
     pub fn add(&mut self) -> usize {
         let number = self.options.len();
         let address = own_address().to_string();
@@ -129,7 +129,7 @@ impl TestCluster {
         number
     }
 
-    /// Starts a node that does not run.
+    /// Starts a stopped node.
     pub async fn run(&mut self, number: usize) {
         assert!(self.nodes[number].is_none(), "node {number} runs already");
         let (options, parts) = self.parts(number).await;
@@ -137,7 +137,7 @@ impl TestCluster {
         self.nodes[number] = Some(node);
     }
 
-    /// A node that just ended may hold its port for a moment.
+    /// Retries, because a node that just stopped may hold its port for a moment.
     async fn parts(&self, number: usize) -> (ClusterOptions, ClusterParts) {
         let options = self.options[number].clone();
         let deadline = soon();
@@ -157,7 +157,7 @@ impl TestCluster {
         (options, parts)
     }
 
-    /// Why a node that does not run cannot be started.
+    /// The error with which a stopped node fails to start.
     pub async fn refusal(&self, number: usize) -> String {
         let deadline = soon();
         loop {
@@ -166,7 +166,7 @@ impl TestCluster {
                 Ok(_) => panic!("node {number} starts"),
                 Err(error) => error.to_string(),
             };
-            // And its files.
+            // A node that just stopped may also hold its files.
             if !is_held(&refusal) || Instant::now() > deadline {
                 return refusal;
             }
@@ -174,7 +174,7 @@ impl TestCluster {
         }
     }
 
-    /// Looks through the data of a node that does not run.
+    /// Rescans a stopped node's data.
     pub async fn rescan(&self, number: usize) -> Result<(), String> {
         let deadline = soon();
         loop {
@@ -189,7 +189,7 @@ impl TestCluster {
         }
     }
 
-    /// Stops a node as a crash would: it hands nothing over and says no good-bye.
+    /// Stops a node as a crash would, without a leadership transfer.
     pub async fn kill(&mut self, number: usize) {
         let node = self.nodes[number].take().expect("the node runs");
         node.crash().await;
@@ -201,7 +201,7 @@ impl TestCluster {
         node.shutdown(Duration::from_secs(5)).await;
     }
 
-    /// Empties the directory of a node that does not run.
+    /// Empties a stopped node's directory.
     pub fn wipe(&self, number: usize) {
         assert!(self.nodes[number].is_none(), "node {number} runs");
         fs::remove_dir_all(&self.options[number].data_dir).unwrap();
@@ -219,7 +219,7 @@ impl TestCluster {
             .filter_map(|(number, node)| Some((number, node.as_ref()?)))
     }
 
-    /// Waits until every running node sees the same leader, which runs; returns its number.
+    /// Waits until all running nodes agree on a running leader, and returns its number.
     pub async fn leader(&self) -> usize {
         let deadline = soon();
         loop {
@@ -239,7 +239,7 @@ impl TestCluster {
         }
     }
 
-    /// A running node that does not lead.
+    /// A running follower.
     pub async fn follower(&self) -> usize {
         let leader = self.leader().await;
         self.running()
@@ -248,7 +248,7 @@ impl TestCluster {
             .unwrap()
     }
 
-    /// Waits until a node's status is as wanted.
+    /// Waits until a node's status satisfies `wanted`.
     pub async fn status(&self, number: usize, wanted: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
         let mut status = self.node(number).status();
         match timeout(PATIENCE, status.wait_for(|status| wanted(status))).await {
@@ -260,7 +260,7 @@ impl TestCluster {
         }
     }
 
-    /// Records, as a node's edge does, that somebody wants to change the membership or who leads.
+    /// Writes the audit entry that a membership change or leadership transfer needs, as the API layer does.
     pub async fn record(&self, number: usize) -> AuditKey {
         let node = self.node(number);
         loop {
@@ -341,7 +341,7 @@ fn name(number: usize) -> String {
     format!("node-{number}")
 }
 
-/// Whether files cannot be opened because a node that has just ended still has them.
+/// Whether the error is a lock still held by a node that just stopped.
 fn is_held(refusal: &str) -> bool {
     refusal.contains("/LOCK") || refusal.contains("another process uses")
 }

@@ -1,8 +1,8 @@
-//! Draws that follow from a seed.
+//! The simulation's seeded random number generator.
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
-/// A sequence of draws.
+/// A seeded random number generator.
 pub struct Dice(SmallRng);
 
 impl Dice {
@@ -10,7 +10,7 @@ impl Dice {
         Self(SmallRng::seed_from_u64(seed))
     }
 
-    /// Another sequence, that has nothing to do with the rest of this one.
+    /// Forks an independent generator.
     pub fn child(&mut self) -> Self {
         Self::new(self.number())
     }
@@ -24,17 +24,17 @@ impl Dice {
         low + self.number() % (high - low + 1)
     }
 
-    /// True in so many of a hundred draws.
+    /// True with this probability in percent.
     pub fn percent(&mut self, percent: u64) -> bool {
         self.between(1, 100) <= percent
     }
 
-    /// An index into something of this length, which is not empty.
+    /// A random index below `length`, which must not be 0.
     pub fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.between(0, length as u64 - 1)).expect("it is less than a length")
     }
 
-    /// So many different numbers below `below`, in order.
+    /// `count` distinct numbers below `below`, in order.
     pub fn some_of(&mut self, below: usize, count: usize) -> Vec<usize> {
         let mut rest: Vec<usize> = (0..below).collect();
         while rest.len() > count {

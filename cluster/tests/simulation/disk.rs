@@ -1,5 +1,5 @@
-//! The disk that a machine's log lies on: the simulated one, a note of what is written to it, and what
-//! goes wrong with it. A record may be damaged, the disk may be full, and it may be what it once was.
+//! A machine's simulated log disk, which records writes and injects faults: a corrupt record, a full disk, or
+//! a rollback to an older copy.
 
 use super::{
     dice::Dice,
@@ -26,7 +26,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-/// What lies in the log, as it was written.
+/// The log's content, as it was written.
 #[derive(Clone, Debug, Default)]
 pub struct LogContent {
     /// Term and hash of each entry, by its index.
@@ -38,7 +38,7 @@ pub struct LogContent {
 }
 
 impl LogContent {
-    /// The term of an entry that is there, or was the last one purged.
+    /// The term of an entry that is in the log or was the last one purged.
     pub fn term_of(&self, index: u64) -> Option<u64> {
         let entry = self.entries.get(&index).map(|(term, _)| *term);
         entry.or(self
@@ -55,7 +55,7 @@ impl LogContent {
     }
 }
 
-/// The log as it once was.
+/// An earlier copy of the log.
 pub struct LogCopy {
     pairs: Vec<(Bytes, Bytes)>,
     directory: Directory,
@@ -79,22 +79,22 @@ struct Known {
     directory: Directory,
     raft_id: Option<u64>,
     content: LogContent,
-    /// A record that was damaged, as it lies there since.
+    /// The corrupted record's key and value.
     damaged: Option<(Bytes, Bytes)>,
-    /// Whether what it held was replaced by an older copy of it.
+    /// Whether the disk was rolled back to an older copy.
     reverted: bool,
-    /// What was written to it since.
+    /// The first write since that rollback.
     written_since: Option<String>,
     free_bytes: u64,
-    /// Whether a write that fails for want of space is there nevertheless.
+    /// Whether a write that fails for lack of space is stored anyway.
     keeps_what_failed: bool,
-    /// What is there of writes that failed: nobody has acted on it before the log is opened again.
+    /// Failed writes that were stored anyway. The node does not act on them before it reopens the log.
     kept: Vec<Change>,
     /// Whether a write failed since the node was started.
     failed: bool,
 }
 
-/// What is free on a disk that is not full.
+/// The free space of a disk that is not full.
 pub const MUCH_SPACE_BYTES: u64 = 1 << 40;
 
 impl WatchedDisk {
@@ -126,13 +126,13 @@ impl WatchedDisk {
     pub fn cut_power(&self) {
         self.shared.disk.crash();
         let mut known = self.shared.lock();
-        // What is damaged is not read: no node may run on it.
+        // Skip the corrupt record, because no node may run with it.
         let damaged = known.damaged.clone();
         known.kept.clear();
         known.content = read(&pairs(&self.shared.disk.engine()), damaged.as_ref());
     }
 
-    /// Another disk, an empty one, takes its place.
+    /// Replaces the disk with an empty one.
     pub fn wipe(&self) {
         let set_aside = self.shared.disk.set_aside(Path::new(""));
         set_aside.expect("a simulated disk can be set aside");
@@ -168,7 +168,7 @@ impl WatchedDisk {
         self.shared.lock().damaged = Some((key, damaged));
     }
 
-    /// Whether a damaged record lies there: it was not overwritten or deleted since.
+    /// Whether the corrupt record is still there, neither overwritten nor deleted.
     pub fn is_damaged(&self) -> bool {
         let Some((key, damaged)) = self.shared.lock().damaged.clone() else {
             return false;
@@ -177,7 +177,7 @@ impl WatchedDisk {
         present.expect("a simulated disk can be read").as_ref() == Some(&damaged)
     }
 
-    /// The log as it is now, if it is a node's.
+    /// Copies the log, if it belongs to a member.
     pub fn copy(&self) -> Option<LogCopy> {
         let known = self.shared.lock();
         known.raft_id?;
@@ -188,12 +188,12 @@ impl WatchedDisk {
         })
     }
 
-    /// Whether a copy is one of the same data directory.
+    /// Whether a copy is of the current data directory.
     pub fn is_of(&self, copy: &LogCopy) -> bool {
         self.directory() == copy.directory
     }
 
-    /// Puts the log back to what it was.
+    /// Rolls the log back to a copy.
     pub fn revert_to(&self, copy: &LogCopy) {
         let set_aside = self.shared.disk.set_aside(Path::new(""));
         set_aside.expect("a simulated disk can be set aside");
@@ -209,29 +209,29 @@ impl WatchedDisk {
         known.written_since = None;
     }
 
-    /// Whether it was put back to what it was, and not wiped since.
+    /// Whether the disk was rolled back and not wiped since.
     pub fn is_reverted(&self) -> bool {
         self.shared.lock().reverted
     }
 
-    /// The first vote or entry that was written since it was put back.
+    /// The first vote or entry written since the rollback.
     pub fn written_since_reverted(&self) -> Option<String> {
         self.shared.lock().written_since.clone()
     }
 
-    /// So much is free from now on. Where nothing is, each write fails; it may be there nevertheless.
+    /// Sets the free space. At 0 every write fails, but is stored anyway if `keeps_what_failed`.
     pub fn set_free_bytes(&self, free_bytes: u64, keeps_what_failed: bool) {
         let mut known = self.shared.lock();
         known.free_bytes = free_bytes;
         known.keeps_what_failed = keeps_what_failed;
     }
 
-    /// Whether a write failed since the node was started, for want of space: its process is to end.
+    /// Whether a write failed for lack of space since the node started. Its process must then exit.
     pub fn has_failed(&self) -> bool {
         self.shared.lock().failed
     }
 
-    /// A node is started.
+    /// Resets the failure flag when a node starts.
     pub fn begin(&self) {
         self.shared.lock().failed = false;
     }
@@ -240,12 +240,12 @@ impl WatchedDisk {
         self.shared.lock().directory
     }
 
-    /// The Raft id that the node was seen to have. Returns false when it is known already.
+    /// Records the node's Raft ID. Returns false if it was already known.
     pub fn identify(&self, raft_id: u64) -> bool {
         self.shared.lock().raft_id.replace(raft_id) != Some(raft_id)
     }
 
-    /// Looks at the log.
+    /// Inspects the log.
     pub fn look<T>(&self, look: impl FnOnce(&LogContent) -> T) -> T {
         look(&self.shared.lock().content)
     }
@@ -264,7 +264,7 @@ impl LogDisk for WatchedDisk {
     fn open(&self) -> io::Result<Arc<dyn LogEngine>> {
         let kept = {
             let mut known = self.shared.lock();
-            // What was not synced would have to be written now.
+            // Opening would have to write the unsynced data.
             if known.free_bytes == 0 && !known.kept.is_empty() {
                 known.failed = true;
                 return Err(no_space());
@@ -364,7 +364,7 @@ impl LogContent {
     }
 }
 
-/// Everything that lies on a disk.
+/// All key-value pairs on a disk.
 fn pairs(engine: &SimulatedEngine) -> Vec<(Bytes, Bytes)> {
     let mut pairs = Vec::new();
     let everything = Bytes::new()..Bytes::from_static(&[0xff; 32]);
@@ -419,7 +419,7 @@ impl LogEngine for WatchedEngine {
             self.shared.note(&changes);
             return Ok(());
         };
-        // What became of it nobody knows.
+        // The outcome of a failed write is unknown.
         if keeps {
             self.engine.write(batch, Durability::Buffered)?;
             self.shared.lock().kept.extend(changes);
@@ -468,7 +468,7 @@ fn record<T: DeserializeOwned>(value: &[u8]) -> T {
     codec::decode(bytes).expect("a node writes records of these forms")
 }
 
-/// What an entry does to the space.
+/// Classifies an entry by the disk space that it needs.
 fn weight_of(value: &[u8]) -> Weight {
     let PayloadRecord::Proposal(proposal) = record::<EntryRecord>(value).payload else {
         return Weight::Nothing;

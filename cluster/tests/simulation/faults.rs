@@ -1,7 +1,7 @@
-//! What goes wrong, and when: drawn from the seed.
+//! The fault injector, which draws faults and their timing from the seed.
 //!
-//! Whatever is drawn, no promise may break. What is left out is what cannot be survived: a second disk that
-//! is lost (wiped, damaged or put back to what it was) before the first one's node was replaced.
+//! Every invariant must hold under any draw. Only unsurvivable faults are excluded: losing a second disk
+//! (wiped, corrupted or rolled back) before the first one's node is replaced.
 
 mod disks;
 
@@ -26,44 +26,44 @@ pub struct Faults {
     losses: Losses,
     rates: Rates,
     distance: Distance,
-    /// Links that are not whole: how, and until when (in milliseconds).
+    /// Faulty links: the fault, and when it ends in milliseconds.
     links: BTreeMap<(usize, usize), (Link, u64)>,
-    /// Machines whose node does not run: what is to become of their files, and until when.
+    /// Machines whose node is down: why, which decides what happens to their files, and until when.
     down: BTreeMap<usize, (Down, u64)>,
-    /// Whose disk was lost, and has not been seen as a voter again.
+    /// The machine that lost its disk and is not a voter again yet.
     lost: Option<usize>,
     lost_before: Vec<usize>,
     /// Machines whose disk is full, or nearly so, and until when.
     full: BTreeMap<usize, u64>,
-    /// A machine whose disk will be put back to what it is now.
+    /// A planned disk rollback.
     planned: Option<Planned>,
-    /// A machine whose disk was put back to what it was, where this must be found out.
+    /// A disk rollback that must be detected.
     watch: Option<Watch>,
     plant: Plant,
     next_ms: u64,
     next_copy_ms: u64,
     /// The longest pause between two faults, in milliseconds.
     pause_ms: u64,
-    /// How often what went wrong.
+    /// How often each fault was injected.
     pub counts: BTreeMap<&'static str, u64>,
 }
 
-/// What is wrong with a link. turmoil's do not mix.
+/// A link's fault. turmoil cannot combine them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Link {
     /// Messages are lost, both ways.
     Cut,
     /// They are lost on their way from the first machine to the second.
     CutOneWay(usize, usize),
-    /// They are kept back, both ways, and delivered later.
+    /// Messages are held, both ways, and delivered later.
     Held,
-    /// They take up to so many milliseconds.
+    /// Messages have a high latency.
     Slow,
-    /// Each connection carries less than is written, and heartbeats.
+    /// The bandwidth is below the write rate, but enough for heartbeats.
     Narrow,
 }
 
-/// How a node ended.
+/// Why a node is down.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Down {
     /// Its process was killed.
@@ -74,15 +74,15 @@ enum Down {
     Stopping,
     /// It was killed, and its disk is empty.
     Wiped,
-    /// It was killed, and its disk is what it once was.
+    /// It was killed, and its disk was rolled back.
     Reverted,
-    /// It halted because of that, and its process ended.
+    /// It detected the rollback, halted and exited.
     FoundReverted,
-    /// Its process ended because its disk is full.
+    /// It exited because its disk is full.
     EndedFull,
 }
 
-/// What a message takes at most, where nothing is slow.
+/// Maximum latency of a healthy link.
 pub const LATENCY_MS: u64 = 8;
 
 impl Faults {
@@ -108,7 +108,7 @@ impl Faults {
         }
     }
 
-    /// Does what is due now: ends faults, and begins others.
+    /// Ends the faults that are due and starts new ones.
     pub fn step(&mut self, sim: &mut Sim<'_>) {
         let now_ms = milliseconds(sim);
         self.end_those_due(sim, now_ms);
@@ -118,7 +118,7 @@ impl Faults {
             self.machines[machine].copy_state();
         }
         self.revert_as_planned(sim, now_ms);
-        // A disk is put back in a quiet hour, and whoever has to find it out is left alone meanwhile.
+        // A rollback needs a quiet period, and so does the leader that must detect it.
         let quiet = self.planned.is_some() || self.watch.is_some();
         if now_ms >= self.next_ms && !quiet {
             self.next_ms = now_ms + self.dice.between(50, self.pause_ms);
@@ -126,7 +126,7 @@ impl Faults {
         }
     }
 
-    /// Ends every fault, and starts what does not run.
+    /// Ends every fault and restarts all stopped nodes.
     pub fn end_all(&mut self, sim: &mut Sim<'_>) {
         self.end_those_due(sim, u64::MAX);
         for machine in &self.machines {
@@ -208,7 +208,7 @@ impl Faults {
         now_ms + self.dice.between(20, longest_ms)
     }
 
-    /// Who leads, as far as any node knows.
+    /// The leader, if any node believes that it is one.
     fn leader(&self) -> Option<usize> {
         self.machines.iter().position(|machine| {
             machine.running().is_some_and(|running| {
@@ -218,7 +218,7 @@ impl Faults {
         })
     }
 
-    // Machines.
+    // Machine faults.
 
     fn crash(&mut self, sim: &mut Sim<'_>, now_ms: u64, how: Down, count: usize) {
         let chosen = self.dice.some_of(self.machines.len(), count);
@@ -254,7 +254,7 @@ impl Faults {
         self.down.insert(node, (how, until));
         let others: Vec<_> = self.whole_links(node);
         if how == Down::PowerCut {
-            // Nobody hears of it: a kernel that is killed closes no connection.
+            // Peers are not notified, because a dead kernel closes no connections.
             for &other in &others {
                 sim.partition(name(node), name(other));
             }
@@ -276,7 +276,7 @@ impl Faults {
             Down::Wiped => self.machines[node].after_a_wipe(),
             Down::Killed
             | Down::Stopping
-            // Its disk is put back by whoever does so.
+            // The caller rolls the disk back.
             | Down::Reverted
             | Down::EndedFull => self.machines[node].after_a_kill(),
             Down::FoundReverted => self.machines[node].after_it_was_found_reverted(),
@@ -289,7 +289,7 @@ impl Faults {
             return;
         }
         self.count("node stopped");
-        // It takes its time, and is started again no sooner than it has stopped.
+        // Leave enough time for the graceful shutdown before the restart.
         let until = now_ms + self.dice.between(3_000, 9_000);
         self.down.insert(node, (Down::Stopping, until));
         self.machines[node].stop.notify_one();
@@ -321,9 +321,9 @@ impl Faults {
             .store(to_ms, Ordering::Relaxed);
     }
 
-    // Links.
+    // Link faults.
 
-    /// The other ends of a machine's links with which nothing is wrong.
+    /// The peers to which a machine has a healthy link.
     fn whole_links(&self, node: usize) -> Vec<usize> {
         (0..self.machines.len())
             .filter(|&other| other != node && !self.links.contains_key(&pair(node, other)))
@@ -438,7 +438,7 @@ impl Faults {
         self.spoil(sim, (ends[0], ends[1]), Link::Slow, until);
     }
 
-    /// One that never catches up, for as long as this lasts.
+    /// Limits one machine's bandwidth, so that it cannot catch up while the fault lasts.
     fn narrow_one(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         self.count(NARROW);
         let until = now_ms + self.dice.between(4_000, 20_000);
@@ -448,7 +448,7 @@ impl Faults {
         }
     }
 
-    /// Machines that lack what others have because their links are narrow: by how many entries.
+    /// The replication lag, in entries, across links with limited bandwidth.
     pub fn narrow_lag(&self) -> u64 {
         let narrow = self.links.iter().filter(|(_, (link, _))| *link == Link::Narrow);
         let applied = |node: usize| self.machines[node].running()?.node.view().applied_index();
@@ -457,7 +457,7 @@ impl Faults {
     }
 }
 
-/// Puts two machines as far from each other as they are where nothing is wrong.
+/// Resets the latency between two machines to its healthy value.
 pub fn set_distance(sim: &Sim<'_>, (a, b): (usize, usize), distance: Distance) {
     let latency_ms = distance.latency_ms(a, b);
     if latency_ms > 0 {
@@ -467,7 +467,7 @@ pub fn set_distance(sim: &Sim<'_>, (a, b): (usize, usize), distance: Distance) {
     sim.set_link_max_message_latency(name(a), name(b), longest);
 }
 
-/// What the fault is called that lets links carry too little.
+/// The name of the limited-bandwidth fault.
 pub const NARROW: &str = "narrow links";
 /// Twice what heartbeats need.
 const NARROW_BYTES_PER_S: u64 = 6_000;

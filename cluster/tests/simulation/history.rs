@@ -1,5 +1,5 @@
-//! What happened, as far as a property may depend on it: plain data, so that a test can make a history
-//! up. The trace is a hash over the same.
+//! The events that invariants are checked against. They are plain data, so tests can construct histories. The
+//! trace hashes the same events.
 
 use conclave_cluster::model::{Action, AuditKey};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,32 +11,31 @@ pub struct Directory {
     pub wiped: u32,
 }
 
-/// A command that a client made, each one with a number of its own. It is in the command's audit record,
-/// and for a put it is the value.
+/// The unique number of a client's command. It is in the command's audit entry, and is the value of a put.
 pub type Operation = u64;
 
 /// A moment of simulated time in microseconds since the simulation began.
 pub type Moment = u64;
 
-/// Something that happened.
+/// An event in the simulation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// A machine started a node, for the given time.
+    /// A machine started its node; `boot` counts the starts.
     Started { node: usize, boot: u32 },
-    /// Bytes were given to the network.
+    /// Bytes were sent.
     Sent { from: usize, to: usize, bytes: usize },
-    /// Bytes were taken from it.
+    /// Bytes were received.
     Received { by: usize, from: usize, bytes: usize },
     /// A data directory has a Raft id.
     Identified { directory: Directory, raft_id: u64 },
-    /// A vote was written: for whom, and whether that one then led.
+    /// A vote was written: for which node, and whether that node then led.
     Voted {
         directory: Directory,
         term: u64,
         voted_for: u64,
         leads: bool,
     },
-    /// A node took office, with this log: (index, term), without holes.
+    /// A node became the leader, with this contiguous log of (index, term).
     TookOffice {
         raft_id: u64,
         term: u64,
@@ -52,13 +51,13 @@ pub enum Event {
         content: u64,
         weight: Weight,
     },
-    /// So much is free on a machine's disk from now on.
+    /// A machine's free disk space changed.
     Space { node: usize, free_bytes: u64 },
-    /// A node did not start on a damaged log, or halted for it.
+    /// A node halted or failed to start because its log is corrupt.
     MetDamage { node: usize },
     /// A node halted because its disk is older than what another one knows it acknowledged.
     FoundReverted { node: usize },
-    /// A node's process ended because its disk was full.
+    /// A node exited because its disk was full.
     EndedFull { node: usize },
     /// A node applied an entry, while it knew of no later term than `in_term`.
     Applied {
@@ -69,7 +68,7 @@ pub enum Event {
     },
     /// The digest of a node's state right after it applied an index.
     Digest { node: usize, index: u64, digest: u64 },
-    /// An audit record was seen in the state for the first time.
+    /// An audit entry was seen in the state for the first time.
     Recorded {
         key: AuditKey,
         operation: Operation,
@@ -78,15 +77,15 @@ pub enum Event {
         version: Option<u32>,
         done: bool,
     },
-    /// A client was answered.
+    /// A client got a response.
     Answered { operation: Operation, answer: Answer },
-    /// Something was done with a lease, or asked for. When it was applied its audit record tells.
+    /// A lease operation was requested or completed. Its audit entry tells when it was applied.
     Lease {
         lease: u64,
         operation: Operation,
         deed: Deed,
     },
-    /// A node said after a barrier, or as it answers polls, whether a lease lives.
+    /// A node reported whether a lease is valid, after a read barrier or a poll barrier.
     LeaseSeen {
         node: usize,
         lease: u64,
@@ -94,11 +93,11 @@ pub enum Event {
         is_polled: bool,
         is_living: bool,
     },
-    /// So many rows a node has of leases, long after all have ended.
+    /// The number of lease rows on a node, long after all leases ended.
     LeaseRows { node: usize, rows: u64 },
-    /// A poll was answered from a state that had applied so much.
+    /// A poll was served from a state at this applied index.
     Polled { node: usize, applied: u64 },
-    /// A linearizable read that was asked for at a moment was answered from such a state.
+    /// A linearizable read requested at `asked` was served from a state at this applied index.
     Read {
         node: usize,
         asked: Moment,
@@ -106,61 +105,61 @@ pub enum Event {
     },
 }
 
-/// What is done with a lease.
+/// A lease operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deed {
     Granted {
         parent: Option<u64>,
         uses: Option<u32>,
     },
-    /// Somebody asks to be let through for it.
+    /// A client presents the lease.
     UseAsked,
-    /// He was, and so many uses are left where they are counted.
+    /// The lease was accepted, with this many uses left if they are limited.
     Used {
         uses_left: Option<u32>,
     },
-    /// He was not.
+    /// The lease was rejected.
     UseRefused,
     Renewed,
-    /// With all that hangs on it.
+    /// Revoked with its descendants.
     Revoked,
-    /// Alone.
+    /// Revoked without its descendants.
     Released,
 }
 
-/// What an entry does to the space.
+/// The disk space that an entry needs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Weight {
-    /// Nothing that anybody proposed: blank, or a membership.
+    /// A blank or membership entry.
     Nothing,
-    /// It may free some, or is the cluster's own.
+    /// An internal command, or one that may free space.
     Small,
-    /// It takes some: a value is put or disclosed.
+    /// A put or a read.
     Ordinary,
 }
 
-/// What a client was told.
+/// The response that a client got.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
     /// A version was stored by the entry at this index.
     Stored { index: u64, place: u32, version: u32 },
-    /// A value was disclosed: the number of the operation that put it.
+    /// A value was read. It is the number of the operation that put it.
     Disclosed {
         index: u64,
         place: u32,
         version: u32,
         value: Operation,
     },
-    /// Anything else was done.
+    /// Any other command succeeded.
     Done { index: u64 },
-    /// It was refused by the state machine.
+    /// The state machine rejected the command.
     Refused { index: u64 },
-    /// Nobody knows, or nothing was done.
+    /// The outcome is unknown, or nothing was done.
     Failed,
 }
 
 impl Answer {
-    /// The index of the entry that did it, whatever became of it.
+    /// The index of the entry that applied the command, whatever its outcome.
     pub fn index(&self) -> Option<u64> {
         match self {
             Self::Stored { index, .. }
@@ -171,13 +170,13 @@ impl Answer {
         }
     }
 
-    /// Whether what was asked for was done.
+    /// Whether the command succeeded.
     pub fn is_done(&self) -> bool {
         !matches!(self, Self::Refused { .. } | Self::Failed)
     }
 }
 
-/// What happened since it was last looked at. Clones share it.
+/// The events not yet checked. Clones share them.
 #[derive(Clone, Default)]
 pub struct History(Arc<Mutex<Recent>>);
 
@@ -188,24 +187,24 @@ struct Recent {
 }
 
 impl History {
-    /// Notes what happened now, on the machine whose turn it is.
+    /// Records an event at the current machine's time.
     pub fn note(&self, event: Event) {
         self.note_at(now(), event);
     }
 
-    /// Notes what happened at a moment.
+    /// Records an event at the given time.
     pub fn note_at(&self, at: Moment, event: Event) {
         self.lock().events.push((at, event));
     }
 
-    /// A number for a command.
+    /// Allocates a command's number.
     pub fn next_operation(&self) -> Operation {
         let mut recent = self.lock();
         recent.next_operation += 1;
         recent.next_operation
     }
 
-    /// What happened since the last call.
+    /// Takes the events since the last call.
     pub fn take(&self) -> Vec<(Moment, Event)> {
         std::mem::take(&mut self.lock().events)
     }
@@ -215,7 +214,7 @@ impl History {
     }
 }
 
-/// The moment on the machine whose turn it is.
+/// The current machine's simulated time.
 pub fn now() -> Moment {
     let elapsed = turmoil::sim_elapsed().expect("a node runs on a simulated machine");
     u64::try_from(elapsed.as_micros()).expect("a simulation lasts minutes")

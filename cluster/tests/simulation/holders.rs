@@ -1,5 +1,5 @@
-//! What holders of leases do, each at a node of its own: they have them granted, use, renew and revoke them, while
-//! others do the same with those that hang on them; and sometimes what one once asked for comes a second time, late.
+//! The lease workload. Clients on different nodes concurrently grant, use, renew and revoke leases and their
+//! children, and sometimes a grant is delivered again, late.
 
 use super::{
     dice::Dice,
@@ -20,14 +20,14 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// The longest that a lease lives without being renewed, in milliseconds; and that it lives at all.
+/// A lease's longest TTL without renewal, and its maximum TTL.
 const LIFETIME_MS: u64 = 10_000;
 pub const LAST_MS: u64 = 20_000;
 
-/// So many of the newest leases are used.
+/// Clients use this many of the newest leases.
 const USED: usize = 24;
 
-/// The leases of which somebody was told that they were granted, whatever became of them.
+/// Every lease whose grant was acknowledged, valid or not.
 #[derive(Default)]
 pub struct Leases(Mutex<Vec<Grant>>);
 
@@ -57,7 +57,7 @@ impl Holder {
         while !self.world.workload.late.is_set() {
             sleep(Duration::from_millis(100)).await;
         }
-        // All have ended by now, and no outcome is remembered.
+        // All leases have ended by now, and the retry window is empty.
         let leases = self.known().clone();
         for lease in leases {
             self.grant_again(lease, Instant::now() + Duration::from_secs(5))
@@ -85,7 +85,7 @@ impl Holder {
         }
     }
 
-    /// The same grant once more, as a network or an edge may deliver it that held it back.
+    /// Sends a grant again, like a delayed duplicate.
     async fn grant_again(&mut self, mut grant: Grant, deadline: Instant) {
         if self.world.settings.plant == Plant::GrantSealedAnew {
             grant.sealed_at_index = self.applied_index();
@@ -108,7 +108,7 @@ impl Holder {
         true
     }
 
-    /// Some edges judge by what was there before, are refused, and judge again.
+    /// Sometimes authorizes with outdated permissions first, is rejected, and authorizes again.
     async fn use_it(&mut self, lease: &Grant, deadline: Instant) {
         let living = Precondition::Living { lease: lease.lease };
         if self.dice.percent(40)
@@ -121,7 +121,7 @@ impl Holder {
             .await;
     }
 
-    /// Where uses are counted, spends one.
+    /// Presents the lease, spending a use if they are limited.
     async fn ask(&mut self, lease: &Grant, mut preconditions: Vec<Precondition>, deadline: Instant) {
         let plant = self.world.settings.plant;
         if plant == Plant::LifeNotAsked && lease.uses.is_none() {
@@ -143,7 +143,7 @@ impl Holder {
             command = spent_first(&self.world, command);
         }
         self.note(lease, operation, Deed::UseAsked);
-        // Sometimes delivered several times, as a network that repeats what it carries would.
+        // Sometimes sent several times, like a network that duplicates messages.
         let copies = if self.dice.percent(20) { 3 } else { 1 };
         for answer in self.node.propose_copies(command, copies, deadline).await {
             answered(&self.world.history, operation, 0, answer.clone());
@@ -161,7 +161,7 @@ impl Holder {
                     _ => None,
                 },
             },
-            // Whoever is told that it came too late does not know.
+            // "Too late" means that the outcome is unknown.
             Outcome::Refused {
                 refusal: Refusal::TooLate,
                 ..
@@ -199,7 +199,7 @@ impl Holder {
         }
     }
 
-    /// Whether it lives, by this node's state: after a barrier, or as a poll is answered.
+    /// Checks the lease's validity in this node's state, after a read barrier or a poll barrier.
     async fn look(&mut self, lease: &Grant, deadline: Instant) {
         let (asked, is_polled) = (now(), self.dice.percent(50));
         let fresh = if is_polled {
@@ -221,7 +221,7 @@ impl Holder {
         });
     }
 
-    /// What an edge would have judged by that looked at a secret here so many changes ago.
+    /// The precondition of a request that was authorized `changes` revisions ago.
     fn judged_by(&self, changes: u64) -> Option<Precondition> {
         let view = self.node.view();
         let there = view.place(&place(1)).expect("the state can be read");
@@ -264,7 +264,7 @@ impl Holder {
     }
 }
 
-/// The use as a guard, and what it was judged by only on the step after it.
+/// A planted bug: spends the use in a guard, and checks the preconditions only in the following step.
 fn spent_first(world: &World, mut command: Command) -> Command {
     let (_, mut after) = numbered(&world.history, (Ask::Look(Look::Other), Action::Operate));
     let (living, judged_by) = std::mem::take(&mut command.steps[0].preconditions)
@@ -282,7 +282,7 @@ fn is_done(answer: &Result<Answer, ProposeError>) -> bool {
     matches!(answer, Ok(answer) if matches!(answer.outcome, Outcome::Done(_)))
 }
 
-/// What a lease is called in the history.
+/// A lease's number in the history.
 fn number_of(lease: LeaseId) -> u64 {
     u64::from_be_bytes(*lease.0.first_chunk().expect("it has 16 bytes"))
 }

@@ -1,11 +1,10 @@
-//! A simulated machine: a disk for the log, a directory for the state, clocks, and a node that is started
-//! again and again.
+//! A simulated machine: a disk for the log, a directory for the state, clocks, and a node that is restarted
+//! repeatedly.
 //!
-//! The state's directory holds real files, written by RocksDB. A power cut takes an older copy of them, in
-//! which is what had been written out by then: any prefix of the log will do, since the log is the truth; but
-//! none from before the state was last made durable, which is when the log is purged or a snapshot is
-//! installed. Each start finds its files in a folder of its own, so that nothing of the node before can touch
-//! them.
+//! The state directory holds real RocksDB files. A power cut restores an older copy of them. Any prefix of
+//! the log will do, because the log is the source of truth, but none from before the state was last made
+//! durable (by a log purge or a snapshot installation). Each start gets its own directory, so that the
+//! previous process cannot touch its files.
 
 use super::{
     dice::Dice,
@@ -39,10 +38,10 @@ use std::{
 };
 use tokio::sync::{Notify, watch};
 
-/// The bound under which followers answer polls.
+/// The staleness bound of polls.
 pub const STALENESS_BOUND: Duration = Duration::from_secs(2);
 
-/// What nodes keep free.
+/// The nodes' disk reserves.
 pub const RESERVES: Reserves = Reserves {
     ordinary_bytes: 64 * 1024 * 1024,
     relieving_bytes: 16 * 1024 * 1024,
@@ -51,7 +50,7 @@ pub const RESERVES: Reserves = Reserves {
 /// When the simulation begins: in 2027.
 pub const EPOCH_MS: u64 = 1_800_000_000_000;
 
-/// What all machines have in common.
+/// The state shared by all machines.
 #[derive(Clone)]
 pub struct World {
     pub root: PathBuf,
@@ -62,15 +61,15 @@ pub struct World {
     pub settings: Settings,
 }
 
-/// How far machines are from each other, where nothing is wrong.
+/// The latency between machines without faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Distance {
     Near,
-    /// Each message between any two takes so many milliseconds.
+    /// Every link has this latency.
     AllFar {
         latency_ms: u64,
     },
-    /// Those to and from this machine do.
+    /// Only this machine's links have this latency.
     OneFar {
         node: usize,
         latency_ms: u64,
@@ -78,7 +77,7 @@ pub enum Distance {
 }
 
 impl Distance {
-    /// Of the seeds some have a cluster that is far apart, and some one node that is far away.
+    /// Some seeds have all nodes far apart, and some have one distant node.
     pub fn of(seed: u64) -> Self {
         let mut dice = Dice::new(!seed);
         let latency_ms = dice.between(15, 75);
@@ -92,7 +91,7 @@ impl Distance {
         }
     }
 
-    /// What a message between two machines takes at least.
+    /// The minimum latency between two machines.
     pub fn latency_ms(self, a: usize, b: usize) -> u64 {
         match self {
             Self::AllFar { latency_ms } => latency_ms,
@@ -106,7 +105,7 @@ impl Distance {
 #[derive(Clone)]
 pub struct Settings {
     pub nodes: usize,
-    /// `None`: it follows the distance.
+    /// `None`: derived from the round-trip time.
     pub election_timeout: Option<Duration>,
     pub distance: Distance,
     pub snapshot_log_bytes: u64,
@@ -130,27 +129,28 @@ struct Changing {
     boot: u32,
     running: Option<Running>,
     copies: Vec<StateCopy>,
-    /// Whether the node did not start, because of what was done to its disk.
+    /// Whether the node failed to start because of a disk fault.
     refused: bool,
 }
 
-/// A node that runs.
+/// A running node.
 #[derive(Clone)]
 pub struct Running {
     pub node: Cluster,
     pub status: watch::Receiver<ClusterStatus>,
-    /// How far the last look at its state came.
+    /// The applied index at the last inspection of its state.
     pub seen: Option<u64>,
 }
 
-/// A copy of the state's files as they once were.
+/// An earlier copy of the state's files.
 struct StateCopy {
     folder: PathBuf,
-    /// Which generation of the state was in use: another one was installed durably.
+    /// The state's generation in that copy. A different one means that a snapshot was installed durably
+    /// since.
     generation: Option<Vec<u8>>,
 }
 
-/// A copy of everything as it once was, all at one moment.
+/// A consistent earlier copy of the log and the state.
 pub struct OldDisk {
     pub log: LogCopy,
     folder: PathBuf,
@@ -179,24 +179,24 @@ impl Machine {
         self.lock().running.clone()
     }
 
-    /// Remembers how far the look at the node's state came.
+    /// Records the applied index up to which the node's state was inspected.
     pub fn saw(&self, applied: Option<u64>) {
         if let Some(running) = &mut self.lock().running {
             running.seen = applied;
         }
     }
 
-    /// Lets go of the node: before it crashes, and once it has stopped.
+    /// Drops the handle to the node, before it crashes or after it has stopped.
     pub fn let_go(&self) {
         self.lock().running = None;
     }
 
-    /// Whether the node did not start, because of what was done to its disk.
+    /// Whether the node failed to start because of a disk fault.
     pub fn refused(&self) -> bool {
         self.lock().refused
     }
 
-    /// Whether the node may halt with this reason, after what was done to its disk.
+    /// Whether the injected disk faults justify a halt with this reason.
     pub fn may_halt(&self, reason: &str) -> bool {
         let disk = &self.disk;
         disk.has_failed()
@@ -237,7 +237,7 @@ impl Machine {
                 stopped_at: OnceLock::new(),
             }),
             on_fatal: OnFatal::new(move |reason| {
-                // A full disk ends the process: `faults` does, before anything else happens.
+                // A full disk ends the process; `faults` does that before anything else runs.
                 assert!(disk.has_failed(), "node {number}'s disk failed: {reason}");
             }),
         };
@@ -263,13 +263,13 @@ impl Machine {
         let clients = workload::serve(number, &node, &self.world);
         self.stop.notified().await;
         clients.stop().await;
-        // Until then it may lead, and answer.
+        // Keep the handle until it has stopped, because it may still lead and respond.
         node.shutdown(Duration::from_secs(3)).await;
         self.let_go();
         Ok(())
     }
 
-    /// Copies the state as it is now; a power cut may go back to it.
+    /// Copies the current state; a power cut may restore the copy.
     pub fn copy_state(&self) {
         let Some(running) = self.running() else { return };
         let applied = running.node.view().applied_index();
@@ -295,7 +295,7 @@ impl Machine {
         }
     }
 
-    /// A copy of the whole disk as it is now, which the machine may get back.
+    /// Copies the whole disk, for a later rollback.
     pub fn copy_disk(&self) -> Option<OldDisk> {
         self.running()?;
         let log = self.disk.copy()?;
@@ -305,7 +305,7 @@ impl Machine {
         Some(OldDisk { log, folder })
     }
 
-    /// The disk as it once was, for the next start.
+    /// Rolls the disk back for the next start.
     pub fn after_a_revert(&self, old: &OldDisk) {
         self.disk.revert_to(&old.log);
         let mut changing = self.lock();
@@ -315,7 +315,7 @@ impl Machine {
         forget_copies(&mut changing);
     }
 
-    /// The machine's files for the next start, after its process ended.
+    /// Prepares the files for the next start, after the process ended.
     pub fn after_a_kill(&self) {
         let mut changing = self.lock();
         let (before, next) = self.next_boot(&mut changing);
@@ -325,13 +325,14 @@ impl Machine {
         let _ = fs::remove_dir_all(before);
     }
 
-    /// The same, where the next start sets all aside, durably: no power cut brings that back.
+    /// Like [`Self::after_a_kill`], but the next start durably sets the data aside, so no power cut may
+    /// restore it.
     pub fn after_it_was_found_reverted(&self) {
         self.after_a_kill();
         forget_copies(&mut self.lock());
     }
 
-    /// The same, after its power was cut.
+    /// Like [`Self::after_a_kill`], after a power cut.
     pub fn after_a_power_cut(&self) {
         self.disk.cut_power();
         let purged = self.disk.look(|log| log.purged.map(|purged| purged.index));
@@ -347,7 +348,7 @@ impl Machine {
                 copy.generation == generation && applied_in(&copy.folder) >= purged
             })
             .collect();
-        // Now and then the disk had written everything.
+        // Sometimes nothing is lost.
         if !possible.is_empty() && changing.dice.percent(80) {
             let chosen = possible[changing.dice.index(possible.len())];
             fs::remove_dir_all(next.join(STATE)).expect("a folder can be removed");
@@ -357,7 +358,7 @@ impl Machine {
         forget_copies(&mut changing);
     }
 
-    /// An empty disk in its place.
+    /// Replaces the disk with an empty one.
     pub fn after_a_wipe(&self) {
         self.disk.wipe();
         let mut changing = self.lock();
@@ -395,7 +396,7 @@ impl Machine {
         ClusterOptions {
             cluster_name: "simulation".into(),
             node_name,
-            // The network is a simulated one: neither is used.
+            // Unused, because the network is simulated.
             listen: "127.0.0.1:1".parse().expect("an address"),
             certificate: PathBuf::new(),
             private_key: PathBuf::new(),
@@ -431,14 +432,14 @@ impl Machine {
     }
 }
 
-/// Within a data directory.
+/// The state's subdirectory of a data directory.
 const STATE: &str = "state";
-/// Within it: which generation is in use.
+/// The file in it that names the generation in use.
 const CURRENT: &str = "current";
-/// So many copies of a state are kept.
+/// Number of retained copies of a state.
 const COPIES: usize = 4;
 
-/// How far the log is applied in a copy.
+/// The applied index of a copy.
 fn applied_in(state: &Path) -> Option<u64> {
     let store = Store::open(state).expect("a copy can be opened");
     store.view().applied_index()
@@ -450,8 +451,7 @@ fn forget_copies(changing: &mut Changing) {
     }
 }
 
-/// Copies files as they are at one moment: RocksDB's own threads may be replacing some of them, and nobody
-/// else writes while a simulation looks.
+/// Copies a consistent set of files. It retries, because RocksDB's background threads may be replacing some.
 fn copy(from: &Path, to: &Path) {
     for _ in 0..COPY_TRIES {
         let before = files_below(from);
@@ -497,7 +497,7 @@ fn files_below(folder: &Path) -> io::Result<BTreeSet<PathBuf>> {
 struct SimulatedClocks {
     offset_ms: Arc<AtomicI64>,
     world: World,
-    /// Where it is planted that they stand still.
+    /// The time at which a planted bug froze the clocks.
     stopped_at: OnceLock<Duration>,
 }
 
@@ -516,7 +516,7 @@ impl Clocks for SimulatedClocks {
     }
 }
 
-/// Something that clients are told once.
+/// A flag that is set once to signal the clients.
 #[derive(Default)]
 pub struct Mark(AtomicBool);
 

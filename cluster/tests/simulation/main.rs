@@ -1,25 +1,24 @@
-//! Whole nodes on one thread, in a simulated network, by a simulated clock, on disks that forget what
-//! was not synced: everything that happens follows from one seed, and properties that must always hold
-//! are checked after each step.
+//! Deterministic simulation: whole nodes on one thread, with a simulated network, clock and disks that lose
+//! unsynced writes. Everything follows from one seed, and invariants are checked after each step.
 //!
-//! | file         | idea                                                                      |
-//! |--------------|---------------------------------------------------------------------------|
-//! | `simulation` | one seed: a cluster forms, faults come, faults stop, the cluster must heal |
-//! | `machine`    | a machine: its disk, its clocks, and what a power cut leaves               |
-//! | `disk`       | the log's disk, watched                                                    |
-//! | `network`    | connections between machines, watched                                      |
-//! | `faults`     | what goes wrong, and when                                                  |
-//! | `workload`   | what clients do                                                            |
-//! | `holders`    | what holders of leases do                                                  |
-//! | `history`    | what happened                                                              |
-//! | `invariants` | what must hold of every history, one file a property                       |
-//! | `trace`      | the hash of a history                                                      |
-//! | `dice`       | draws that follow from a seed                                              |
-//! | `seeds`      | seeds in processes of their own, where the system's randomness is one too   |
+//! | module | purpose |
+//! |---|---|
+//! | `simulation` | runs one seed: bootstrap, inject faults, then require recovery |
+//! | `machine` | a machine's disk and clocks, and the effect of a power cut |
+//! | `disk` | the instrumented log disk |
+//! | `network` | the instrumented network |
+//! | `faults` | the fault injector |
+//! | `workload` | clients of secrets |
+//! | `holders` | clients of leases |
+//! | `history` | the recorded events |
+//! | `invariants` | the checked properties, one per file |
+//! | `trace` | the hash of a history |
+//! | `dice` | the seeded random number generator |
+//! | `seeds` | runs each seed in its own process, with seeded system randomness |
 //!
-//! `make simulate SEEDS=1000` runs many seeds, `make simulate SEED=7` runs one.
-//! The method is that of FoundationDB's simulation (Zhou et al., "FoundationDB: A Distributed Unbundled
-//! Transactional Key Value Store", 2021, section 4) with the network of turmoil.
+//! `make simulate SEEDS=1000` runs many seeds, `make simulate SEED=7` runs one. The method is that of
+//! FoundationDB's simulation (Zhou et al., "FoundationDB: A Distributed Unbundled Transactional Key Value
+//! Store", 2021, section 4) with the network of turmoil.
 
 mod dice;
 mod disk;
@@ -39,7 +38,7 @@ use seeds::{Batch, Plant, run_many, run_one};
 use simulation::Report;
 use std::{env, time::Duration};
 
-/// So many seeds in every test run.
+/// Number of seeds in an ordinary test run.
 const SEEDS_OF_A_TEST_RUN: u64 = 24;
 
 #[test]
@@ -56,7 +55,7 @@ fn dozens_of_seeds_hold() {
     assert!(summary.reports.iter().any(lagged), "no follower was left behind");
 }
 
-/// What is far in a simulation is found to be far by its nodes, and what is near is not.
+/// Nodes adapt their timeouts to the simulated latency.
 #[test]
 fn the_times_of_nodes_follow_their_distance() {
     for seed in [3, 4, 6] {
@@ -120,14 +119,14 @@ fn a_lease_that_ended_and_leaves_rows_is_caught() {
     caught_at_rest(Plant::IdleClocksStand, "ended leases leave no row does not hold");
 }
 
-/// The same for what only seeds show in which the cluster is idle for long.
+/// Like [`caught`], for bugs that only a seed with a long idle phase shows.
 fn caught_at_rest(plant: Plant, says: &str) {
     let found = run_one(4, plant).expect_err("what is planted is found");
     assert!(found.contains(says), "{found}");
     println!("caught: {found}");
 }
 
-/// One of the first seeds shows what is planted, by a failure that says so.
+/// Checks that one of the first seeds catches the planted bug, with a failure that contains `says`.
 fn caught(plant: Plant, says: &str) {
     let found = (1..=40).find_map(|seed| run_one(seed, plant).err());
     let found = found.expect("what is planted is found by one of the first seeds");
@@ -157,12 +156,12 @@ fn many_seeds_hold() {
     );
 }
 
-/// One seed in this process; `seeds` starts it in one of its own.
+/// Runs one seed in this process; `seeds` starts it as a child process.
 #[test]
 #[ignore = "what the others start in processes of their own"]
 fn one_seed() {
     seeds::be_the_child();
 }
 
-/// The longest that one seed may take in real time, on a slow and busy machine.
+/// Real-time limit of one seed, on a slow and busy host.
 const PATIENCE: Duration = Duration::from_secs(300);

@@ -1,10 +1,9 @@
-//! Connections between simulated machines: turmoil's, watched, and ended where TCP would end them.
+//! The simulated network: turmoil's connections, instrumented and with TCP's timeouts.
 //!
-//! turmoil delays messages and drops them, and sends none again: a connection that lost one stands still
-//! for ever. Over TCP it would go on once the network heals, or be given up after five seconds (the
-//! product's own settings: see `tls_network`). Here it is given up, five seconds after the loss began; and
-//! where messages are held back instead of dropped, it goes on. Who is at the other end the network knows.
-//! Nor does turmoil know links that carry only so much in a second: each connection over one waits here.
+//! turmoil delays and drops messages but never retransmits, so a connection that lost one would stall
+//! forever. Real TCP would resume or time out after five seconds (the product's setting: see `tls_network`).
+//! Here such a connection fails five seconds after the loss began, and resumes if its messages were only
+//! held. The network authenticates peers by name, and adds bandwidth limits, which turmoil lacks.
 
 use super::history::{Event, History, Moment, now};
 use conclave_raft::transport::{
@@ -29,12 +28,12 @@ use turmoil::net::{TcpListener, TcpStream};
 /// Where every machine listens.
 pub const PORT: u16 = 1;
 
-/// After such a time TCP gives up a connection whose other end does not answer.
+/// The time after which TCP abandons an unresponsive connection.
 const GIVEN_UP_AFTER_US: u64 = 5_000_000;
-/// How often a connection that is silent looks whether it should be given up.
+/// How often a silent connection checks for that timeout.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// So much of a write goes into a narrow link at once.
+/// The chunk size of writes on a link with limited bandwidth.
 const NARROW_PIECE_BYTES: usize = 256;
 
 /// The name of a machine.
@@ -58,7 +57,7 @@ impl Losses {
         losses.insert((a.min(b), a.max(b)), at);
     }
 
-    /// Whether a connection that has been there since a moment must be given up.
+    /// Whether a connection opened at `since` has timed out after a loss.
     fn ended(&self, a: usize, b: usize, since: Moment) -> bool {
         let losses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let lost = losses.get(&(a.min(b), a.max(b)));
@@ -66,13 +65,12 @@ impl Losses {
     }
 }
 
-/// How many bytes in a second a connection between two machines carries each way, where that is limited. Clones
-/// share it.
+/// The bandwidth limits between machines, per connection and direction. Clones share them.
 #[derive(Clone, Default)]
 pub struct Rates(Arc<Mutex<BTreeMap<(usize, usize), u64>>>);
 
 impl Rates {
-    /// From now on connections between the two carry so much, or all.
+    /// Sets the bandwidth between two machines; `None` removes the limit.
     pub fn set(&self, a: usize, b: usize, bytes_per_s: Option<u64>) {
         let mut rates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match bytes_per_s {
@@ -87,7 +85,7 @@ impl Rates {
     }
 }
 
-/// One machine's way into the network.
+/// One machine's dialer.
 pub struct SimulatedNetwork {
     node: usize,
     losses: Losses,
@@ -95,7 +93,7 @@ pub struct SimulatedNetwork {
     history: History,
 }
 
-/// The way of others to it.
+/// One machine's listener.
 pub struct SimulatedListener {
     node: usize,
     listener: TcpListener,
@@ -104,7 +102,7 @@ pub struct SimulatedListener {
     history: History,
 }
 
-/// Both ends, on the machine whose turn it is.
+/// Creates the current machine's dialer and listener.
 pub async fn listen(
     node: usize,
     losses: &Losses,
@@ -199,7 +197,7 @@ struct WatchedStream {
     peer: usize,
     since: Moment,
     look: Pin<Box<Sleep>>,
-    /// While what was written last is still on its way into a narrow link.
+    /// Pending while the last write still occupies a link with limited bandwidth.
     busy: Option<Pin<Box<Sleep>>>,
     losses: Losses,
     rates: Rates,

@@ -1,7 +1,7 @@
-//! Seeds, each in a process of its own, in which the system's randomness follows from the seed too.
+//! Runs each seed in its own process, whose system randomness is seeded too.
 //!
-//! One process simulates one seed: what a process did before would else show in the next seed, as in
-//! the counter from which tokio draws. `preload/getrandom.c` says what is preloaded into it.
+//! Otherwise process-wide state, such as the counter that seeds tokio, would leak from one seed into the
+//! next. `preload/getrandom.c` describes the preloaded library.
 
 use super::{
     PATIENCE,
@@ -20,31 +20,31 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A fault of the product's that is planted, to show that it is found.
+/// A bug that is planted to show that the simulation finds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Plant {
     Nothing,
     /// The log is written and never synced.
     LogNotSynced,
-    /// A log in which a record is damaged is taken for whole.
+    /// A log with a corrupt record is treated as intact.
     DamageUnseen,
-    /// Nobody remembers what a node acknowledged whose disk is put back to what it was.
+    /// The leader forgets what a rolled-back node acknowledged.
     RevertUnseen,
     /// Nodes do not see how little space is left.
     SpaceUnwatched,
-    /// A write that failed on a full disk is taken for done.
+    /// A write that failed on a full disk is treated as successful.
     FailedWriteAcknowledged,
-    /// An edge lets whoever presents a lease through without asking whether it lives.
+    /// The API layer accepts a lease without the precondition that it is valid.
     LifeNotAsked,
-    /// An edge spends a use before it asks whether the lease lives and the rights are unchanged.
+    /// The API layer spends a use before it checks the lease and the permissions.
     UseSpentFirst,
-    /// An edge says of a grant that it held back that it was sealed just now.
+    /// The API layer gives a delayed grant a fresh `sealed_at_index`.
     GrantSealedAnew,
-    /// Once nobody asks for anything, the clocks stand still.
+    /// The clocks stop once the cluster is idle.
     IdleClocksStand,
 }
 
-/// All of them, and what they are called.
+/// All planted bugs, by name.
 const PLANTS: [(&str, Plant); 10] = [
     ("", Plant::Nothing),
     ("LogNotSynced", Plant::LogNotSynced),
@@ -59,7 +59,7 @@ const PLANTS: [(&str, Plant); 10] = [
 ];
 
 impl Plant {
-    /// What `SIMULATE_PLANT` names.
+    /// Parses the value of `SIMULATE_PLANT`.
     pub fn named(name: &str) -> Self {
         let known = PLANTS.iter().find(|(known, _)| *known == name);
         let (_, plant) = known.unwrap_or_else(|| panic!("nothing is planted under the name {name}"));
@@ -71,7 +71,7 @@ impl Plant {
         known.expect("every plant has a name").0
     }
 
-    /// What `make simulate` is told.
+    /// The argument that selects this bug in `make simulate`.
     fn argument(self) -> String {
         match self {
             Self::Nothing => String::new(),
@@ -80,14 +80,14 @@ impl Plant {
     }
 }
 
-/// Which seeds.
+/// A range of seeds to run.
 pub struct Batch {
     pub first: u64,
     pub seeds: u64,
     pub plant: Plant,
 }
 
-/// What became of them.
+/// The results of a batch of seeds.
 pub struct Summary {
     pub reports: Vec<Report>,
     pub failures: Vec<String>,
@@ -133,7 +133,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Simulates many seeds, as many at once as there are processors.
+/// Simulates many seeds, one per CPU in parallel.
 pub fn run_many(batch: &Batch) -> Summary {
     let began = Instant::now();
     let next = AtomicU64::new(batch.first);
@@ -174,10 +174,10 @@ pub fn run_many(batch: &Batch) -> Summary {
     }
 }
 
-/// Simulates one seed in a process of its own.
+/// Simulates one seed in its own process.
 ///
 /// # Errors
-/// What does not hold, with the line that shows it again.
+/// The violated invariant, with the command that reproduces it.
 pub fn run_one(seed: u64, plant: Plant) -> Result<Report, String> {
     let folder = tempfile::tempdir().expect("a folder");
     let said = folder.path().join("said");
@@ -234,7 +234,7 @@ pub fn run_one(seed: u64, plant: Plant) -> Result<Report, String> {
 const REPORT: &str = "simulated: ";
 const FAILURE: &str = "does not hold: ";
 
-/// What the child does.
+/// The child process's entry point.
 pub fn be_the_child() {
     let variable = |name: &str| env::var(name).unwrap_or_else(|_| panic!("{name} is set"));
     let seed = variable("SIMULATE_SEED").parse().expect("a number");
@@ -296,7 +296,7 @@ fn last_lines(path: &Path) -> String {
     lines[lines.len().saturating_sub(20)..].join("\n")
 }
 
-/// Compiles what is preloaded, once.
+/// Compiles the preloaded library, once.
 fn library() -> &'static Path {
     static LIBRARY: OnceLock<PathBuf> = OnceLock::new();
     LIBRARY.get_or_init(|| {

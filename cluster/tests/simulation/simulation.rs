@@ -1,4 +1,5 @@
-//! One seed: a cluster forms, faults come, faults stop, and then the cluster must heal and serve.
+//! Runs one seed: a cluster bootstraps, faults are injected and removed, and the cluster must then recover
+//! and serve.
 
 use super::{
     dice::Dice,
@@ -28,41 +29,41 @@ use turmoil::Sim;
 
 /// A step of simulated time.
 const TICK: Duration = Duration::from_millis(1);
-/// What stands in the records of the cluster's own commands, in place of an operation's number.
+/// The operation number of audit entries that no client caused.
 const NOBODYS: Operation = 0;
-/// For a cluster to form.
+/// Timeout for the cluster to bootstrap.
 const FORMING: Duration = Duration::from_secs(30);
-/// For a cluster to serve again, once nothing is wrong any more: a disk may have to be filled again.
+/// Timeout for the cluster to serve again after the last fault. A wiped disk may have to catch up.
 const HEALING: Duration = Duration::from_secs(120);
 
-/// For an idle leader to see what is due, and do it.
+/// Time for an idle leader to finish due maintenance.
 const UPKEEP: Duration = Duration::from_secs(5);
-/// For late copies to be asked for.
+/// Time for clients to send late duplicates.
 const LATE: Duration = Duration::from_secs(10);
 
-/// What one seed did.
+/// The statistics of one seed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Report {
     pub seed: u64,
     pub nodes: u64,
     pub steps: u64,
     pub events: u64,
-    /// Commands that were done, and those of which nobody knows.
+    /// Commands that succeeded, and those without an outcome.
     pub done: u64,
     pub failed: u64,
     pub polls: u64,
     pub reads: u64,
     pub leaders: u64,
     pub faults: u64,
-    /// Nodes that halted or did not start because a record was damaged.
+    /// Nodes that halted or failed to start because of a corrupt record.
     pub met_damage: u64,
-    /// Nodes that were found to run on a disk that was put back.
+    /// Nodes whose rolled-back disk was detected.
     pub found_reverted: u64,
-    /// Processes that ended because their disk was full.
+    /// Processes that exited because their disk was full.
     pub ended_full: u64,
-    /// The greatest election time-out of any node when the cluster had formed.
+    /// The longest election timeout of any node after bootstrap.
     pub election_timeout_ms: u64,
-    /// How many entries a machine lacked at most while its links carried too little.
+    /// The largest replication lag, in entries, under limited bandwidth.
     pub narrow_lag: u64,
     /// How long the cluster took to serve again, in milliseconds.
     pub healed_ms: u64,
@@ -96,10 +97,10 @@ impl fmt::Display for Report {
     }
 }
 
-/// Simulates a seed, with its files in a folder.
+/// Simulates a seed, with its files under `root`.
 ///
 /// # Errors
-/// Which property does not hold.
+/// The violated invariant.
 pub fn simulate(seed: u64, plant: Plant, root: &Path) -> Result<Report, String> {
     let mut dice = Dice::new(seed);
     let mut simulation = Simulation::new(seed, &mut dice, plant, root);
@@ -134,16 +135,16 @@ pub fn simulate(seed: u64, plant: Plant, root: &Path) -> Result<Report, String> 
     Ok(simulation.report(seed, healed))
 }
 
-/// Whether a seed shows what is left of leases on an idle cluster, which takes long. None of those with snapshots does.
+/// Whether a seed includes the long idle phase that checks lease cleanup. No seed with snapshots does.
 fn rests(seed: u64) -> bool {
     seed.is_multiple_of(4)
 }
 
-/// What was served since this was last looked for.
+/// The requests served since the last reset.
 #[derive(Debug, Default)]
 struct Served {
     commands: u64,
-    /// By which nodes.
+    /// The nodes that served polls, and reads.
     polls: BTreeSet<usize>,
     reads: BTreeSet<usize>,
 }
@@ -155,7 +156,7 @@ struct Simulation<'s> {
     faults: Faults,
     invariants: Invariants,
     trace: Trace,
-    /// Up to where audit records were seen.
+    /// The log index up to which audit entries were collected.
     recorded: Option<u64>,
     served: Served,
     counts: Report,
@@ -166,7 +167,7 @@ impl Simulation<'_> {
         let nodes = if dice.percent(75) { 3 } else { 5 };
         let distance = Distance::of(seed);
         let election_timeout = Duration::from_millis(dice.between(100, 400));
-        // Where nodes are far apart, no figure from near ones will do.
+        // A fixed election timeout does not suit distant nodes.
         let follows_distance = distance != Distance::Near || seed.is_multiple_of(4);
         let world = World {
             root: root.to_owned(),
@@ -185,8 +186,8 @@ impl Simulation<'_> {
                 nodes,
                 election_timeout: (!follows_distance).then_some(election_timeout),
                 distance,
-                // Every other seed goes without snapshots: RocksDB's own threads decide of which files one is
-                // made, and that decides how it is sent.
+                // Every other seed runs without snapshots, which are nondeterministic: RocksDB's background
+                // threads decide their files, and so how they are sent.
                 snapshot_log_bytes: if seed.is_multiple_of(2) {
                     1 << 40
                 } else {
@@ -231,8 +232,8 @@ impl Simulation<'_> {
         }
     }
 
-    /// Lets the cluster be idle until all leases have ended and no outcome is remembered, looks what is left of them,
-    /// and has their grants come once more.
+    /// Idles until all leases have ended and the retry window is empty, counts the remaining lease rows, and
+    /// resends the grants.
     fn rest(&mut self) -> Result<(), String> {
         let idle = Duration::from_millis(WINDOW_MS + holders::LAST_MS) + UPKEEP;
         self.run_for(idle)?;
@@ -274,7 +275,7 @@ impl Simulation<'_> {
         Ok(())
     }
 
-    /// One tick on every machine, and a look at what it brought.
+    /// Runs one tick on every machine and checks its events.
     fn step(&mut self) -> Result<(), String> {
         let tended = self.faults.tend(&mut self.sim);
         tended.map_err(|wrong| format!("{wrong}\n{}", self.describe()))?;
@@ -299,7 +300,7 @@ impl Simulation<'_> {
         held.map_err(|wrong| format!("{wrong}\n{}", self.describe()))
     }
 
-    /// What a node's state shows since the last look.
+    /// Records events for the changes in a node's state since the last inspection.
     fn look_at(&mut self, machine: &Machine, running: &Running) -> Result<(), String> {
         let at = self.now();
         let node = machine.number;
@@ -402,7 +403,7 @@ impl Simulation<'_> {
         }
     }
 
-    /// Whether every node has served since this was last looked for, and votes.
+    /// Whether every node has served since the last reset, and is a voter.
     fn serves_everywhere(&mut self) -> bool {
         let all = self.machines.len();
         self.served.commands > 0
@@ -481,7 +482,7 @@ impl Simulation<'_> {
 
 static FIRST_PANIC: Mutex<Option<String>> = Mutex::new(None);
 
-/// From now on a panic in any task counts: tokio keeps it to itself.
+/// Installs a hook that records panics in any task, which tokio would swallow.
 pub fn watch_panics() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

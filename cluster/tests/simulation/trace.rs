@@ -1,7 +1,7 @@
-//! The hash of a history: two runs with the same hash did the same, event for event, at the same moments.
+//! The hash of a history. Two runs with the same hash had the same events at the same times.
 //!
-//! Of messages it has the lengths. Their contents are those of appends, votes and answers, which it has
-//! as such; a snapshot's files bear random names that RocksDB draws.
+//! It covers only the lengths of messages. Appends, votes and responses are events of their own, and a
+//! snapshot's files have random names from RocksDB.
 
 use super::history::{Event, Moment};
 use std::{fs::File, io::Write};
@@ -14,7 +14,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Also writes each event to the file that `SIMULATE_TRACE` names, to see where two runs part.
+    /// Also writes each event to the file that `SIMULATE_TRACE` names, to find where two runs diverge.
     pub fn new() -> Self {
         let written = std::env::var_os("SIMULATE_TRACE")
             .map(|path| File::create(path).expect("the file of the trace can be made"));

@@ -1,5 +1,5 @@
-//! What clients do: each node has a few, as its edge would stand for them. They put, read, delete and poll
-//! a few secrets, under commands that carry numbers of their own, and note what they were told.
+//! The secrets workload. A few clients per node put, read, delete and poll a few secrets with uniquely
+//! numbered commands, and record the responses.
 
 use super::{
     dice::Dice,
@@ -30,9 +30,9 @@ pub struct Workload {
     pub places: u32,
     /// The longest pause between two commands of a client, in milliseconds.
     pub pause_ms: u64,
-    /// Nothing is asked any more.
+    /// Tells the clients to stop.
     pub quiet: Mark,
-    /// All leases have ended, and their grants may come once more.
+    /// Tells the clients that all leases have ended, so they resend the grants.
     pub late: Mark,
     pub leases: Leases,
 }
@@ -41,13 +41,13 @@ pub struct Workload {
 pub struct Clients(JoinSet<()>);
 
 impl Clients {
-    /// Ends them, whatever they wait for.
+    /// Aborts the clients.
     pub async fn stop(mut self) {
         self.0.shutdown().await;
     }
 }
 
-/// Starts a node's clients. They are busy until the node stops, or everyone is to be quiet.
+/// Starts a node's clients. They run until the node stops or `quiet` is set.
 pub fn serve(number: usize, node: &Cluster, world: &World) -> Clients {
     let mut clients = JoinSet::new();
     for _ in 0..world.workload.clients_per_node {
@@ -116,7 +116,7 @@ impl Client {
         self.answered(operation, place, answer);
     }
 
-    /// Delivered several times, as a network that repeats what it carries would.
+    /// Sends a command several times, like a network that duplicates messages.
     async fn copies(&mut self, ask: (Ask, Action), place: u32, deadline: Instant) {
         let (operation, command) = numbered(&self.world.history, ask);
         let copies = self.dice.index(2) + 2;
@@ -157,12 +157,12 @@ impl Client {
         }
         let record = self.node.record_of(&answer).expect("the state can be read");
         if let Some(record) = record {
-            // Whoever leads afterwards: it may also fail.
+            // The result does not matter.
             let _ = self.node.transfer_leadership(None, record, deadline).await;
         }
     }
 
-    /// A put as an edge would make it that looked at what it has applied.
+    /// A put as the API layer would build it from the local state.
     fn put(&mut self, number: u32) -> (Ask, Action) {
         let view = self.node.view();
         let lies_there = view.place(&place(number)).expect("the state can be read");
@@ -182,7 +182,7 @@ impl Client {
             activation: Activation::Always,
             same_value: SameValue::Store,
             check_and_set: None,
-            // The operation's number comes here.
+            // `numbered` fills in the operation's number.
             value: sealed(Bytes::new()),
             digest: ValueDigest { key: 1, mac: [0; 32] },
             metadata: None,
@@ -216,7 +216,7 @@ fn look(number: u32) -> (Ask, Action) {
     (ask, Action::Info)
 }
 
-/// Notes what somebody was told.
+/// Records a client's response.
 pub fn answered(
     history: &History,
     operation: Operation,
@@ -227,7 +227,7 @@ pub fn answered(
     history.note(Event::Answered { operation, answer });
 }
 
-/// The command with a number of its own: in the record's commitment, and as the value.
+/// Builds a command with a unique number, stored in the audit commitment and as the value.
 pub fn numbered(history: &History, (mut ask, action): (Ask, Action)) -> (Operation, Command) {
     let operation = history.next_operation();
     if let Ask::Put(put) = &mut ask {
@@ -253,7 +253,7 @@ pub fn numbered(history: &History, (mut ask, action): (Ask, Action)) -> (Operati
     (operation, command)
 }
 
-/// The number in a record's commitment.
+/// The operation number in an audit entry's commitment.
 pub fn operation_of(commitment: &[u8; 32]) -> Operation {
     Operation::from_be_bytes(*commitment.first_chunk().expect("it has 32 bytes"))
 }
@@ -303,7 +303,7 @@ pub fn place(number: u32) -> Place {
     }
 }
 
-/// The number of a place.
+/// The number of a name key.
 pub fn number_of(place: &Place) -> u32 {
     u32::from_be_bytes(*place.name.0.first_chunk().expect("it has 16 bytes"))
 }

@@ -1,4 +1,5 @@
-//! Which version is active, when it counts as none, and check-and-set against it.
+//! Tests of which version is active, when a secret counts as having none, and check-and-set on the active
+//! version.
 
 use super::fixtures::*;
 use crate::{
@@ -18,7 +19,7 @@ fn change(numbers: &[u32], change: VersionChange) -> Operation {
     }
 }
 
-/// Whether a version was stored, and whether it is active.
+/// Puts as setec does. Returns the version, whether it was stored and whether it is active.
 #[track_caller]
 fn put_as_setec(bench: &mut Bench, value: u8) -> (u32, bool, bool) {
     let put = Put {
@@ -53,13 +54,13 @@ fn after_the_active_version_was_deleted_or_ended_the_next_put_is_active() {
         bench.run(end.clone());
         assert_eq!(put_as_setec(&mut bench, 11), (2, true, true), "{end:?}");
         assert_eq!(put_as_setec(&mut bench, 12), (3, true, false));
-        // One that has the value already is as good as a new one.
+        // An existing version with the same value is activated like a new one.
         bench.run(change(&[2], delete));
         assert_eq!(put_as_setec(&mut bench, 12), (3, false, true));
         assert_eq!(bench.disclose(at(1), Which::Active).value, sealed(12));
         bench.scanned_digest();
     }
-    // Somebody disabled it on purpose: it stays what it is.
+    // A version that was disabled on purpose stays the active one.
     let mut bench = Bench::with_newest_rules();
     put_as_setec(&mut bench, 10);
     bench.run(change(&[1], VersionChange::Disable));
@@ -75,7 +76,7 @@ fn numbers_that_are_not_there_are_left_out() {
     let revision = bench.secret(1).revision;
     let undelete = VersionChange::UndeleteFor { lifetime_ms: None };
     let delete = VersionChange::Delete { recoverable_ms: None };
-    // Who asks is not refused, and nobody is told of a deletion.
+    // The request succeeds, and the audit entry reports no deletion.
     let recorded = |bench: &Bench| {
         let page = bench.store.view().audit(&Default::default(), None, 1, true);
         page.unwrap().records[0].1.outcome
@@ -98,7 +99,7 @@ fn numbers_that_are_not_there_are_left_out() {
     assert_eq!(left, [true, true, false, true]);
 }
 
-/// The number that a check-and-set names is the one that readers see.
+/// A check-and-set names the version that readers see.
 #[test]
 fn a_put_follows_the_active_version() {
     let mut bench = Bench::with_newest_rules();
@@ -122,7 +123,7 @@ fn a_put_follows_the_active_version() {
     assert!(!is_done(bench.command(&after(Some(1)))));
     assert!(is_done(bench.command(&after(None))));
     assert!(!is_done(bench.command(&after(None))));
-    // A higher one that is staged does not count.
+    // A higher, staged version is ignored.
     let staged = Put {
         check_and_set: Some(1),
         activation: Activation::Never,
@@ -130,17 +131,17 @@ fn a_put_follows_the_active_version() {
     };
     assert_eq!(bench.put(staged), 2);
     assert!(is_done(bench.command(&after(Some(1)))));
-    // Nor does it matter what became of the active one.
+    // The active version's state does not matter either.
     let delete = VersionChange::Delete { recoverable_ms: None };
     bench.run(change(&[3], delete));
     assert!(is_done(bench.command(&after(Some(3)))));
     bench.run(change(&[4], VersionChange::Destroy));
     assert!(!is_done(bench.command(&after(None))));
     assert!(is_done(bench.command(&after(Some(4)))));
-    // Without any, it is still required.
+    // A put without any check-and-set is still rejected.
     let unchecked = bench.refused(Operation::Put(put(1, 12)));
     assert_eq!(unchecked, Refusal::CheckAndSetRequired);
-    // Another place's is no check.
+    // A precondition on another name key is not a check-and-set.
     let mut elsewhere = after(None);
     elsewhere.steps[0].preconditions = vec![Precondition::ActiveIs {
         place: place(2),
@@ -149,7 +150,7 @@ fn a_put_follows_the_active_version() {
     assert!(!is_done(bench.command(&elsewhere)));
 }
 
-/// A command that an older node cannot decode is refused by all of them alike, whatever of it is new.
+/// Every node rejects a command that an older node cannot decode, whichever part of it is new.
 #[test]
 fn before_its_rules_all_that_is_new_is_unknown() {
     let mut precondition = steps(vec![Operation::Put(put(1, 10))]);
@@ -157,7 +158,7 @@ fn before_its_rules_all_that_is_new_is_unknown() {
         place: place(1),
         version: None,
     }];
-    // A refusal's record may name any action.
+    // A denial's audit entry may name any action.
     let mut refused = steps(vec![Operation::Refuse(Refusing {
         place: Some(place(1)),
         version: None,

@@ -1,4 +1,4 @@
-//! Nothing that is answered or remembered is large, whatever was asked.
+//! Tests of the size limits on responses, stored outcomes and versions.
 
 use super::fixtures::*;
 use crate::{
@@ -23,7 +23,7 @@ fn large(bench: &mut Bench) {
     bench.put(large);
 }
 
-/// Applies an entry, and returns what was answered, as it was encoded.
+/// Applies an entry and returns its encoded response.
 fn apply(bench: &mut Bench, proposals: Vec<Proposal>, answered: bool) -> Vec<u8> {
     let stamp = Stamp {
         term: TERM,
@@ -54,7 +54,7 @@ fn many_small_disclosures_have_a_bounded_answer_and_the_rest_asks_again() {
     let response: EntryResponse = codec::decode(&answer).unwrap();
     assert_eq!(response.outcomes.len(), 40);
     assert_eq!(response.outcomes.iter().flatten().count(), 15);
-    // Where nobody waits nothing is answered, and the state is the same.
+    // A node without a waiting proposer builds no response, and has the same state.
     assert!(apply(&mut follower, proposals.clone(), false).is_empty());
     assert_eq!(leader.pairs(), follower.pairs());
     assert_eq!(leader.store.view().meta().audit.records, 41);
@@ -113,7 +113,7 @@ fn names_and_metadata_are_bounded() {
     }
 }
 
-/// What a full disk is to be emptied by must not fill it.
+/// Destroying versions frees a full disk, so it must write little.
 #[test]
 fn what_is_left_of_destroyed_versions_is_small() {
     let mut bench = Bench::new();
@@ -149,7 +149,7 @@ fn a_look_is_remembered_without_its_versions_and_told_again_with_them() {
     let (_, _, row) = rows.last().unwrap();
     assert!(row.len() < 300, "{}", row.len());
     assert_eq!(bench.apply(vec![proposal.clone()]).remove(0), first);
-    // A change since then is seen.
+    // The repeated response shows a later change.
     bench.put(put(1, 200));
     assert_ne!(bench.apply(vec![proposal]).remove(0), first);
 }
@@ -181,7 +181,8 @@ fn a_fetch_is_remembered_without_metadata_and_told_again_with_it() {
     assert_eq!(bench.apply(vec![proposal]), first);
 }
 
-/// Found by `jepsen/` (seeds 8002 and 9002): a copy of a look told of an active version and of none.
+/// Regression test (`jepsen/` seeds 8002 and 9002): a repeated metadata read showed an active version but no
+/// versions.
 #[test]
 fn a_look_that_is_told_again_does_not_mix_what_was_with_what_is() {
     for recoverable_ms in [None, Some(60_000)] {
@@ -206,7 +207,7 @@ fn a_look_that_is_told_again_does_not_mix_what_was_with_what_is() {
 
 #[test]
 fn a_secret_has_a_bounded_number_of_versions() {
-    // They are counted each time, or their count is stored.
+    // Cover both recounting and the stored count.
     for bench in [Bench::new(), Bench::with_newest_rules()] {
         bound_versions(bench);
     }
@@ -225,7 +226,7 @@ fn bound_versions(mut bench: Bench) {
     assert_eq!(bench.secret(1).versions.len(), VERSIONS_MAX as usize);
     let too_many = Refusal::TooManyVersions { limit: VERSIONS_MAX };
     assert_eq!(bench.refused(Operation::Put(put(1, 11))), too_many);
-    // What is destroyed makes room.
+    // Destroying versions frees capacity.
     bench.run(Operation::ChangeVersions {
         at: at(1),
         versions: (2..=3).map(version).collect(),
@@ -236,7 +237,7 @@ fn bound_versions(mut bench: Bench) {
     assert_eq!(bench.put(put(1, 11)), VERSIONS_MAX + 1);
     assert_eq!(bench.put(put(1, 11)), VERSIONS_MAX + 2);
     assert_eq!(bench.refused(Operation::Put(put(1, 11))), too_many);
-    // So does a number of versions to keep.
+    // So does a version limit.
     let settings = crate::model::SecretSettings {
         keep_versions: Some(1),
         ..Default::default()

@@ -1,5 +1,5 @@
-//! The same entries give the same stored pairs and digests, however they are cut into runs, and
-//! also when a checkpoint was installed in between.
+//! Tests that the same entries give the same stored pairs and digests, however they are grouped into runs,
+//! and also across a snapshot installation.
 
 use super::{fixtures::*, model::commands};
 use crate::{apply::Order, command::Command, state::Store};
@@ -38,7 +38,7 @@ proptest! {
         fill(&mut one_by_one, &entries);
         one_by_one.scanned_digest();
 
-        // The same log in runs of other lengths, with a checkpoint installed on the way.
+        // The same log in runs of other lengths, with a snapshot installed midway.
         let mut other = Bench::new();
         let mut log = one_by_one.log.clone().into_iter();
         let mut applied = 0;
@@ -65,7 +65,7 @@ proptest! {
     }
 }
 
-/// Two replicas of which one applies in another order come apart, and the digest tells.
+/// A replica that applies in a different order diverges, and the digest shows it.
 #[test]
 fn the_digest_catches_random_apply_order() {
     let mut bench = Bench::new();
@@ -80,7 +80,7 @@ fn the_digest_catches_random_apply_order() {
         let replica = Store::open(directory.path()).unwrap();
         replica.apply_in(&bench.log, order).unwrap();
         let digest = replica.view().scan_digest(None, || true).unwrap().unwrap();
-        // Each is right by itself; only together they show the fault.
+        // Each replica is self-consistent; only the comparison shows the fault.
         assert_eq!(digest.scanned, digest.running);
         digest.scanned
     };

@@ -1,5 +1,5 @@
-//! What commands do by earlier rules, they do for ever: a node that was killed replays its log from before the rules were
-//! raised, and has to come to what the others have.
+//! Tests that old state machine versions never change behavior: a restarted node replays entries from before
+//! an upgrade, and must reach the same state as the others.
 
 use super::{
     fixtures::{Bench, sealed_at, steps},
@@ -10,11 +10,11 @@ use conclave_raft::{codec, state_machine::CommittedPayload};
 use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
 use std::{env, fs, iter};
 
-/// So many by each of them.
+/// Entries per state machine version.
 const ENTRIES: usize = 40;
 
-/// Random entries under all rules up to some, each with the state's digest after it: as the last build left them that knew
-/// no others.
+/// Random entries under every version up to the given one, each with the resulting state digest, as written
+/// by the last build whose newest version that was.
 const LOGS: [(u32, &[u8]); 2] = [
     (6, include_bytes!("earlier_rules.log")),
     (7, include_bytes!("earlier_rules_7.log")),
@@ -34,7 +34,7 @@ fn a_log_of_earlier_rules_gives_the_same_state() {
     }
 }
 
-/// Makes such a log before rules are added: `CONCLAVE_WRITE_LOG` names the file.
+/// Generates such a log. Run it before adding a version; `CONCLAVE_WRITE_LOG` names the file.
 #[test]
 #[ignore = "generates a fixture; needs CONCLAVE_WRITE_LOG"]
 fn a_log_is_written_where_that_is_asked_for() {

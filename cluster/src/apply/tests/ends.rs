@@ -1,4 +1,5 @@
-//! An end that came stays until somebody undoes it, and whoever undoes a deletion gets back what was deleted.
+//! Tests of expiry and undelete: an expired version stays expired until a user reverses that, and an undelete
+//! restores the former state.
 
 use super::fixtures::*;
 use crate::{
@@ -17,7 +18,7 @@ fn change(number: u32, change: VersionChange) -> Operation {
     }
 }
 
-/// A new lifetime, and no other change.
+/// Sets a new TTL and nothing else.
 fn prolong(lifetime_ms: Option<u64>) -> Operation {
     Operation::ConfigureVersion {
         at: at(1),
@@ -29,7 +30,7 @@ fn prolong(lifetime_ms: Option<u64>) -> Operation {
     }
 }
 
-/// One whose lifetime has just ended.
+/// A state with one version that has just expired.
 fn ended(on_end: EndAction) -> Bench {
     let mut bench = Bench::with_newest_rules();
     bench.put(Put {
@@ -62,7 +63,7 @@ fn a_new_lifetime_revives_nothing_and_an_undelete_takes_one() {
         };
         let deleted = VersionState::Deleted { until_ms };
         assert_eq!(state(&mut bench), deleted);
-        // Undeleted it would end at once.
+        // After a plain undelete it would expire again immediately.
         let refused = Refusal::NotAvailable {
             version: version(1),
             state: deleted,
@@ -86,7 +87,7 @@ fn an_undelete_calls_off_an_end_and_its_own_can_be_undone() {
     for _ in 0..2 {
         bench.run(undelete(Some(100)));
         assert_eq!(bench.disclose(at(1), Which::Active).value, sealed(10));
-        // Still to come.
+        // The expiry is still in the future.
         bench.run(undelete(Some(200)));
         bench.time_ms += 199;
         assert_eq!(state(&mut bench), VersionState::Enabled);
@@ -97,7 +98,7 @@ fn an_undelete_calls_off_an_end_and_its_own_can_be_undone() {
     let revision = bench.secret(1).revision;
     bench.run(undelete(None));
     assert_eq!(bench.secret(1).revision, revision, "nothing was to be done");
-    // Who was to have it once does not have it twice.
+    // A single-read version cannot be read twice.
     bench.put(Put {
         disclosures: Some(1),
         ..put(1, 11)
@@ -157,7 +158,7 @@ fn a_lifetime_ends_at_the_moment_that_was_named() {
         which,
         expires_ms,
     };
-    // Beside a put it is about what that stored.
+    // After a put in the same command, it applies to the new version.
     bench.command(&steps(vec![
         Operation::Put(put(1, 10)),
         until(Which::Highest, expires_ms),
@@ -173,7 +174,7 @@ fn a_lifetime_ends_at_the_moment_that_was_named() {
         bench.refused(until(Which::Number(version(2)), 1)),
         Refusal::VersionNotFound
     );
-    // One that is named too late has come at once, and no earlier.
+    // An expiry in the past takes effect now, not retroactively.
     bench.put(Put {
         on_end: Some(EndAction::DeleteFor { recoverable_ms: 70 }),
         ..put(1, 11)
@@ -216,7 +217,7 @@ fn of_many_who_race_for_the_only_disclosure_one_has_it() {
         let outcomes = bench.apply(first.clone());
         assert_eq!(outcomes.iter().filter(|outcome| has_value(outcome)).count(), 1);
         assert!(!bench.apply(second).iter().any(has_value), "{on_end:?}");
-        // Whose answer was lost has it again, and nobody else.
+        // Only a retry of the winning proposal gets the value again.
         assert_eq!(bench.apply(first), outcomes);
     }
 }

@@ -1,4 +1,5 @@
-//! What is said of a secret and a version is answered in any state, and the record tells whether a value left.
+//! Tests that a fetch returns metadata in any state, and that its audit entry shows whether a value was
+//! returned.
 
 use super::fixtures::*;
 use crate::{
@@ -83,7 +84,7 @@ fn a_version_is_answered_in_any_state_and_its_record_tells_whether_a_value_left(
         assert_eq!(there.value, None);
         assert_eq!(last_outcome(&bench), outcome);
     }
-    // The latest that is left is another one: whoever wants the highest is not served that in its place.
+    // `Which::Highest` does not fall back to the latest remaining version.
     assert!(fetched(&mut bench, Which::Latest).value.is_some());
     let refused = bench.refused(disclose(at(1), Which::Highest));
     assert!(matches!(refused, Refusal::NotAvailable { .. }), "{refused:?}");

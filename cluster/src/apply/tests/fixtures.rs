@@ -1,4 +1,4 @@
-//! A state machine on a disk of its own, and what its entries are built from.
+//! Test fixtures: a state machine in a temporary directory, and builders for its commands.
 
 use crate::{
     apply::{NEWEST_RULES, action},
@@ -23,7 +23,7 @@ use tempfile::TempDir;
 
 pub(crate) const TERM: u64 = 3;
 
-/// One node's state machine, fed by hand.
+/// One node's state machine, which the test feeds directly.
 pub(crate) struct Bench {
     pub(crate) directory: TempDir,
     pub(crate) store: Store,
@@ -50,26 +50,26 @@ impl Bench {
         }
     }
 
-    /// One whose cluster applies by the newest rules.
+    /// A state machine at the newest version.
     pub(crate) fn with_newest_rules() -> Self {
         let mut bench = Self::new();
         bench.raise_rules();
         bench
     }
 
-    /// Raises the rules to the newest.
+    /// Raises the state machine version to the newest.
     pub(crate) fn raise_rules(&mut self) {
         self.raise_rules_to(NEWEST_RULES);
     }
 
-    /// Raises the rules to these.
+    /// Raises the state machine version to `rules`.
     pub(crate) fn raise_rules_to(&mut self, rules: u32) {
         for version in self.store.view().meta().rules_version + 1..=rules {
             self.run(Operation::RaiseRules { version });
         }
     }
 
-    /// A proposal with an id of its own, made just now.
+    /// A fresh proposal with a unique ID.
     pub(crate) fn proposal(&mut self, command: &Command) -> Proposal {
         self.proposals += 1;
         Proposal {
@@ -80,7 +80,7 @@ impl Bench {
         }
     }
 
-    /// These proposals, as an entry holds them.
+    /// The payload of an entry with these proposals.
     pub(crate) fn payload(&self, proposals: Vec<Proposal>) -> CommittedPayload {
         let stamp = Stamp {
             term: TERM,
@@ -89,7 +89,7 @@ impl Bench {
         CommittedPayload::Proposal(codec::encode(&Entry { stamp, proposals }).into())
     }
 
-    /// The next entry, with this in it.
+    /// The next entry, with this payload.
     pub(crate) fn committed(&self, payload: CommittedPayload) -> CommittedEntry {
         CommittedEntry {
             position: LogPosition {
@@ -125,7 +125,7 @@ impl Bench {
         codec::decode(&response).unwrap()
     }
 
-    /// What polls are told, from memory too, is what the rows say.
+    /// Checks that poll results, cached or not, match the rows.
     fn check_active_versions(&self) {
         let view = self.store.view();
         for place in (0..10).map(place) {
@@ -147,7 +147,7 @@ impl Bench {
         self.apply(vec![proposal]).remove(0)
     }
 
-    /// Applies one entry with one command of one operation, which must be done.
+    /// Applies a single operation, which must succeed.
     #[track_caller]
     pub(crate) fn run(&mut self, operation: Operation) -> Done {
         match self.command(&steps(vec![operation])) {
@@ -156,7 +156,7 @@ impl Bench {
         }
     }
 
-    /// Applies one entry with one command of one operation, which must be refused.
+    /// Applies a single operation, which must be rejected.
     #[track_caller]
     pub(crate) fn refused(&mut self, operation: Operation) -> Refusal {
         let before = self.secret_pairs();
@@ -189,7 +189,7 @@ impl Bench {
         }
     }
 
-    /// What is seen of a secret.
+    /// The view of a secret.
     #[track_caller]
     pub(crate) fn secret(&self, byte: u8) -> SecretView {
         self.store
@@ -212,7 +212,7 @@ impl Bench {
         )
     }
 
-    /// What a place's row says of the secret that lies there agrees with the other rows.
+    /// Checks that the inline fields in name key rows match the other rows.
     fn check_residents(&self) {
         let view = self.store.view();
         for (_, key, _) in pairs_of(&self.store, &[Table::Place]) {
@@ -243,7 +243,7 @@ impl Bench {
         }
     }
 
-    /// The scanned digest, which must be the running one. What is stored to find rows quickly agrees with them, too.
+    /// The scanned digest, after checking it against the running one and the indexes against the rows.
     #[track_caller]
     pub(crate) fn scanned_digest(&self) -> [u8; 32] {
         let versions = pairs_of(&self.store, &[Table::Version]);
@@ -309,7 +309,7 @@ pub(crate) fn version(number: u32) -> Version {
     Version::new(number).expect("not 0")
 }
 
-/// Ciphertext that is told apart by one byte.
+/// A ciphertext identified by one byte.
 pub(crate) fn sealed(byte: u8) -> Sealed {
     Sealed {
         key_term: 1,
@@ -334,8 +334,7 @@ pub(crate) fn create(settings: SecretSettings) -> Create {
     }
 }
 
-/// A put of `value` for the secret `secret` at the place of the same byte, which makes the secret
-/// if it is not there.
+/// A put of `value` for the secret and name key identified by `secret`. It creates the secret if needed.
 pub(crate) fn put(secret: u8, value: u8) -> Put {
     Put {
         place: place(secret),
@@ -361,7 +360,7 @@ pub(crate) fn lease(byte: u8) -> LeaseId {
 /// The store of every lease here.
 pub(crate) const LEASES: Token = Token([6; 16]);
 
-/// A lease without an end, that was sealed before anything was forgotten.
+/// A lease without an expiry, encrypted at the start of the log.
 pub(crate) fn grant(byte: u8) -> Grant {
     Grant {
         lease: lease(byte),
@@ -376,7 +375,7 @@ pub(crate) fn grant(byte: u8) -> Grant {
     }
 }
 
-/// The command as an edge would make it that had applied so much: its leases were sealed then.
+/// The command with its grants' `sealed_at_index` set to `index`.
 pub(crate) fn sealed_at(index: u64, command: &Command) -> Command {
     let mut command = command.clone();
     for step in command.guards.iter_mut().chain(&mut command.steps) {
@@ -438,7 +437,7 @@ pub(crate) fn tick() -> Command {
     }
 }
 
-/// What is seen of a secret whose sealed name has so many bytes.
+/// The view of a secret whose encrypted name has this size.
 pub(crate) fn view_of(name_bytes: usize) -> SecretView {
     let mut view = secret_using(&[]).view(id(1), Vec::new());
     view.name.ciphertext = vec![0; name_bytes].into();

@@ -1,5 +1,5 @@
-//! Any bytes in place of what the log carries and of what the disk holds. Whatever
-//! was committed, apply answers it and goes on: one poisoned entry must not stop every node.
+//! Fuzz tests of log entries and stored rows. Apply must return an outcome for any committed bytes: a
+//! poisoned entry would otherwise stop every node.
 
 use super::{fixtures::*, model::commands};
 use crate::{
@@ -18,7 +18,7 @@ use conclave_raft::{codec, identity::RaftId, state_machine::CommittedPayload};
 use proptest::{strategy::Strategy, strategy::ValueTree, test_runner::TestRunner};
 use std::panic::AssertUnwindSafe;
 
-/// Rows of the state, and the keys that hold more than an id.
+/// Rows of the state, and composite keys.
 #[test]
 fn rows() {
     explore!("rows", golden(include_str!("golden.txt")), |input: &[u8]| {
@@ -50,7 +50,7 @@ fn rows() {
     });
 }
 
-/// What one command does to a state in which there is something of everything.
+/// Any command, applied to a state with every kind of record.
 #[test]
 fn any_command() {
     let bench = AssertUnwindSafe(furnished());
@@ -74,7 +74,7 @@ fn any_command() {
     });
 }
 
-/// The same of a whole entry, with its stamp and the ids of its proposals.
+/// Any entry, including its stamp and proposal IDs.
 #[test]
 fn any_entry() {
     let bench = AssertUnwindSafe(furnished());
@@ -97,12 +97,12 @@ fn any_entry() {
     explore!("any_entry", seeds, move |input: &[u8]| {
         let proposals = read::<Entry>(input).map(|entry| entry.proposals.len());
         let response = answered(&bench, input.to_vec(), input.len());
-        // An entry that is none has one refusal for all.
+        // An undecodable entry has a single rejection.
         assert_eq!(response.outcomes.len(), proposals.unwrap_or(1));
     });
 }
 
-/// Applies an entry without writing what it does, twice: both must do the same.
+/// Applies an entry twice as a dry run, and checks that both results are equal.
 fn answered(bench: &Bench, payload: Vec<u8>, input_bytes: usize) -> EntryResponse {
     let entry = bench.committed(CommittedPayload::Proposal(payload.into()));
     let state = || {
@@ -119,7 +119,7 @@ fn answered(bench: &Bench, payload: Vec<u8>, input_bytes: usize) -> EntryRespons
     codec::decode(&response).expect("an entry is answered by a record")
 }
 
-/// A state with secrets that are there, deleted and destroyed, versions in every state, and outcomes.
+/// A state with live, soft-deleted and destroyed secrets, versions in every state, and stored outcomes.
 fn furnished() -> Bench {
     let mut bench = Bench::with_newest_rules();
     for (secret, value) in [(1, 1), (1, 2), (1, 3), (1, 4), (2, 1), (3, 1), (4, 1)] {
@@ -134,7 +134,7 @@ fn furnished() -> Bench {
     }
     bench.run(deleted(3, Some(3_600_000)));
     bench.run(deleted(4, None));
-    // Leases that live, hang on others, are nearly used up, were revoked or released.
+    // Leases that are valid, children, nearly used up, revoked or released.
     for (byte, parent, uses) in [
         (1, None, None),
         (2, Some(1), Some(1)),
@@ -173,7 +173,7 @@ fn deleted(secret: u8, recoverable_ms: Option<u64>) -> Operation {
     }
 }
 
-/// One of each kind, and some dozens of several steps as the model's test draws them.
+/// One command of each kind, and a few dozen multi-step ones from the model test's generator.
 fn command_seeds() -> Vec<Vec<u8>> {
     let kinds = [
         Operation::Create {

@@ -1,4 +1,4 @@
-//! The format of what is stored: a change here changes the format on disk, and needs a reason.
+//! Golden tests of the stored format. A change here changes the format on disk, and needs a reason.
 
 use super::fixtures::*;
 use crate::{
@@ -25,7 +25,7 @@ use conclave_raft::{
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
 
-/// Nodes with other ones would store other rows.
+/// Nodes with different limits would store different rows.
 #[test]
 fn limits_that_are_rules() {
     let limits = (RESIDENT_BYTES_MAX, RECORDS_TOGETHER, COUNTED_EACH_TIME);
@@ -425,7 +425,7 @@ impl Golden {
         self.0.push_str(&format!("{name} {hex}\n"));
     }
 
-    /// With `CONCLAVE_WRITE_GOLDEN` set, the file is written anew instead.
+    /// With `CONCLAVE_WRITE_GOLDEN` set, rewrites the file instead of comparing.
     fn compare(&self) {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/apply/tests/golden.txt");
         if std::env::var_os("CONCLAVE_WRITE_GOLDEN").is_some() {

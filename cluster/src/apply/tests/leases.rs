@@ -1,4 +1,4 @@
-//! Who presents a lease is let through while it lives, and nothing is left of one that ended.
+//! Tests that a lease is accepted only while it is valid, and that an ended lease leaves no rows.
 
 use super::fixtures::*;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     state::Table,
 };
 
-/// One that lives for so long.
+/// A lease with this TTL.
 fn mortal(byte: u8, lifetime_ms: u64) -> Grant {
     Grant {
         lifetime_ms: Some(lifetime_ms),
@@ -17,7 +17,7 @@ fn mortal(byte: u8, lifetime_ms: u64) -> Grant {
     }
 }
 
-/// One that hangs on another, for an hour.
+/// A child lease with a TTL of one hour.
 fn below(byte: u8, parent: u8) -> Grant {
     Grant {
         parent: Some(lease(parent)),
@@ -43,7 +43,7 @@ fn ended(byte: u8) -> Refusal {
     Refusal::LeaseEnded { lease: lease(byte) }
 }
 
-/// With the newest rules and an edge that seals what it grants now.
+/// A state machine at the newest version, whose grants are encrypted at the current index.
 struct Edge(Bench);
 
 impl Edge {
@@ -85,7 +85,7 @@ impl Edge {
         self.seen(byte).is_some_and(|lease| lease.is_living)
     }
 
-    /// Lets time pass, and does what an idle leader does until it has nothing to do.
+    /// Advances time, then ticks like an idle leader until nothing is due.
     fn idle(&mut self, pause_ms: u64) -> usize {
         self.0.time_ms += pause_ms;
         let mut ticks = 0;
@@ -114,7 +114,7 @@ impl Edge {
     }
 }
 
-/// All that leases take, but for their records in the audit.
+/// Number of rows in the lease tables.
 fn rows(bench: &Bench) -> usize {
     let tables = [
         Table::Lease,
@@ -186,7 +186,7 @@ fn one_lives_until_its_end_and_as_far_as_that_can_be_moved() {
     );
     edge.0.time_ms = ends_ms - 1;
     edge.run(redeem(1));
-    // Judged by time, though no entry came since: an idle cluster's state stands still.
+    // Validity is decided by time even without a new entry, because an idle cluster's state time stalls.
     edge.0.time_ms = ends_ms;
     assert!(!edge.lives(1));
     assert_eq!(edge.refused(redeem(1)), ended(1));
@@ -236,11 +236,11 @@ fn revoking_one_ends_all_that_hangs_on_it() {
     edge.run(revoke(2, false));
     let lives: Vec<bool> = (1..6).map(|byte| edge.lives(byte)).collect();
     assert_eq!(lives, [true, false, false, false, false]);
-    // However many there are, one row is written.
+    // Only one row is written, however many descendants there are.
     let after = pairs_of(&edge.0.store, &[Table::Lease]);
     assert_eq!(before.iter().filter(|row| !after.contains(row)).count(), 1);
     assert_eq!(edge.refused(Operation::Grant(below(9, 5))), ended(5));
-    // None of them waits for its own end to go.
+    // The descendants are deleted without waiting for their own expiry.
     edge.idle(WINDOW_MS);
     assert!((2..6).all(|byte| edge.seen(byte).is_none()));
     assert_eq!(edge.rows(), 3);
@@ -305,7 +305,7 @@ fn what_hung_on_a_released_one_lives_on_until_its_own_end() {
     assert!(edge.lives(3), "it hangs on nothing any more");
     edge.idle(WINDOW_MS);
     assert!(edge.seen(2).is_none());
-    // Its own end is moved, for longer than anything below the released one had.
+    // The orphan can be renewed beyond the TTL of any of the released lease's descendants.
     edge.0.time_ms += 3_000_000;
     edge.run(Operation::Renew {
         lease: lease(3),
@@ -332,7 +332,7 @@ fn a_revoked_one_never_comes_back_by_a_late_copy_of_its_grant() {
     edge.idle(WINDOW_MS);
     assert_eq!(edge.rows(), 0);
     assert_eq!(again(&mut edge), Refusal::Changed);
-    // A use that was to pay for it is not spent.
+    // The guard does not spend a use for the late grant.
     edge.grant(Grant {
         uses: Some(1),
         ..grant(2)
@@ -347,7 +347,7 @@ fn a_revoked_one_never_comes_back_by_a_late_copy_of_its_grant() {
     assert!(edge.lives(2));
 }
 
-/// As whoever has a node's certificate could: what it grants has no content that anybody can open.
+/// An attacker with a node certificate can grant a lease, though not with content that decrypts.
 #[test]
 fn nothing_is_revived_by_granting_what_it_hung_on_anew() {
     let mut edge = Edge::new();
@@ -396,7 +396,7 @@ fn no_use_is_spent_for_a_step_that_is_refused() {
         assert_eq!(edge.command(&read(precondition)), refused);
     }
     assert_eq!(edge.seen(1).unwrap().uses_left, Some(2));
-    // The edge judges again, and records what it refuses then.
+    // Not audited: the API layer authorizes again and audits its own denial.
     assert_eq!(edge.records(&AuditFilter::default()).len(), records);
     for precondition in [judged_by(revision), there(Some(id(1)))] {
         let outcome = edge.command(&read(precondition));
@@ -459,7 +459,7 @@ fn an_auditor_finds_everything_about_one() {
         ..filter
     };
     assert_eq!(edge.records(&revocations).len(), 2);
-    // None of it goes unrecorded.
+    // Every lease operation needs an audit stub.
     for operation in [Operation::Grant(grant(3)), redeem(2), revoke(2, false)] {
         let mut unrecorded = steps(vec![operation]);
         unrecorded.steps[0].audit = None;
@@ -560,7 +560,7 @@ fn an_end_wakes_an_idle_cluster() {
     assert_eq!(edge.0.store.view().upkeep_due_ms().unwrap(), None);
 }
 
-/// Logins can be as frequent as reads. Whatever ended each, nothing is left, and no entry has much to do.
+/// Logins can be as frequent as reads. However leases end, no row remains and each entry's work is bounded.
 #[test]
 fn thousands_that_ended_leave_no_row() {
     let took = all_end(20_000);
@@ -575,7 +575,7 @@ fn a_million_that_ended_leave_no_row() {
     println!("{took}");
 }
 
-/// As when a login method is disabled, or a namespace deleted.
+/// This happens when an auth method is disabled or a namespace is deleted.
 #[test]
 fn thousands_that_hang_on_one_end_with_it() {
     let (_, told) = all_end_with_their_anchor(5_000);
@@ -594,7 +594,8 @@ fn a_hundred_thousand_that_hang_on_one_end_with_it_within_ten_milliseconds() {
     );
 }
 
-/// Grants so many below one, half of them without an end, and revokes that one. Answers how long the revocation took.
+/// Grants this many children of one lease, half without an expiry, and revokes the parent. Returns how long
+/// the revocation took.
 fn all_end_with_their_anchor(leases: u32) -> (std::time::Duration, String) {
     let mut edge = Edge::new();
     edge.grant(grant(1));
@@ -636,8 +637,8 @@ fn all_end_with_their_anchor(leases: u32) -> (std::time::Duration, String) {
     (revoked_in, told)
 }
 
-/// Grants so many in entries of a thousand, while others end by revocation, by their last use, by their end, and by
-/// that of what they hang on; then lets the cluster be idle.
+/// Grants this many leases, a thousand per entry, while others end by revocation, last use, expiry or their
+/// parent's end. Then lets the cluster idle.
 fn all_end(leases: u32) -> String {
     let mut edge = Edge::new();
     let token = |number: u32| {

@@ -1,27 +1,27 @@
-//! The state machine against its promises.
+//! Tests of the state machine.
 //!
-//! | file          | promise                                                             |
-//! |---------------|---------------------------------------------------------------------|
-//! | `model`       | random commands do what a simple model does                          |
-//! | `determinism` | the same entries give the same pairs, however they are cut into runs |
-//! | `earlier_rules` | a log from before the rules were raised gives the same state       |
-//! | `refusals`    | what breaks a rule is refused, and changes nothing                   |
-//! | `secrets`     | places, numbers, lifetimes, disclosures                              |
-//! | `active`      | which version is active, and check-and-set against it                |
-//! | `ends`        | an end that came stays, and a deletion is undone whole               |
-//! | `fetch`       | what is said of a version, with its value where that may be disclosed |
-//! | `leases`      | who presents a lease is let through while it lives, and nothing of it is left |
-//! | `bounds`      | nothing that is answered or remembered is large                      |
-//! | `unrecorded`  | what may be done without an audit record, and nothing else           |
-//! | `once`        | each proposal once, and lost answers given again                     |
-//! | `portions`    | one entry does little maintenance, and maintenance keeps up          |
-//! | `records`     | an audit record for everything, chained, bounded, found              |
-//! | `residents`   | what a put changes of a secret lies in its place's row               |
-//! | `retention`   | audit records go for their age, and only once they are archived      |
-//! | `tree`        | the audit's tree and the map of places, and proofs from them         |
-//! | `storage`     | checkpoints, installation, damage                                    |
-//! | `fuzz`        | any bytes are answered, and alike                                    |
-//! | `golden`      | the format of what is stored                                         |
+//! | module | purpose |
+//! |---|---|
+//! | `model` | compares random commands with a reference model |
+//! | `determinism` | the same entries give the same state, however they are grouped |
+//! | `earlier_rules` | logs of old state machine versions give the same state |
+//! | `refusals` | invalid commands are rejected and change nothing |
+//! | `secrets` | name keys, version numbers, expiry and reads |
+//! | `active` | the active version, and check-and-set on it |
+//! | `ends` | expiry is permanent, and an undelete restores the former state |
+//! | `fetch` | reading a value with its metadata |
+//! | `leases` | lease validity, revocation and cleanup |
+//! | `bounds` | size limits on responses and stored outcomes |
+//! | `unrecorded` | which steps need no audit entry |
+//! | `once` | each proposal applies once, and retries get the same response |
+//! | `portions` | one entry does little maintenance, and maintenance keeps up |
+//! | `records` | writing, chaining, pruning and querying audit entries |
+//! | `residents` | inline fields in name key rows |
+//! | `retention` | pruning by age, and only after archiving |
+//! | `tree` | the Merkle tree and map, and their proofs |
+//! | `storage` | snapshots, restarts and corruption |
+//! | `fuzz` | arbitrary bytes get a deterministic outcome |
+//! | `golden` | the stored format |
 
 mod active;
 mod bounds;

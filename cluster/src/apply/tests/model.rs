@@ -1,5 +1,5 @@
-//! Random commands do what a simple model does. The model is written for plainness: whole sets of
-//! numbers instead of ranges, a copy of everything instead of layers, no index of anything.
+//! Property test that compares random commands with a reference model. The model favors simplicity: plain
+//! sets instead of ranges, full copies instead of layers, and no indexes.
 
 use super::fixtures::*;
 use crate::{
@@ -15,13 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Default)]
 struct Model {
-    /// By which rules it goes.
+    /// The state machine version that the model follows.
     rules: u32,
     now_ms: u64,
     places: BTreeMap<Place, ModelPlace>,
     secrets: BTreeMap<SecretId, ModelSecret>,
     spent: BTreeSet<SecretId>,
-    /// Every one that was ever granted: the window outlasts a case.
+    /// Every lease ever granted, because the retry window outlasts a test case.
     leases: BTreeMap<LeaseId, ModelLease>,
 }
 
@@ -40,7 +40,7 @@ struct ModelLease {
 #[derive(Clone, Default)]
 struct ModelPlace {
     secret: Option<SecretId>,
-    /// Every number that was used here by a secret that left, with that secret.
+    /// Every number that a former secret used here, with that secret.
     used: BTreeSet<(SecretId, u32)>,
 }
 
@@ -65,7 +65,7 @@ struct ModelVersion {
     changed_ms: u64,
 }
 
-/// What a step answers, as far as the model says.
+/// The part of a step's result that the model predicts.
 #[derive(Debug, PartialEq)]
 enum Answer {
     Done,
@@ -109,7 +109,7 @@ impl ModelVersion {
         match (self.state, self.is_available(now_ms), self.on_end) {
             (VersionState::Enabled, false, EndAction::Disable) => VersionState::Disabled,
             (VersionState::Enabled, false, EndAction::DeleteFor { recoverable_ms }) => {
-                // Without uses it ended when it was given none.
+                // A version without reads left ended when that limit was set.
                 let expires_ms = self.expires_ms.filter(|_| self.left != Some(0)).unwrap_or(0);
                 VersionState::Deleted {
                     until_ms: Some(expires_ms.max(self.changed_ms) + recoverable_ms),
@@ -128,7 +128,7 @@ impl ModelVersion {
 
 impl Model {
     fn command(&mut self, command: &Command) -> Result<Vec<Answer>, (u16, Refusal)> {
-        // What an older build does not know it cannot even decode, wherever it stands.
+        // An older build cannot decode a command with a newer feature anywhere in it.
         let written = format!("{command:?}");
         if self.rules < FETCH && SINCE_FETCH.iter().any(|name| written.contains(name)) {
             let undecodable = "the command cannot be decoded".to_owned();
@@ -384,7 +384,7 @@ impl Model {
         Ok(Answer::Until(ends_ms))
     }
 
-    /// A lease that lives.
+    /// A valid lease.
     fn lease(&mut self, lease: LeaseId) -> Result<&mut ModelLease, Refusal> {
         if self.lives(lease) {
             Ok(self.leases.get_mut(&lease).unwrap())
@@ -402,7 +402,7 @@ impl Model {
         !held.is_revoked && !held.is_released && !has_ended && held.parent.is_none_or(above)
     }
 
-    /// The active version, if it counts as one.
+    /// The active version, unless it is deleted or has ended.
     fn standing(&self, id: SecretId) -> Option<u32> {
         let secret = &self.secrets[&id];
         let active = secret.active?;
@@ -413,7 +413,7 @@ impl Model {
         (self.rules < FETCH || row.is_some_and(stands)).then_some(active)
     }
 
-    /// A version that has a value, and that is about to be changed.
+    /// A version that has a value, prepared for a change.
     fn valued(&mut self, id: SecretId, version: Version) -> Result<&mut ModelVersion, Refusal> {
         self.version(id, version)?;
         let (now_ms, rules) = (self.now_ms, self.rules);
@@ -423,7 +423,7 @@ impl Model {
             return Err(Refusal::NotAvailable { version, state });
         }
         if rules >= FETCH {
-            // An end that came stays.
+            // An expiry is permanent.
             row.state = row.shown(now_ms);
         }
         row.changed_ms = now_ms;
@@ -625,7 +625,7 @@ impl Model {
             version,
             state: before,
         });
-        // What it is deleted from, while it can come back.
+        // The state that an undelete would restore, and its deadline.
         let deleted = match before {
             Deleted { until_ms } => Some((Enabled, until_ms)),
             DeletedDisabled { until_ms } => Some((Disabled, until_ms)),
@@ -931,7 +931,7 @@ proptest! {
         bench.raise_rules_to(rules);
         let mut model = Model { rules, ..Model::default() };
         for (position, (pause_ms, command)) in entries.into_iter().enumerate() {
-            // What is there by then was written by earlier ones.
+            // The state up to here was written under older versions.
             if rules == FETCH && position == raised_at {
                 bench.raise_rules();
                 model.rules = NEWEST_RULES;
@@ -1051,7 +1051,7 @@ fn compare(bench: &Bench, model: &Model) -> Result<(), TestCaseError> {
 
 const PLACES: u8 = 3;
 const SECRETS: u8 = 4;
-/// What no build knows whose newest rules are older than [`FETCH`].
+/// The names of features that were added in version [`FETCH`].
 const SINCE_FETCH: [&str; 17] = [
     "Fetch",
     "SetExpiry",
@@ -1071,10 +1071,10 @@ const SINCE_FETCH: [&str; 17] = [
     "Refill",
     "Revoke",
 ];
-/// So many leases are there at most.
+/// Maximum number of leases.
 const HELD: u8 = 5;
 
-/// Commands over few places, secrets, values and numbers, so that they meet.
+/// Commands over few name keys, secrets, values and numbers, so that they collide.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
     let some_step = || (prop::collection::vec(preconditions(), 0..2), operations());
     let guards = prop_oneof![4 => Just(Vec::new()), 1 => prop::collection::vec(some_step(), 1..2)];
@@ -1088,7 +1088,7 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
             guards: guards.into_iter().map(build).collect(),
             steps: some_steps.into_iter().map(build).collect(),
         };
-        // Only the first says which leases have to live.
+        // Only the first step may have lease preconditions.
         for step in command.guards.iter_mut().chain(&mut command.steps).skip(1) {
             let names_lease =
                 |precondition: &Precondition| matches!(precondition, Precondition::Living { .. });
@@ -1153,7 +1153,7 @@ fn grants() -> impl Strategy<Value = Grant> {
         })
 }
 
-/// What is done to leases.
+/// Lease operations.
 fn holdings() -> impl Strategy<Value = Operation> {
     prop_oneof![
         4 => grants().prop_map(Operation::Grant),

@@ -1,4 +1,4 @@
-//! Each proposal once, and lost answers given again.
+//! Tests that each proposal applies once, and that a retry gets the same response.
 
 use super::fixtures::*;
 use crate::{
@@ -45,7 +45,7 @@ fn a_copy_that_comes_after_the_window_is_refused() {
     bench.command(&tick());
     assert_eq!(bench.store.view().meta().window.outcomes, 0);
     assert_eq!(bench.apply(vec![proposal.clone()]), [TOO_LATE]);
-    // Also one that was never applied, but was made before what was forgotten: nobody can know.
+    // So is a proposal that was never applied but predates the window, because apply cannot tell.
     let mut unknown = proposal;
     unknown.id = ProposalId([0xee; 16]);
     assert_eq!(bench.apply(vec![unknown.clone()]), [TOO_LATE]);
@@ -185,7 +185,7 @@ fn what_lingers_while_a_cluster_is_upgraded_goes_as_well() {
         recoverable_ms: None,
     };
     bench.run(delete(1));
-    // One entry in which the rules change between two deletions.
+    // One entry in which the state machine version changes between two deletions.
     bench.raise_rules_to(FETCH - 1);
     let raise = Operation::RaiseRules { version: FETCH };
     let operations = [delete(2), raise, delete(3)];

@@ -23,7 +23,7 @@ fn numbered(number: u32) -> [u8; 16] {
     bytes
 }
 
-/// Writes one audit record, about a place of its own.
+/// Writes one audit entry, about a name key of its own.
 fn look(number: u32) -> Command {
     let mut place = place(0);
     place.name = Token(numbered(number));
@@ -36,7 +36,7 @@ fn apply_all(bench: &mut Bench, commands: impl Iterator<Item = Command>) {
     assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Done(_))));
 }
 
-/// Writes audit records, four per entry.
+/// Writes audit entries, four per Raft entry.
 fn fill(bench: &mut Bench, records: u32) {
     for first in (0..records).step_by(4) {
         apply_all(bench, (first..first + 4).map(look));
@@ -64,7 +64,7 @@ fn an_entry_prunes_a_small_portion_and_ticks_prune_the_rest() {
     while bench.store.view().upkeep_due_ms().unwrap() == Some(0) {
         let (records_before, tree_rows_before) = (records(&bench), rows(&bench, Table::AuditTree));
         bench.command(&tick());
-        // The records of one Raft entry go together, and a gap record is added.
+        // The audit entries of one Raft entry are pruned together, and a gap entry is added.
         let pruned = records_before + 1 - records(&bench);
         assert!((1..64 + 4).contains(&pruned), "{pruned}");
         let removed = tree_rows_before.saturating_sub(rows(&bench, Table::AuditTree));

@@ -1,4 +1,4 @@
-//! An audit record for everything, chained, bounded, found.
+//! Tests of writing, chaining, pruning and querying audit entries.
 
 use super::fixtures::*;
 use crate::{
@@ -65,7 +65,7 @@ fn each_outcome_has_its_kind() {
     assert_eq!((records[5].attempts, records[6].attempts), (1, 7));
 }
 
-/// By the rules before it was refused; what was recorded then stays as it is.
+/// Version 1 audits it as rejected, and those entries stay as they are.
 #[test]
 fn a_destroyed_version_is_recorded_as_not_found() {
     let mut bench = Bench::new();
@@ -128,7 +128,7 @@ fn a_put_that_is_to_be_sealed_again_leaves_no_record() {
         ..put(2, 1)
     };
     assert_eq!(bench.refused(Operation::Put(gone)), Refusal::NotFound);
-    // Nor do the steps that it takes along: the whole command is proposed again.
+    // Its other steps are not audited either, because the whole command is proposed again.
     let outcome = bench.command(&steps(vec![
         disclose(at(1), Which::Active),
         Operation::Put(other),
@@ -136,7 +136,7 @@ fn a_put_that_is_to_be_sealed_again_leaves_no_record() {
     assert!(matches!(outcome, Outcome::Refused { step: 1, .. }), "{outcome:?}");
     assert_eq!(all(&bench, &AuditFilter::default()), before);
 
-    // One that brings the means to make a secret, and still cannot, is its caller's refusal.
+    // A put that may create the secret and still fails is a real rejection, and is audited.
     bench.run(Operation::Delete {
         at: at(1),
         recoverable_ms: None,
@@ -199,13 +199,13 @@ fn the_oldest_are_pruned_and_the_gap_is_recorded() {
         .map(|(_, record)| record)
         .filter(|record| record.action == Action::Prune)
         .collect();
-    // What is left, and what the gaps stand for, is all that was written. Those that the last gap
-    // swallowed count in it.
+    // The remaining entries plus the gaps' counts equal all that was written. A gap includes the gaps that it
+    // replaced.
     let plain = records.len() - gaps.len();
     let gone: u64 = gaps.iter().map(|gap| u64::from(gap.attempts)).sum();
     assert_eq!(plain as u64 + gone, written);
     assert!(gaps.len() > 1, "the audit was at its limit more than once");
-    // The indexes name the entries of what is left, and no others.
+    // The indexes refer to exactly the Raft entries of the remaining audit entries.
     let named = |prefix_of: &dyn Fn(&AuditRecord) -> Vec<u8>| -> BTreeSet<Vec<u8>> {
         let keys = records.iter().map(|(key, record)| {
             let mut prefix = prefix_of(record);
@@ -253,7 +253,7 @@ fn or_disclosures_are_refused() {
     while bench.command(&command) != full {
         assert!(bench.store.view().meta().audit.bytes < 17 * 1024);
     }
-    // What is refused is recorded, but takes a part of the room that is left only.
+    // Rejected reads are audited, but use only part of the headroom.
     let records = |bench: &Bench| bench.store.view().meta().audit.records;
     let mut before = records(&bench) - 1;
     while records(&bench) > before {
@@ -263,7 +263,7 @@ fn or_disclosures_are_refused() {
     }
     let last = all(&bench, &AuditFilter::default()).pop().expect("records").1;
     assert_eq!((last.action, last.outcome), (Action::Get, OutcomeKind::Refused));
-    // Everything else goes on for a while, and then ends as well: a limit is a limit.
+    // Other operations continue until the headroom is used up too.
     let change = steps(vec![Operation::Put(put(1, 11))]);
     while bench.command(&change) != full {
         assert!(bench.store.view().meta().audit.bytes < 21 * 1024);
@@ -271,7 +271,7 @@ fn or_disclosures_are_refused() {
     let before = records(&bench);
     assert_eq!(bench.command(&change), full);
     assert_eq!(records(&bench), before, "a full audit does not grow by refusing");
-    // Nor by what is abandoned because a step that needs no record was refused.
+    // Steps abandoned because an unaudited step was rejected do not grow the log either.
     let refused = crate::command::Step {
         preconditions: vec![Precondition::Absent { place: place(1) }],
         ..tick().steps.remove(0)
@@ -286,7 +286,7 @@ fn or_disclosures_are_refused() {
         }
     ));
     assert_eq!(records(&bench), before);
-    // A change of the limit ends it.
+    // Raising the limit ends the rejections.
     bench.run(Operation::SetAuditRetention(retention(32 * 1024)));
     assert!(matches!(bench.command(&command), Outcome::Done(_)));
 }

@@ -1,4 +1,4 @@
-//! What breaks a rule is refused, and changes nothing.
+//! Tests that invalid commands are rejected and change nothing.
 
 use super::fixtures::*;
 use crate::{
@@ -162,7 +162,7 @@ fn check_and_set() {
         bench.refused(Operation::Put(checked.clone())),
         Refusal::CheckAndSet { latest: 1 }
     );
-    // Destroying the latest does not let an older expectation hold again.
+    // Destroying the latest version does not make an older check-and-set valid again.
     checked.check_and_set = Some(1);
     assert_eq!(bench.put(checked.clone()), 2);
     bench.run(change(&[2], VersionChange::Destroy));
@@ -404,7 +404,7 @@ fn guards_stay_and_steps_are_all_or_nothing() {
             refusal: Refusal::NotFound
         }
     );
-    // The use of the guard is spent; of the rest nothing was done, and all of it is recorded.
+    // The guard's use is spent, the steps had no effect, and all of it is audited.
     assert_eq!(bench.secret(1).versions[0].disclosures_left, Some(0));
     assert!(bench.store.view().secret(&id(2)).unwrap().is_none());
     let index = bench.index - 1;
@@ -425,7 +425,7 @@ fn guards_stay_and_steps_are_all_or_nothing() {
     let kinds: Vec<OutcomeKind> = page.records.iter().map(|(_, record)| record.outcome).collect();
     use OutcomeKind::{Abandoned, Done, NotFound, Refused};
     assert_eq!(kinds, [Done, Abandoned, NotFound, Abandoned]);
-    // A guard that is refused ends the command.
+    // A rejected guard ends the command.
     let outcome = bench.command(&command);
     assert!(matches!(
         outcome,
@@ -498,7 +498,7 @@ fn raft_ids_are_above_every_member() {
     bench.apply_payload(CommittedPayload::Membership(membership));
     assert_eq!(bench.run(Operation::AllocateRaftId), Done::RaftId(8));
     assert_eq!(bench.run(Operation::AllocateRaftId), Done::RaftId(9));
-    // It stands alone, and is nobody's but the cluster's.
+    // It must be alone in an internal command.
     let beside = bench.command(&steps(vec![
         Operation::AllocateRaftId,
         Operation::Put(put(1, 10)),
@@ -508,12 +508,12 @@ fn raft_ids_are_above_every_member() {
     spoken_for.steps[0].audit = Some(stub(Action::Operate));
     assert!(malformed(&bench.command(&spoken_for)));
     assert_eq!(bench.run(Operation::AllocateRaftId), Done::RaftId(10));
-    // Members that can't be read change nothing.
+    // An undecodable membership changes nothing.
     bench.apply_payload(CommittedPayload::Membership(Bytes::from_static(b"?")));
     assert_eq!(bench.run(Operation::AllocateRaftId), Done::RaftId(11));
 }
 
-/// What limits how often a node rejoins by itself survives with the state.
+/// Join times limit automatic rejoins, so they must be in the state.
 #[test]
 fn the_state_knows_when_each_member_came() {
     let mut bench = Bench::new();
@@ -548,7 +548,7 @@ fn rules_rise_one_by_one() {
     beside.guards = vec![step(Operation::Put(put(1, 10)))];
     let refused = bench.command(&beside);
     assert!(matches!(refused, Outcome::Refused { step: 1, .. }), "{refused:?}");
-    // A node that does not know the rules that are in force stops, and says what to do.
+    // A node that does not support the current version stops, and says what to do.
     bench.run(Operation::RaiseRules {
         version: NEWEST_RULES + 1,
     });

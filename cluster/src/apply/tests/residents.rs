@@ -1,4 +1,5 @@
-//! What a put changes of a secret lies in its place's row, and is found there by everybody.
+//! Tests that the fields that a put changes are stored inline in the name key's row, and that every reader
+//! finds them.
 
 use super::fixtures::*;
 use crate::{

@@ -1,4 +1,4 @@
-//! Audit records go for their age, and only once they are archived where that is asked for.
+//! Tests of pruning audit entries by age, and of pruning only archived entries.
 
 use super::{
     fixtures::*,
@@ -52,7 +52,7 @@ proptest! {
             let last: Vec<AuditKey> = last.map(|(key, _)| *key).collect();
             prop_assert_eq!(young, last);
         }
-        // What is left is proven, and every node has the same.
+        // The remaining entries are provable, and equal on every node.
         let leaves: Vec<[u8; 32]> =
             written.iter().map(|(key, record)| leaf_hash(&preimage(*key, record))).collect();
         let view = bench.store.view();
@@ -64,7 +64,7 @@ proptest! {
             let leaf = tree.leaf_of(*key).unwrap().unwrap();
             check_proofs(&tree, &leaves, (leaf, size, size));
         }
-        // The last one that is gone is known by what the next one names.
+        // The last pruned entry is stored, and the next entry refers to it.
         let about = written.iter().filter(|(_, record)| record.place == Some(place(1)));
         let gone = about.take_while(|(key, _)| *key < left[0].0).last();
         let gone = gone.map(|(key, record)| PrunedRecord(preimage(*key, record)));
@@ -91,7 +91,7 @@ fn an_idle_cluster_forgets_as_well() {
         .map(|(_, record)| (record.action, record.attempts))
         .collect();
     assert_eq!(left, [(Action::Prune, 2)]);
-    // That is never too old alone: the cluster comes to rest.
+    // A lone gap entry never expires, so the cluster becomes idle.
     assert_eq!(due_ms(&bench), None);
     let gap = records(&bench);
     bench.time_ms += 9 * DAY_MS;
@@ -138,23 +138,23 @@ fn where_it_is_asked_for_only_what_is_archived_goes() {
         step: 0,
         refusal: Refusal::AuditFull,
     };
-    // Nothing is yet, so that nothing goes: not for its age either.
+    // Nothing is archived yet, so nothing is pruned, not even by age.
     bench.time_ms += 2 * DAY_MS;
     while bench.command(&get) != full {}
     assert!(bench.store.view().meta().audit.bytes >= limit_bytes);
     assert_eq!(first_left(&bench), 0);
     let archived = size(&bench) / 2;
     bench.run(Operation::NoteArchived { records: archived });
-    // Each disclosure finds room, until nothing is left that is archived.
+    // Reads succeed until no archived entry is left to prune.
     let mut disclosed = 0;
     while bench.command(&get) != full {
         disclosed += 1;
     }
     assert!(disclosed > archived / 2, "{disclosed} of {archived}");
-    // A record of a gap shares its entry with another.
+    // A gap entry shares its Raft entry with another audit entry.
     assert!((archived - 1..=archived).contains(&first_left(&bench)));
 
-    // Nobody takes back what was noted, nor notes what is not there.
+    // The archived count neither decreases nor exceeds the log's size.
     bench.run(Operation::NoteArchived { records: 1 });
     let records = size(&bench) + 2;
     let refusal = bench.refused(Operation::NoteArchived { records });
@@ -162,7 +162,7 @@ fn where_it_is_asked_for_only_what_is_archived_goes() {
     let keeping = bench.store.view().audit_keeping().unwrap().unwrap();
     assert_eq!(keeping.archived, archived);
 
-    // When nothing else goes on any more, the audit can still be read to be archived.
+    // When everything else is rejected, the audit log can still be read for archiving.
     let change = steps(vec![Operation::Put(put(1, 2))]);
     while bench.command(&change) != full {}
     let mut read = steps(vec![Operation::Look(crate::command::Look::Other)]);
@@ -174,7 +174,7 @@ fn where_it_is_asked_for_only_what_is_archived_goes() {
     bench.scanned_digest();
 }
 
-/// One entry prunes only so much. Until all of it is gone, there is room nevertheless, and an idle cluster goes on.
+/// One entry prunes only a portion. Reads succeed while a backlog remains, and an idle cluster keeps pruning.
 #[test]
 fn a_lower_limit_refuses_nothing_while_what_is_archived_goes() {
     let mut bench = Bench::with_newest_rules();

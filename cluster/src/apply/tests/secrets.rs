@@ -1,4 +1,4 @@
-//! Places, numbers, lifetimes, disclosures.
+//! Tests of name keys, version numbers, expiry and reads.
 
 use super::fixtures::*;
 use crate::{
@@ -96,7 +96,7 @@ fn numbers_are_never_used_twice_at_a_place() {
         at: at(1),
         recoverable_ms: None,
     });
-    // Another secret at the same place goes on above, and activates.
+    // A new secret under the same name key continues the numbering, and its version is active.
     let mut second = put(2, 12);
     second.place = place(1);
     let answer = bench.run(Operation::Put(second.clone()));
@@ -191,7 +191,7 @@ fn a_deleted_secret_comes_back_while_it_may() {
     });
     bench.time_ms += 1_000;
     assert_eq!(bench.refused(restore), Refusal::NotRestorable);
-    // Time hides it, and only a command destroys it.
+    // The end of the recovery period hides it; only a command destroys it.
     assert!(
         bench
             .store
@@ -234,7 +234,7 @@ fn a_move_changes_only_the_place() {
     assert_eq!(bench.disclose(at(2), Which::Active).value, sealed(10));
     bench.run(moved(1));
     bench.run(moved(2));
-    // A new secret at the old place uses 2, and then the first one does too, where it is now.
+    // A new secret under the old name key uses 2, and then so does the moved one under its new name key.
     let mut other = put(3, 11);
     other.place = place(1);
     assert_eq!(bench.put(other), 2);
@@ -375,7 +375,7 @@ fn a_destroyed_active_version_leaves_none_active() {
 
 #[test]
 fn only_so_many_versions_are_kept() {
-    // By later rules the active one stays beside them.
+    // From version 7, the active version is retained in addition to the limit.
     for (mut bench, with_old_active) in [
         (Bench::new(), &[1, 5, 6][..]),
         (Bench::with_newest_rules(), &[1, 4, 5, 6]),
@@ -412,7 +412,7 @@ fn keep_three(bench: &mut Bench, with_old_active: &[u32]) {
     kept.activation = Activation::Always;
     bench.put(kept.clone());
     assert_eq!(numbers(bench), [5, 6, 7]);
-    // An old one that is active once more, and then no longer.
+    // An old version is activated again, and then replaced.
     for (active, then) in [(5, &[5, 7, 8][..]), (7, &[7, 8, 9])] {
         let version = version(active);
         bench.run(Operation::Activate { at: at(1), version });
@@ -422,7 +422,7 @@ fn keep_three(bench: &mut Bench, with_old_active: &[u32]) {
         assert!(newest.ends_with(&then[1..]), "{newest:?}");
         assert!(numbers(bench).contains(&active));
     }
-    // Fewer, and more again: what went is gone.
+    // Raising the limit again does not bring destroyed versions back.
     for (keep, left) in [(1, 1), (4, 2)] {
         let settings = SecretSettings {
             keep_versions: Some(keep),
@@ -499,7 +499,7 @@ fn resealing_replaces_bytes_and_nothing_else() {
     assert_eq!(disclosed.digest, digest(10));
 }
 
-/// After a leak of the key that digests were made with.
+/// This is needed after the digest key has leaked.
 #[test]
 fn a_value_and_its_digest_are_replaced_together() {
     let mut bench = Bench::with_newest_rules();
@@ -515,7 +515,7 @@ fn a_value_and_its_digest_are_replaced_together() {
     bench.time_ms += 5;
     bench.run(reseal(1));
     assert_eq!(bench.refused(reseal(2)), Refusal::VersionNotFound);
-    // Whoever has no keys puts no other version's value into the place of one.
+    // An attacker without keys cannot substitute another version's value.
     bench.put(put(3, 30));
     bench.put(put(3, 31));
     let swapped = bench.refused(Operation::ResealValue {
@@ -532,7 +532,7 @@ fn a_value_and_its_digest_are_replaced_together() {
     );
     let disclosed = bench.disclose(at(1), Which::Active);
     assert_eq!((disclosed.value, disclosed.digest), (sealed(77), new));
-    // So an equal value is known again.
+    // An equal value is recognized under the new key.
     let same = Put {
         same_value: SameValue::KeepActiveOrLatest,
         digest: new,

@@ -1,4 +1,4 @@
-//! Checkpoints, installation, damage.
+//! Tests of restarts, snapshots and corruption.
 
 use super::fixtures::*;
 use crate::{
@@ -56,7 +56,8 @@ fn what_a_checkpoint_would_write_can_be_written_before() {
     bench.scanned_digest();
 }
 
-/// A leader whose readers waited with its writes was deposed: everything that a node does takes a view.
+/// Everything that a node does takes a view, so a leader whose readers stalled with its writes would lose its
+/// leadership.
 #[test]
 fn nobody_who_reads_waits_for_a_write_that_waits_for_the_disk() {
     let mut bench = filled();
@@ -110,18 +111,18 @@ fn a_checkpoint_names_its_index_and_is_installed_whole() {
     target.store.install(checkpoint).unwrap();
     assert_eq!(changes.try_recv().unwrap(), Change::Replaced);
     assert_eq!(target.pairs(), pairs);
-    // A view from before still sees what it saw.
+    // An earlier view still shows the old state.
     assert!(old_view.secret(&id(7)).unwrap().is_some());
     assert!(old_view.scan_digest(None, || true).unwrap().is_some());
     drop(old_view);
     assert!(target.store.view().secret(&id(7)).unwrap().is_none());
-    // The pointer and one generation are left; the other goes once nobody reads it.
+    // The pointer and one generation remain; the other is deleted once it has no readers.
     let state = target.directory.path().join("state");
     while fs::read_dir(&state).unwrap().count() > 2 {
         thread::yield_now();
     }
 
-    // Both go on alike.
+    // Both states continue identically.
     let last = source.log.last().unwrap().clone();
     target.store.apply(vec![last]).unwrap();
     assert_eq!(target.pairs(), source.pairs());
@@ -143,7 +144,7 @@ fn a_damaged_checkpoint_is_refused_and_the_state_stays() {
     assert_eq!(target.store.applied().unwrap().position, None);
 }
 
-/// RocksDB's own checksums find nothing here: only the digest that the checkpoint carries does.
+/// RocksDB's checksums pass here; only the snapshot's state digest shows the change.
 #[test]
 fn a_checkpoint_with_a_changed_pair_is_refused() {
     let source = filled();
@@ -223,7 +224,7 @@ fn an_undecodable_row_names_its_column_family() {
     let error = bench.store.view().secret(&id(1)).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     assert!(error.to_string().contains("column family secret"), "{error}");
-    // Apply stops as well: this is damage, not a refusal.
+    // Apply fails too: this is corruption, not a rejection.
     let proposal = bench.proposal(&steps(vec![disclose(at(1), Which::Active)]));
     let entry = bench.committed(bench.payload(vec![proposal]));
     assert!(
@@ -241,7 +242,7 @@ fn an_undecodable_row_names_its_column_family() {
     );
 }
 
-/// There is no write-ahead log beside Raft's.
+/// The Raft log is the only write-ahead log.
 #[test]
 fn a_crash_leaves_the_state_as_it_was_last_written_out() {
     let mut bench = filled();
@@ -251,7 +252,7 @@ fn a_crash_leaves_the_state_as_it_was_last_written_out() {
         bench.put(put(value % 7, value + 100));
     }
     let newest = bench.pairs();
-    // A store that just goes leaves what a crash does.
+    // Dropping the store without a flush is equivalent to a crash.
     let state = bench.directory.path().join("state");
     drop(std::mem::replace(&mut bench.store, Bench::new().store));
     bench.store = Store::open(&state).unwrap();
@@ -324,7 +325,7 @@ fn flip_a_byte(directory: &Path, marker: &[u8]) {
         let is_table = path.extension().is_some_and(|extension| extension == "sst");
         if is_table && let Some(found) = bytes.windows(marker.len()).position(|window| window == marker) {
             bytes[found] ^= 1;
-            // The file is a hard link: write another in its place.
+            // The file is a hard link, so replace it instead of changing it.
             fs::remove_file(&path).unwrap();
             fs::write(&path, bytes).unwrap();
             return;

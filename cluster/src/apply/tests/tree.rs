@@ -1,4 +1,4 @@
-//! The audit's tree and the map of places against their definitions, and the proofs that follow from them.
+//! Tests of the audit log's Merkle tree and map against their definitions, and of their proofs.
 
 use super::fixtures::*;
 use crate::{
@@ -23,7 +23,7 @@ fn leaves(bench: &Bench) -> Vec<[u8; 32]> {
     records(bench).iter().map(of_record).collect()
 }
 
-/// The roots that are kept now.
+/// Saves and returns the current roots.
 fn keep_roots(bench: &mut Bench) -> KeptRoots {
     let index = bench.index;
     bench.run(Operation::KeepRoots);
@@ -35,7 +35,7 @@ fn keep_roots(bench: &mut Bench) -> KeptRoots {
         .expect("they were kept")
 }
 
-/// RFC 9162, section 2.1.1, as it stands there.
+/// A literal implementation of RFC 9162, section 2.1.1.
 pub(super) fn tree_hash(leaves: &[[u8; 32]]) -> [u8; 32] {
     match leaves {
         [] => tlog_tiles::EMPTY_HASH.0,
@@ -114,7 +114,7 @@ proptest! {
             prop_assert_eq!(tree.record_of(leaf).unwrap(), Some(key));
             prop_assert_eq!(tree.leaf_of(key).unwrap(), Some(leaf));
         }
-        // What is not in the tree is not proven.
+        // There are no proofs beyond the tree.
         prop_assert_eq!(tree.root(all + 1).unwrap(), None);
         prop_assert_eq!(tree.prove_inclusion(all, all).unwrap(), None);
         prop_assert_eq!(tree.prove_consistency(0, all).unwrap(), None);
@@ -162,7 +162,7 @@ fn changed_places(bench: &Bench) -> usize {
     rows
 }
 
-/// Those that are in use all the time are not brought up to date with each of their records.
+/// Hot name keys are not updated in the map for each of their audit entries.
 #[test]
 fn many_places_may_wait_and_are_mapped_in_parts() {
     let mut bench = Bench::with_newest_rules();
@@ -199,7 +199,7 @@ fn a_young_audit_is_taken_in_whole() {
         bench.disclose(at(1), Which::Latest);
     }
     assert_eq!(bench.store.view().audit_tree().unwrap().size(), 0);
-    // The rules rise in the midst of an entry.
+    // The state machine version rises in the middle of an entry.
     let raise = |version| steps(vec![Operation::RaiseRules { version }]);
     bench.command(&raise(AUDIT_TREE - 1));
     let look = steps(vec![disclose(at(1), Which::Active)]);
@@ -224,7 +224,7 @@ fn a_young_audit_is_taken_in_whole() {
     bench.scanned_digest();
 }
 
-/// Each record names the leaf of the one before it about the same place.
+/// Checks that each audit entry refers to the previous leaf of the same name key.
 #[track_caller]
 fn check_chains(records: &[(AuditKey, AuditRecord)]) {
     let mut chains = std::collections::BTreeMap::new();
@@ -309,7 +309,7 @@ fn what_is_left_after_pruning_is_still_proven() {
             check_proofs(&tree, &leaves, (leaf, roots.size, tree.size()));
         }
     }
-    // It was pruned, and no kept tree ends within its tile.
+    // This leaf was pruned, and no saved tree ends within its tile.
     assert_eq!(tree.prove_inclusion(TILE_HASHES, tree.size()).unwrap(), None);
     bench.scanned_digest();
 }
@@ -329,7 +329,7 @@ fn so_many_roots_are_kept() {
     bench.scanned_digest();
 }
 
-/// A node that does not know the operation cannot decode it; one that does must say the same.
+/// A node that supports the operation must give the same outcome as one that cannot decode it.
 #[test]
 fn before_their_rules_operations_are_unknown() {
     let new = [

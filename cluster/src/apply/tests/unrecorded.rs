@@ -1,4 +1,4 @@
-//! What may be done without an audit record, and nothing else.
+//! Tests of which steps may run without an audit entry.
 
 use super::fixtures::*;
 use crate::{
@@ -32,7 +32,7 @@ fn unrecorded(operation: Operation) -> Command {
     command
 }
 
-/// Everything that is done to or said of the secret that lies at the place.
+/// Every operation on the secret under this name key.
 fn about(place: Place, secret: u8) -> Vec<Operation> {
     let at = Expected::At(place);
     vec![
@@ -142,7 +142,7 @@ fn nothing_is_done_to_a_clients_secret_without_a_record() {
     ]);
     for operation in operations {
         assert_refused(&mut bench, &unrecorded(operation.clone()));
-        // A stub that says nothing is none.
+        // An empty stub counts as missing.
         let mut empty = steps(vec![operation]);
         let stub = empty.steps[0].audit.as_mut().unwrap();
         stub.sealed.ciphertext = Bytes::new();
@@ -150,7 +150,7 @@ fn nothing_is_done_to_a_clients_secret_without_a_record() {
     }
     assert_eq!(bench.secret(1), seen);
     assert_eq!(audit(&bench).len(), 1, "that of the first put");
-    // Nor as a guard, beside a step that is spoken for.
+    // A guard needs its own stub, even if the step has one.
     let mut guarded = steps(vec![Operation::Put(put(1, 11))]);
     guarded.guards = unrecorded(disclose(at(1), Which::Active)).steps;
     assert_refused(&mut bench, &guarded);
@@ -158,13 +158,13 @@ fn nothing_is_done_to_a_clients_secret_without_a_record() {
     bench.scanned_digest();
 }
 
-/// Everything about the secret before it is restored.
+/// The operations of [`about`] that precede the restore.
 fn before_restoring(place: Place, secret: u8) -> impl Iterator<Item = Operation> {
     let all = about(place, secret).into_iter();
     all.take_while(|operation| !matches!(operation, Operation::Restore { .. }))
 }
 
-/// Nobody speaks for these, and yet they are done.
+/// Checks that these operations succeed without a stub.
 #[track_caller]
 fn do_all_unrecorded(bench: &mut Bench, place: Place, secret: u8) {
     for operation in before_restoring(place, secret) {
@@ -182,7 +182,7 @@ fn the_keyring_and_the_audits_signatures_are_the_edges_own() {
     do_all_unrecorded(&mut bench, Place::KEYRING, 1);
     do_all_unrecorded(&mut bench, systems(Token::AUDIT_SIGNATURES, 2), 2);
     assert_eq!(audit(&bench).len(), 0);
-    // But it does not leave that namespace unseen.
+    // But a secret cannot leave that namespace unaudited.
     let signatures = systems(Token::AUDIT_SIGNATURES, 3);
     bench.command(&unrecorded(Operation::Put(put_at(signatures, 3))));
     assert_refused(
@@ -195,7 +195,7 @@ fn the_keyring_and_the_audits_signatures_are_the_edges_own() {
     );
 }
 
-/// What all writes of a store obey lies there, and who may do what.
+/// That namespace holds mount settings and permissions.
 #[test]
 fn nothing_else_in_the_systems_namespace_changes_without_a_record() {
     let settings = systems(Token(*b"store settings.."), 1);
@@ -213,7 +213,7 @@ fn nothing_else_in_the_systems_namespace_changes_without_a_record() {
     }
     assert_eq!(bench.secret(1), seen);
     bench.run(Operation::Put(put_at(settings, 1)));
-    // By earlier rules it was done.
+    // Older versions allow it.
     let mut bench = Bench::new();
     bench.raise_rules_to(FETCH - 1);
     for operation in [make, Operation::Put(put_at(settings, 1))] {
@@ -280,7 +280,7 @@ fn the_numbers_of_the_systems_places_cannot_be_used_up() {
             place: systems(4),
         },
     ] {
-        // Although each brings a record, as somebody with a node's certificate can make one.
+        // Rejected even with a stub, which an attacker with a node certificate can forge.
         let refusal = bench.refused(operation);
         assert!(
             matches!(&refusal, Refusal::Malformed(reason) if reason.contains("numbers")),
@@ -318,7 +318,7 @@ fn resealing_leaves_no_record() {
     assert_eq!(audit(&bench).len(), 1);
 }
 
-/// Whoever has a node's certificate has no deletion recorded as a look.
+/// An attacker with a node certificate cannot have a deletion audited as a metadata read.
 #[test]
 fn what_is_done_fits_the_action_that_its_record_names() {
     let as_action = |operation: &Operation, action| {
@@ -332,7 +332,7 @@ fn what_is_done_fits_the_action_that_its_record_names() {
     };
     let mut bench = Bench::with_newest_rules();
     bench.put(put(1, 10));
-    // A gap that is none would count as lost records.
+    // A forged gap entry would count as lost audit entries.
     let gap = Operation::Refuse(Refusing {
         place: None,
         version: None,
@@ -346,11 +346,11 @@ fn what_is_done_fits_the_action_that_its_record_names() {
     ] {
         assert_refused(&mut bench, &as_action(operation, action));
     }
-    // Nor is it so in the record of the refusal.
+    // The rejection is audited with the correct action too.
     let recorded: Vec<Action> = audit(&bench).iter().map(|record| record.action).collect();
     use Action::{Delete, Get, Info, Operate, Put};
     assert_eq!(recorded, [Put, Delete, Get, Info, Operate]);
-    // By earlier rules it was done.
+    // Older versions allow it.
     let mut bench = Bench::new();
     bench.raise_rules_to(FETCH - 1);
     bench.put(put(1, 10));
@@ -367,7 +367,7 @@ fn a_change_of_the_audits_limit_is_always_recorded() {
             at_limit: AtAuditLimit::PruneOldest,
         })
     };
-    // A new cluster's leader sets it once; nobody speaks for that but the core.
+    // A new cluster's leader sets it once, and the state machine audits that itself.
     assert!(matches!(
         bench.command(&unrecorded(set(1 << 20))),
         Outcome::Done(_)

@@ -1,10 +1,10 @@
-//! What goes wrong with disks, and what the nodes on them may do then.
+//! Disk faults, and checks of how nodes react to them.
 //!
-//! A lost disk (wiped, damaged or put back to what it was) may cost its node the place, and one more must
-//! not be lost before that node votes again. Who meets damage halts or does not start, and its disk is
-//! then wiped. A disk is put back only while all that it forgets lies on every other machine: else
-//! nobody could survive it. Then the leader remembers what the node acknowledged, and for as long as it
-//! leads, the node must not write a vote or an entry before it is found out.
+//! A lost disk (wiped, corrupted or rolled back) may cost its node its membership, so no other is lost before
+//! that node votes again. A node that finds corruption halts or fails to start, and its disk is then wiped. A
+//! disk is rolled back only while every other machine has all that it forgets; otherwise the fault would be
+//! unsurvivable. The leader then remembers what the node acknowledged. While it stays the leader, the node
+//! must be detected before it writes a vote or an entry.
 
 use super::{Down, Faults, microseconds, milliseconds};
 use crate::{
@@ -16,32 +16,32 @@ use crate::{
 };
 use turmoil::Sim;
 
-/// Within such a time a node is found out that runs on a disk that was put back.
+/// The deadline for detecting a rolled-back disk.
 const FOUND_OUT_WITHIN_MS: u64 = 10_000;
 
-/// So long is waited for the hour in which a disk can be put back.
+/// How long a planned rollback waits for a quiet period.
 const PLANNED_FOR_MS: u64 = 12_000;
 
-/// A disk that will be put back to what it was when this was planned.
+/// A planned rollback of a disk to its state at planning time.
 pub(super) struct Planned {
     node: usize,
     old: OldDisk,
     until_ms: u64,
 }
 
-/// A machine whose disk was put back to what it was, while a leader remembers what is missing.
+/// A rolled-back disk that the current leader must detect.
 pub(super) struct Watch {
     node: usize,
-    /// In which that leader leads.
+    /// That leader's term.
     term: u64,
     runs_since_ms: Option<u64>,
 }
 
 impl Faults {
-    /// Ends the processes of nodes that ended by themselves, because of what was done to their disks.
+    /// Takes down the machines whose nodes stopped on their own because of a disk fault.
     ///
     /// # Errors
-    /// A disk that was put back was not found out.
+    /// A rolled-back disk was not detected.
     pub fn tend(&mut self, sim: &mut Sim<'_>) -> Result<(), String> {
         let now_ms = milliseconds(sim);
         for node in 0..self.machines.len() {
@@ -71,7 +71,7 @@ impl Faults {
         }
     }
 
-    /// Kills nodes that have not met the damage on their disks yet: they will when they start.
+    /// Kills nodes that have not found their disk's corruption yet, so that they find it at startup.
     pub fn expose_damage(&mut self, sim: &mut Sim<'_>) {
         let now_ms = milliseconds(sim);
         for node in 0..self.machines.len() {
@@ -81,8 +81,8 @@ impl Faults {
         }
     }
 
-    /// Whether a machine may lose its disk now: no other one has that was not replaced, and this one has
-    /// not before, for a node may join by itself every ten minutes.
+    /// Whether a machine may lose its disk now. Any earlier loss must be repaired, and this machine must not
+    /// have had one, because a node rejoins automatically only every ten minutes.
     fn may_lose_its_disk(&mut self, node: usize) -> bool {
         if let Some(lost) = self.lost
             && self.is_replaced(lost)
@@ -92,7 +92,7 @@ impl Faults {
         self.lost.is_none() && !self.lost_before.contains(&node)
     }
 
-    /// Whether a node votes, as it knows itself, and nothing is wrong with its disk.
+    /// Whether a node sees itself as a voter and its disk is healthy.
     fn is_replaced(&self, node: usize) -> bool {
         let disk = &self.machines[node].disk;
         !disk.is_damaged() && !disk.is_reverted() && self.votes(node)
@@ -122,7 +122,7 @@ impl Faults {
         self.crash_node(sim, now_ms, Down::Wiped, node);
     }
 
-    /// A record of a log is damaged, while the node runs or while it does not.
+    /// Corrupts a log record, while the node is running or stopped.
     pub(super) fn damage_one(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         let node = self.dice.index(self.machines.len());
         let is_down = self.down.contains_key(&node);
@@ -173,7 +173,7 @@ impl Faults {
         }
     }
 
-    /// A disk has space again.
+    /// Frees a full disk.
     pub(super) fn empty(&mut self, sim: &Sim<'_>, node: usize) {
         self.full.remove(&node);
         let free_bytes = MUCH_SPACE_BYTES;
@@ -182,7 +182,7 @@ impl Faults {
         note(sim, machine, Event::Space { node, free_bytes });
     }
 
-    /// A follower's disk is copied, to be put back to this later.
+    /// Copies a follower's disk for a later rollback.
     pub(super) fn plan_to_revert_one(&mut self, now_ms: u64) {
         let node = self.dice.index(self.machines.len());
         if self.leader().is_none_or(|leader| leader == node) || !self.may_lose_its_disk(node) {
@@ -195,7 +195,7 @@ impl Faults {
         });
     }
 
-    /// A follower's disk becomes what it once was, once nothing else is wrong.
+    /// Performs the planned rollback once no other fault is active.
     pub(super) fn revert_as_planned(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         let all_is_well = self.down.is_empty() && self.links.is_empty() && self.full.is_empty();
         let Some(planned) = self
@@ -237,7 +237,7 @@ impl Faults {
         }
     }
 
-    /// Whether every log has all that is in this one, and no term is another.
+    /// Whether every log has all of this node's entries, at the same term.
     fn all_have_what_is_on(&self, node: usize) -> bool {
         let of = |node: usize| self.machines[node].disk.look(|log| (log.term, log.last()));
         let (term, last) = of(node);
@@ -250,7 +250,7 @@ impl Faults {
         })
     }
 
-    /// Whether the leader knows that a node acknowledged more than this.
+    /// Whether the leader knows that a node acknowledged an index above `than`.
     fn knows_of_more(&self, leader: usize, node: usize, than: Option<u64>) -> bool {
         let running = |node: usize| self.machines[node].running();
         let (Some(leader), Some(node)) = (running(leader), running(node)) else {
@@ -262,8 +262,8 @@ impl Faults {
         member.is_some_and(|member| member.matched_index > than)
     }
 
-    /// For as long as the leader leads that remembers what a node acknowledged, this one writes neither a
-    /// vote nor an entry, and is found out.
+    /// Checks that the rolled-back node writes no vote or entry and is detected, as long as the leader is
+    /// unchanged.
     fn look_at_the_watched(&mut self, now_ms: u64) -> Result<(), String> {
         let Some(watch) = &mut self.watch else {
             return Ok(());
@@ -274,7 +274,7 @@ impl Faults {
         if self.plant != Plant::RevertUnseen
             && machines.any(|machine| machine.disk.look(|log| log.term > watch.term))
         {
-            // Another one leads, or will, and need not know.
+            // A new leader need not know what the node acknowledged.
             self.watch = None;
             return Ok(());
         }

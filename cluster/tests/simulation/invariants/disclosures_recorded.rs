@@ -1,5 +1,5 @@
-//! No value leaves before its disclosure is recorded, committed, under what was really disclosed (rule 2 of
-//! docs/architecture.md).
+//! Invariant: no value is returned before an audit entry with its name key and version is committed (rule 2
+//! of docs/architecture.md).
 
 use super::Invariant;
 use crate::history::{Answer, Event, Moment, Operation};
@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub struct DisclosuresRecorded {
-    /// Place and version.
+    /// The audited name key and version.
     recorded: BTreeMap<Operation, (Option<u32>, Option<u32>)>,
-    /// Answered in this step.
+    /// Reads acknowledged in this step.
     answered: Vec<(Operation, u32, u32)>,
 }
 

@@ -1,5 +1,5 @@
-//! Each proposal is applied at most once, however often it is sent; one that was acknowledged, exactly
-//! once (rule 5 of docs/architecture.md). Each application leaves an audit record, which says whose it is.
+//! Invariant: each proposal is applied at most once, and an acknowledged one exactly once (rule 5 of
+//! docs/architecture.md). Each application writes an audit entry that identifies the proposal.
 
 use super::Invariant;
 use crate::history::{Event, Moment, Operation};

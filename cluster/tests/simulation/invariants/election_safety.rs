@@ -1,5 +1,5 @@
-//! At most one leader a term (Raft, section 5.2). It rests on two things that are checked too: a data
-//! directory votes for one node in a term, and no vote goes back, also across a crash.
+//! Invariant: at most one leader per term (Raft, section 5.2). Its two premises are checked too: a data
+//! directory votes for one node per term, and its term never decreases, even across a crash.
 
 use super::Invariant;
 use crate::history::{Directory, Event, Moment};
@@ -33,7 +33,7 @@ impl Invariant for ElectionSafety {
             Some((before, _)) if before > *term => Err(format!(
                 "{directory:?} voted in term {before}, and then in term {term}"
             )),
-            // Whoever leads in a term was voted for by a majority: that outdoes a vote of one's own.
+            // The term's leader has a quorum's votes, which overrides this node's own vote.
             Some((before, other)) if before == *term && other != *voted_for && !*leads => Err(format!(
                 "{directory:?} voted for {other} and for {voted_for} in term {term}"
             )),

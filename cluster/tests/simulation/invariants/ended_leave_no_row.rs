@@ -1,4 +1,4 @@
-//! Long after the last lease ended nothing is left of any, also on a cluster that is idle since (rule 16 of
+//! Invariant: long after the last lease ended, no lease row remains, even on an idle cluster (rule 16 of
 //! docs/architecture.md).
 
 use super::Invariant;

@@ -1,5 +1,5 @@
-//! Once a node has measured that its disk is nearly full, it takes no ordinary entry once a third of what
-//! lies between its reserves is used up, and no proposal at all below the last one (rule 7 of
+//! Invariant: once a node has measured its free space, it appends no ordinary entry after a third of the
+//! space between its two reserves is used, and no proposal at all below the last reserve (rule 7 of
 //! docs/architecture.md).
 
 use super::Invariant;
@@ -14,7 +14,7 @@ const MEASURED_WITHIN_US: u64 = 1_000_000;
 
 #[derive(Default)]
 pub struct FullDisks {
-    /// What is free on each machine's disk, and since when.
+    /// Each machine's free disk space, and since when.
     free: BTreeMap<usize, (u64, Moment)>,
 }
 

@@ -1,4 +1,4 @@
-//! A Raft id belongs to one data directory, and a data directory has one (rule 4 of docs/architecture.md).
+//! Invariant: Raft IDs and data directories correspond one to one (rule 4 of docs/architecture.md).
 
 use super::Invariant;
 use crate::history::{Directory, Event, Moment};

@@ -1,5 +1,5 @@
-//! What was committed in a term is in the log of every leader of a later term (Raft, section 5.4).
-//! What a node applied was committed, in no later term than it knew of then.
+//! Invariant: an entry committed in a term is in the log of every leader of a later term (Raft, section 5.4).
+//! An applied entry was committed no later than the term that its node knew at the time.
 
 use super::Invariant;
 use crate::history::{Event, Moment};
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub struct LeaderCompleteness {
-    /// By index: the entry's term, and the earliest term of which it is known that it was committed then.
+    /// By index: the entry's term, and the earliest term by which it is known to have been committed.
     committed: BTreeMap<u64, (u64, u64)>,
 }
 

@@ -1,5 +1,5 @@
-//! A linearizable read is answered from a state that has everything that was acknowledged before it was
-//! asked for, on whichever node (rule 6 of docs/architecture.md; read indexes: Ongaro's thesis, section 6.4).
+//! Invariant: a linearizable read, on any node, sees every write acknowledged before it started (rule 6 of
+//! docs/architecture.md; read indexes: Ongaro's thesis, section 6.4).
 
 use super::{Acknowledged, Invariant, UNORDERED_US};
 use crate::history::{Event, Moment};

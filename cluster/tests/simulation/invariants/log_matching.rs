@@ -1,5 +1,5 @@
-//! If two logs have an entry with the same index and term, they are the same up to it (Raft, section
-//! 5.3). Checked link by link: index and term decide an entry's content, and the term of the one before.
+//! Invariant: two logs that have an entry with the same index and term are identical up to it (Raft, section
+//! 5.3). Checked inductively: index and term determine an entry's content and the previous entry's term.
 
 use super::Invariant;
 use crate::history::{Event, Moment};

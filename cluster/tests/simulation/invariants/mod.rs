@@ -1,26 +1,26 @@
-//! What must hold of every history. Each property sees every event in order, and is asked again after
-//! each step, when all that happened in it is known.
+//! The invariants of the simulation. Each sees every event in order, and is checked again at the end of each
+//! step.
 //!
-//! | file                            | source                                                    |
-//! |---------------------------------|-----------------------------------------------------------|
-//! | `election_safety`               | Ongaro and Ousterhout 2014, section 5.2                   |
-//! | `log_matching`                  | the same, section 5.3                                     |
-//! | `leader_completeness`           | the same, section 5.4                                     |
-//! | `state_machine_safety`          | the same, section 5.4.3; rules 2 and 9                    |
-//! | `each_proposal_once`            | rule 5                                                    |
-//! | `disclosures_recorded`          | rule 2                                                    |
-//! | `versions_never_reused`         | rule 10                                                   |
-//! | `incarnations_never_reused`     | rule 4                                                    |
-//! | `full_disks`                    | rule 7                                                    |
-//! | `staleness_bound`               | rule 6                                                    |
-//! | `linearizable_reads`            | rule 6; Ongaro 2014 (thesis), section 6.4                 |
-//! | `revocations_hold`              | rule 16                                                   |
-//! | `uses_spent_once`               | rule 16                                                   |
-//! | `never_granted_twice`           | rule 16                                                   |
-//! | `ended_leave_no_row`            | rule 16                                                   |
+//! | module | source |
+//! |---|---|
+//! | `election_safety` | Raft paper, section 5.2 |
+//! | `log_matching` | Raft paper, section 5.3 |
+//! | `leader_completeness` | Raft paper, section 5.4 |
+//! | `state_machine_safety` | Raft paper, section 5.4.3; rules 2 and 9 |
+//! | `each_proposal_once` | rule 5 |
+//! | `disclosures_recorded` | rule 2 |
+//! | `versions_never_reused` | rule 10 |
+//! | `incarnations_never_reused` | rule 4 |
+//! | `full_disks` | rule 7 |
+//! | `staleness_bound` | rule 6 |
+//! | `linearizable_reads` | rule 6; Ongaro 2014 (thesis), section 6.4 |
+//! | `revocations_hold` | rule 16 |
+//! | `uses_spent_once` | rule 16 |
+//! | `never_granted_twice` | rule 16 |
+//! | `ended_leave_no_row` | rule 16 |
 //!
-//! (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", USENIX ATC 2014.
-//! Rules are those of docs/architecture.md.)
+//! The Raft paper is Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", USENIX
+//! ATC 2014. The rules are those of docs/architecture.md.
 
 mod disclosures_recorded;
 mod each_proposal_once;
@@ -43,22 +43,22 @@ use std::time::Duration;
 
 /// A property of histories.
 pub trait Invariant {
-    /// Sees the next event.
+    /// Processes the next event.
     ///
     /// # Errors
-    /// What is wrong.
+    /// A description of the violation.
     fn see(&mut self, at: Moment, event: &Event) -> Result<(), String>;
 
-    /// Looks at the end of a step.
+    /// Checks the invariant at the end of a step.
     ///
     /// # Errors
-    /// What is wrong.
+    /// A description of the violation.
     fn settle(&mut self) -> Result<(), String> {
         Ok(())
     }
 }
 
-/// All of them.
+/// All invariants, by name.
 pub struct Invariants(Vec<(&'static str, Box<dyn Invariant>)>);
 
 impl Invariants {
@@ -121,10 +121,10 @@ impl Invariants {
         ])
     }
 
-    /// Sees the events of a step.
+    /// Processes the events of a step.
     ///
     /// # Errors
-    /// Names the property that does not hold, the moment and what is wrong.
+    /// The violated invariant, the time and a description.
     pub fn step(&mut self, events: &[(Moment, Event)]) -> Result<(), String> {
         for (name, invariant) in &mut self.0 {
             for (at, event) in events {
@@ -138,7 +138,7 @@ impl Invariants {
     }
 }
 
-/// Machines take turns within a tick of a millisecond: what lies closer together has no order.
+/// Machines take turns within a 1 ms tick, so events closer together than this have no order.
 pub const UNORDERED_US: u64 = 2_000;
 
 /// The highest index that had been acknowledged at each moment.
@@ -161,14 +161,14 @@ impl Acknowledged {
         let before = place.checked_sub(1).map_or(0, |before| self.highest[before].1);
         if index > before {
             self.highest.insert(place, (at, index));
-            // What comes later is at least as high. Machines differ by less than a tick.
+            // Keep the list monotonic. Machines' times differ by less than a tick.
             for later in &mut self.highest[place..] {
                 later.1 = later.1.max(index);
             }
         }
     }
 
-    /// What had been acknowledged at a moment.
+    /// The highest index acknowledged by a moment.
     pub fn at(&self, moment: Moment) -> u64 {
         let place = self.highest.partition_point(|(at, _)| *at <= moment);
         place.checked_sub(1).map_or(0, |before| self.highest[before].1)
@@ -177,7 +177,7 @@ impl Acknowledged {
 
 #[cfg(test)]
 pub mod made_up {
-    //! Histories that a test makes up.
+    //! Helpers for tests with constructed histories.
 
     use super::Invariant;
     use crate::history::{Event, Moment};
@@ -191,7 +191,7 @@ pub mod made_up {
         Ok(())
     }
 
-    /// The same, all in one step.
+    /// Like [`holds`], with all events in one step.
     pub fn holds_in_one_step(
         mut invariant: impl Invariant,
         events: &[(Moment, Event)],

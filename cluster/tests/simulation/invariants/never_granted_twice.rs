@@ -1,5 +1,5 @@
-//! A lease is granted once: no copy of its grant, however late, brings one back that was revoked (rule 16 of
-//! docs/architecture.md).
+//! Invariant: a lease is granted once. No duplicate of its grant, however late, recreates a revoked lease
+//! (rule 16 of docs/architecture.md).
 
 use super::Invariant;
 use crate::history::{Deed, Event, Moment, Operation};

@@ -1,5 +1,6 @@
-//! After a revocation nobody is let through for the lease or for what hangs on it, whichever node judged; and once it
-//! was answered every node says so, polls within their bound (rules 6 and 16 of docs/architecture.md).
+//! Invariant: after a revocation, neither the lease nor a descendant is accepted, whichever node authorized
+//! the request. Once the revocation is acknowledged, every node reports it, polls within the staleness bound
+//! (rules 6 and 16 of docs/architecture.md).
 
 use super::{Invariant, UNORDERED_US};
 use crate::history::{Deed, Event, Moment, Operation};
@@ -8,9 +9,9 @@ use std::{collections::BTreeMap, time::Duration};
 pub struct RevocationsHold {
     bound_us: u64,
     leases: BTreeMap<u64, Held>,
-    /// The entry that did each operation. An answer that was given again names a later one.
+    /// The entry that applied each operation. A repeated response names a later one.
     entries: BTreeMap<Operation, u64>,
-    /// Answered in this step.
+    /// Operations acknowledged in this step.
     answered: Vec<(Moment, u64, Operation, Deed)>,
 }
 
@@ -18,7 +19,7 @@ pub struct RevocationsHold {
 struct Held {
     parent: Option<u64>,
     revoked: Option<Revoked>,
-    /// The index of the last entry that let somebody through for it.
+    /// The index of the last entry that accepted the lease.
     last_used: u64,
 }
 
@@ -26,7 +27,7 @@ struct Held {
 struct Revoked {
     index: u64,
     answered: Moment,
-    /// What hung on it lives on.
+    /// The lease's children stay valid.
     is_released: bool,
 }
 
@@ -40,7 +41,7 @@ impl RevocationsHold {
         }
     }
 
-    /// The revocations by which a lease is dead.
+    /// The revocations that invalidate a lease.
     fn deaths(&self, lease: u64) -> Vec<Revoked> {
         let mut deaths = Vec::new();
         let mut next = Some(lease);
@@ -106,7 +107,7 @@ impl Invariant for RevocationsHold {
         }
         for (at, lease, operation, deed) in std::mem::take(&mut self.answered) {
             let held = self.leases.entry(lease).or_default();
-            // That what was acknowledged was applied is another property.
+            // Another invariant checks that acknowledged operations were applied.
             let index = self.entries.get(&operation).copied().unwrap_or_default();
             match deed {
                 Deed::Granted { parent, .. } => held.parent = parent,
@@ -139,7 +140,7 @@ mod tests {
     use super::{super::made_up::holds, *};
     use conclave_cluster::model::{Action, AuditKey};
 
-    /// What the entry at this index did, and that it was answered, after as many seconds.
+    /// The audit entry at this index, and the acknowledgement `index` seconds into the run.
     fn did(lease: u64, index: u64, deed: Deed) -> [(Moment, Event); 2] {
         let recorded = Event::Recorded {
             key: AuditKey {
@@ -180,7 +181,7 @@ mod tests {
         let with = |more: &[[(Moment, Event); 2]]| check(&[tree.clone(), more.concat()].concat());
         assert!(with(&[used(3, 4), did(1, 5, Deed::Revoked)]).is_ok());
         assert!(with(&[did(1, 5, Deed::Revoked), used(3, 6)]).is_err());
-        // Its answer comes after that of the use.
+        // The revocation is acknowledged after the use.
         assert!(with(&[used(1, 6), did(1, 5, Deed::Revoked)]).is_err());
         assert!(with(&[did(2, 5, Deed::Released), did(1, 6, Deed::Revoked), used(3, 7)]).is_ok());
         assert!(with(&[did(2, 5, Deed::Released), used(2, 7)]).is_err());

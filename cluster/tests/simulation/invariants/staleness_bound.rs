@@ -1,5 +1,5 @@
-//! A poll is answered from a state that has everything that was acknowledged a bound ago, on whichever
-//! node (rule 6 of docs/architecture.md).
+//! Invariant: a poll, on any node, sees every write acknowledged longer ago than the staleness bound (rule 6
+//! of docs/architecture.md).
 
 use super::{Acknowledged, Invariant, UNORDERED_US};
 use crate::history::{Event, Moment};

@@ -1,5 +1,5 @@
-//! No two nodes apply different entries at one index (Raft, section 5.4.3), and what they then have is the
-//! same, byte for byte (rules 2 and 9 of docs/architecture.md): equal digests at equal indexes.
+//! Invariant: no two nodes apply different entries at one index (Raft, section 5.4.3), and equal indexes have
+//! equal state digests (rules 2 and 9 of docs/architecture.md).
 
 use super::Invariant;
 use crate::history::{Event, Moment};

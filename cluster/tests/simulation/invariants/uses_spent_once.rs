@@ -1,4 +1,5 @@
-//! Each use of a lease is spent once, and none for a step that was refused (rule 16 of docs/architecture.md).
+//! Invariant: each use of a lease is spent once, and none on a rejected step (rule 16 of
+//! docs/architecture.md).
 
 use super::Invariant;
 use crate::history::{Deed, Event, Moment, Operation};
@@ -7,16 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub struct UsesSpentOnce {
     leases: BTreeMap<u64, Counted>,
-    /// Looked at when all is known that happened in this step.
+    /// Leases to check at the end of this step.
     changed: BTreeSet<u64>,
 }
 
 #[derive(Default)]
 struct Counted {
     uses: Option<u32>,
-    /// What asked for a use, and may have spent one.
+    /// Operations that requested a use and may have spent one.
     asked: BTreeSet<Operation>,
-    /// What was told how many are left.
+    /// The operation that reported each count of remaining uses.
     told: BTreeMap<u32, Operation>,
 }
 

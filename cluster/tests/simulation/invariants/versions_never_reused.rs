@@ -1,5 +1,5 @@
-//! At a place a version's number stands for one value for ever, also after the secret was deleted and
-//! another made there (rule 10 of docs/architecture.md). Here a value is the number of the operation that
+//! Invariant: under one name key, a version number never refers to two values, even after the secret is
+//! deleted and recreated (rule 10 of docs/architecture.md). Here a value is the number of the operation that
 //! put it.
 
 use super::Invariant;
