@@ -2,10 +2,11 @@
 //! the local state. Callers need not know which node is the leader.
 
 mod change_records;
-mod figures;
 #[cfg(test)]
 mod fuzz;
+mod gauges;
 mod joins;
+mod leader_maintenance;
 mod leadership;
 mod map_places;
 mod members;
@@ -18,7 +19,6 @@ mod start;
 mod status_publisher;
 mod tasks;
 mod types;
-mod upkeep;
 
 pub(crate) use leadership::Leadership;
 pub use options::{ClusterOptions, Rejoin, StartError};

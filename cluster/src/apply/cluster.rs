@@ -2,8 +2,8 @@
 //! retention.
 
 use super::{
+    audit_log::{self, AUDIT_LIMIT_BYTES_MIN},
     machine::{Machine, Stop},
-    recording::{self, AUDIT_LIMIT_BYTES_MIN},
     rules::{AUDIT_AGE, AUDIT_TREE, FETCH},
     tree,
 };
@@ -192,7 +192,7 @@ pub(super) fn set_audit_age(machine: &mut Machine<'_, '_>, keep_ms: Option<u64>)
     let keeping = AuditKeeping {
         keep_ms,
         look_ms: machine.now_ms(),
-        ..recording::keeping(machine)?
+        ..audit_log::keeping(machine)?
     };
     machine.rows.put(Table::Meta, AUDIT_KEEPING_KEY, &keeping);
     Ok(Done::Done)
@@ -204,7 +204,7 @@ pub(super) fn note_archived(machine: &mut Machine<'_, '_>, records: u64) -> Resu
     if records > tree.size {
         return Err(Refusal::Malformed("the audit has fewer records".to_owned()).into());
     }
-    let mut keeping = recording::keeping(machine)?;
+    let mut keeping = audit_log::keeping(machine)?;
     if records <= keeping.archived {
         return Ok(Done::Done);
     }

@@ -2,15 +2,15 @@
 //! atomically. Writes an audit entry for each, whatever the outcome.
 
 use super::{
-    action,
-    answers::CommandAnswers,
-    cluster, disclose, fetch, leases, look,
+    action, audit_log, cluster, disclose, fetch, leases, look,
     machine::{Machine, Stop},
-    precondition, put, recording,
+    precondition, put,
     refusal::{kind_of, malformed},
-    reseal, secrets,
+    reseal,
+    response_limits::CommandAnswers,
+    secrets,
     subject::Subject,
-    unrecorded, versions,
+    unaudited, versions,
 };
 use crate::{
     command::{AtAuditLimit, Command, Done, Operation, Outcome, Precondition, Refusal, SealedPart, Step},
@@ -93,9 +93,9 @@ fn perform_step(
     step: &Step,
     subject: &mut Subject,
 ) -> Result<Done, Stop> {
-    unrecorded::check(machine, command, step)?;
-    if recording::is_exhausted(machine)?
-        && let Some(stub) = unrecorded::recorded(step, subject, machine.meta.rules_version)
+    unaudited::check(machine, command, step)?;
+    if audit_log::is_exhausted(machine)?
+        && let Some(stub) = unaudited::recorded(step, subject, machine.meta.rules_version)
         && !makes_room(machine, &step.operation, stub.action)?
     {
         return Err(Refusal::AuditFull.into());
@@ -219,9 +219,9 @@ fn makes_room(machine: &Machine<'_, '_>, operation: &Operation, action: Action) 
         Operation::SetAuditRetention(_) | Operation::SetAuditAge { .. } => true,
         Operation::NoteArchived { records } => {
             machine.meta.retention.at_limit == AtAuditLimit::PruneArchived
-                && *records > recording::keeping(machine)?.archived
+                && *records > audit_log::keeping(machine)?.archived
         }
-        _ => action == Action::AuditRead && recording::can_be_archived(machine)?,
+        _ => action == Action::AuditRead && audit_log::can_be_archived(machine)?,
     })
 }
 
@@ -323,8 +323,8 @@ impl Recorder<'_> {
         let step = u16::try_from(refused).expect("a command has at most STEPS_MAX steps");
         let is_unrecorded = match refusal {
             // The log has no space, not even for the abandoned steps.
-            _ if recording::is_exhausted(machine)? => true,
-            Refusal::AuditFull => !recording::records_refused(machine)?,
+            _ if audit_log::is_exhausted(machine)? => true,
+            Refusal::AuditFull => !audit_log::records_refused(machine)?,
             // The API layer authorizes the request again and audits its own denial.
             Refusal::LeaseEnded { .. } | Refusal::Changed => true,
             _ => {
@@ -361,7 +361,7 @@ impl Recorder<'_> {
             return Ok(());
         };
         let rules = machine.meta.rules_version;
-        let stub = unrecorded::recorded(step, subject, rules).filter(|_| subject.is_recorded);
+        let stub = unaudited::recorded(step, subject, rules).filter(|_| subject.is_recorded);
         let Some(mut stub) = stub else {
             return Ok(());
         };
@@ -370,7 +370,7 @@ impl Recorder<'_> {
             stub.to_mut().action = action;
         }
         let number = u16::try_from(number).expect("a command has at most STEPS_MAX steps");
-        recording::record(machine, (self.position, number), self.node, &stub, subject, kind)
+        audit_log::record(machine, (self.position, number), self.node, &stub, subject, kind)
     }
 }
 

@@ -1,8 +1,9 @@
 //! The `Disclose` operation: a secret read. Resolves the version and counts the read against its read limit.
 
 use super::{
+    audit_log,
     machine::{Machine, Stop},
-    recording, resolve,
+    resolve,
     subject::Subject,
     version_count, versions,
 };
@@ -31,7 +32,7 @@ pub(super) fn disclose(
         subject.is_recorded = false;
         return Ok(Done::NotModified { version: known });
     }
-    if recording::refuses_disclosures(machine)? {
+    if audit_log::refuses_disclosures(machine)? {
         return Err(Refusal::AuditFull.into());
     }
     let (number, version) = resolve::available_version(machine, (id, &secret), which)?;

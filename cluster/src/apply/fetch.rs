@@ -2,9 +2,9 @@
 //! available.
 
 use super::{
-    disclose,
+    audit_log, disclose,
     machine::{Machine, Stop},
-    recording, resolve,
+    resolve,
     subject::Subject,
 };
 use crate::{
@@ -40,7 +40,7 @@ pub(super) fn fetch(
         value: None,
     };
     if version.is_available(now_ms) {
-        if recording::refuses_disclosures(machine)? {
+        if audit_log::refuses_disclosures(machine)? {
             return Err(Refusal::AuditFull.into());
         }
         let (value, digest) = disclose::value_of(machine, (id, number), &version, value_is_needed)?;

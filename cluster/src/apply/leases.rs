@@ -1,9 +1,9 @@
 //! Lease operations: grant, redeem, renew, refill and revoke (rule 16).
 
 use super::{
+    audit_log,
     ended_leases::{end, will_end},
     machine::{Machine, Stop},
-    recording,
     refusal::malformed_refusal,
 };
 use crate::{
@@ -90,7 +90,7 @@ pub(super) fn redeem(
     value_is_needed: bool,
 ) -> Result<Done, Stop> {
     let mut record = living(machine, lease)?;
-    if disclose && recording::refuses_disclosures(machine)? {
+    if disclose && audit_log::refuses_disclosures(machine)? {
         return Err(Refusal::AuditFull.into());
     }
     if let Some(uses_left) = record.uses_left {

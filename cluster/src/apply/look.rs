@@ -1,9 +1,9 @@
 //! The `Look` operation: an audited metadata read.
 
 use super::{
-    answers::COMMAND_ANSWER_BYTES_MAX,
     machine::{Machine, Stop},
     resolve,
+    response_limits::COMMAND_ANSWER_BYTES_MAX,
 };
 use crate::{
     command::{Done, Look, Refusal, SecretView},

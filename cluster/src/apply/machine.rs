@@ -1,7 +1,7 @@
 //! `Machine`, the context of every operation: typed access to the records, and rollback when a step is
 //! rejected.
 
-use super::residents::LastRead;
+use super::inline_secret::LastRead;
 use crate::{
     audit::HASH_BYTES,
     command::Refusal,

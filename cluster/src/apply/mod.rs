@@ -8,8 +8,8 @@
 //! | module | purpose |
 //! |---|---|
 //! | `window` | the retry window, which applies each proposal once |
-//! | `lingering` | deferred deletion of values that a retry may still need |
-//! | `answers` | size limits on responses |
+//! | `deferred_delete` | deferred deletion of values that a retry may still need |
+//! | `response_limits` | size limits on responses |
 //! | `command` | executes a command's guards and steps, and audits them |
 //! | `refusal` | builds rejections and classifies them for the audit log |
 //! | `precondition` | checks a step's preconditions |
@@ -19,66 +19,66 @@
 //! | `fetch` | reads a value with its metadata |
 //! | `look` | reads metadata |
 //! | `versions` | activates, disables, deletes and destroys versions |
-//! | `kept` | enforces a secret's version limit |
+//! | `version_limit` | enforces a secret's version limit |
 //! | `version_count` | the stored count of a secret's versions |
 //! | `secrets` | creates, deletes, restores, moves and configures secrets |
 //! | `numbers` | prevents the reuse of version numbers under one name key |
 //! | `leases` | grants, redeems, renews and revokes leases |
 //! | `ended_leases` | expires and deletes leases |
-//! | `buried_leases` | removes the leases that do not survive a restore or recovery |
+//! | `restore_leases` | removes the leases that do not survive a restore or recovery |
 //! | `reseal` | replaces ciphertexts after a key rotation |
 //! | `cluster` | Raft IDs, the state machine version and audit retention |
 //! | `rules` | the state machine versions |
 //! | `portions` | how much maintenance one entry does |
-//! | `recording` | writes, indexes and prunes audit entries |
+//! | `audit_log` | writes, indexes and prunes audit entries |
 //! | `subject` | the target of a step, for its audit entry |
 //! | `tree` | updates the audit log's Merkle tree and map |
-//! | `unrecorded` | which steps need no audit entry |
+//! | `unaudited` | which steps need no audit entry |
 //! | `action` | checks that an operation matches its audited action |
-//! | `residents` | reads and writes the rows of name keys, secrets and versions |
+//! | `inline_secret` | reads and writes the rows of name keys, secrets and versions |
 //! | `machine` | the context that all operations share |
 
 mod action;
-mod answers;
-mod buried_leases;
+mod audit_log;
 mod cluster;
 mod command;
+mod deferred_delete;
 mod disclose;
 mod ended_leases;
 mod fetch;
-mod kept;
+mod inline_secret;
 mod leases;
-mod lingering;
 mod look;
 mod machine;
 mod numbers;
 mod portions;
 mod precondition;
 mod put;
-mod recording;
 mod refusal;
 mod reseal;
-mod residents;
 mod resolve;
+mod response_limits;
+mod restore_leases;
 mod rules;
 mod secrets;
 mod subject;
 mod tree;
-mod unrecorded;
+mod unaudited;
 mod version_count;
+mod version_limit;
 mod versions;
 mod window;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use answers::COMMAND_ANSWER_BYTES_MAX;
-pub(crate) use answers::RunAnswers;
-pub(crate) use buried_leases::{remove_unselected, survives};
+pub use audit_log::AUDIT_LIMIT_BYTES_MIN;
 pub use cluster::{first_rules, first_rules_of_command};
 pub use command::{DESCRIPTION_BYTES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
 pub(crate) use portions::{MAPPED_PER_ENTRY_MAX, Portions};
-pub use recording::AUDIT_LIMIT_BYTES_MIN;
+pub use response_limits::COMMAND_ANSWER_BYTES_MAX;
+pub(crate) use response_limits::RunAnswers;
+pub(crate) use restore_leases::{remove_unselected, survives};
 pub(crate) use rules::LAST_PRUNED;
 pub use rules::{CHECKED_RETENTION, FETCH, NEWEST_RULES};
 pub use version_count::VERSIONS_MAX;
@@ -89,7 +89,6 @@ use crate::{
     command::{Entry, EntryResponse, Outcome},
     state::{MEMBERSHIP_KEY, META_KEY, Meta, Table, Transaction},
 };
-use answers::EntryAnswers;
 use bytes::Bytes;
 use conclave_raft::{
     codec,
@@ -97,6 +96,7 @@ use conclave_raft::{
 };
 use machine::Machine;
 use refusal::malformed;
+use response_limits::EntryAnswers;
 use std::io;
 
 /// Applies one Raft entry. Returns an encoded [`EntryResponse`], or no bytes for a blank or membership entry
@@ -219,10 +219,10 @@ fn apply_proposals(
         outcomes[position] = answers.admit(window::apply_once(machine, number, proposal)?);
     }
     window::write_outcomes(machine);
-    lingering::write(machine);
+    deferred_delete::write(machine);
     ended_leases::expire(machine)?;
     let recorded_bytes = machine.meta.audit.bytes.saturating_sub(audit_bytes_before);
-    recording::prune(machine, recorded_bytes)?;
+    audit_log::prune(machine, recorded_bytes)?;
     tree::grow(machine)?;
     Ok(outcomes)
 }

@@ -1,13 +1,14 @@
 //! The `Put` operation: adds a version to a secret.
 
 use super::{
-    kept, lingering,
+    deferred_delete,
     machine::{Machine, Stop},
     numbers, resolve,
     rules::FETCH,
     secrets,
     subject::Subject,
     version_count::{self, VERSIONS_MAX},
+    version_limit,
 };
 use crate::{
     command::{Activation, Done, NumberChoice, Put, Refusal, SameValue},
@@ -66,8 +67,8 @@ pub(super) fn put(
     if activates {
         secret.active = Some(number);
     }
-    if let Some(keep) = kept::limit(machine, &secret) {
-        kept::trim(machine, (put.secret, &secret), keep, number, former)?;
+    if let Some(keep) = version_limit::limit(machine, &secret) {
+        version_limit::trim(machine, (put.secret, &secret), keep, number, former)?;
     } else if let Some(mut count) = version_count::with_new(machine, put.secret, &secret)? {
         if let Some(keep) = secret.settings.keep_versions {
             destroy_oldest(machine, put.secret, &secret, number, keep, &mut count)?;
@@ -96,7 +97,7 @@ fn keep(
         && machine.meta.rules_version >= FETCH
         && activates(machine, put, &secret)?
     {
-        kept::leave_active(machine, put.secret, &secret)?;
+        version_limit::leave_active(machine, put.secret, &secret)?;
         secret.active = Some(version);
         machine.put_changed_secret(put.secret, &mut secret)?;
     }
@@ -226,7 +227,7 @@ fn destroy_oldest(
         }
     })?;
     for number in oldest {
-        lingering::linger(machine, id, number)?;
+        deferred_delete::linger(machine, id, number)?;
         machine.delete_version(id, number)?;
         count.rows -= 1;
         count.values -= 1;

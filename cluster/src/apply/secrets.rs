@@ -1,11 +1,11 @@
 //! Operations on whole secrets: create, delete, restore, move and configure.
 
 use super::{
-    kept, lingering,
+    deferred_delete,
     machine::{Machine, Stop},
     numbers, resolve,
     subject::Subject,
-    version_count,
+    version_count, version_limit,
 };
 use crate::{
     command::{Create, Done, Expected, Refusal},
@@ -147,7 +147,7 @@ pub(super) fn configure(
     }
     if let Some(settings) = settings {
         if settings.keep_versions != secret.settings.keep_versions {
-            kept::forget(machine, id)?;
+            version_limit::forget(machine, id)?;
         }
         secret.settings = settings.clone();
     }
@@ -158,12 +158,12 @@ pub(super) fn configure(
 fn destroy(machine: &mut Machine<'_, '_>, id: SecretId, secret: &SecretRecord) -> Result<(), Stop> {
     for (number, has_value) in machine.versions(id)? {
         if has_value {
-            lingering::linger(machine, id, number)?;
+            deferred_delete::linger(machine, id, number)?;
         }
         machine.delete_version(id, number)?;
     }
     version_count::forget(machine, id, secret)?;
-    kept::forget(machine, id)?;
+    version_limit::forget(machine, id)?;
     let place = secret.place.or(secret.deleted.map(|deletion| deletion.place));
     if let Some(place) = place {
         let mut record = machine.place(place)?;

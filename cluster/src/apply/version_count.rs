@@ -30,7 +30,7 @@ pub(super) fn with_new(
     secret: &SecretRecord,
 ) -> io::Result<Option<VersionCount>> {
     let few = if is_stored(machine) { FEW } else { VERSIONS_MAX };
-    // From state machine version 7, `kept` enforces the version limit.
+    // From state machine version 7, `version_limit` enforces the version limit.
     let is_trimmed_here = secret.settings.keep_versions.is_some() && machine.meta.rules_version < FETCH;
     if !is_trimmed_here && secret.used.count() <= u64::from(few) {
         return Ok(None);

@@ -1,13 +1,13 @@
 //! Operations on versions: activate, enable, disable, delete, destroy and set limits.
 
 use super::{
-    kept, lingering,
+    deferred_delete,
     machine::{Machine, Stop},
     refusal::kind_of,
     resolve,
     rules::{CHECKED_RETENTION, FETCH},
     subject::Subject,
-    version_count,
+    version_count, version_limit,
 };
 use crate::{
     command::{Done, Expected, Refusal, VersionChange, Which},
@@ -23,7 +23,7 @@ pub(super) fn activate(machine: &mut Machine<'_, '_>, at: Expected, version: Ver
     let (id, mut secret) = resolve::living_secret(machine, at)?;
     resolve::available_version(machine, (id, &secret), Which::Number(version))?;
     if secret.active != Some(version) {
-        kept::leave_active(machine, id, &secret)?;
+        version_limit::leave_active(machine, id, &secret)?;
         secret.active = Some(version);
         machine.put_changed_secret(id, &mut secret)?;
     }
@@ -232,7 +232,7 @@ pub(super) fn destroy(
     number: Version,
     version: &mut VersionRecord,
 ) -> io::Result<()> {
-    lingering::linger(machine, id, number)?;
+    deferred_delete::linger(machine, id, number)?;
     version.state = VersionState::Destroyed;
     version.digest = None;
     version.metadata = None;

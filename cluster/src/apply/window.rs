@@ -11,10 +11,10 @@
 //! would; it never sees a mix of old and new.
 
 use super::{
-    answers::CommandAnswers,
-    cluster, command, leases, lingering, look,
+    cluster, command, deferred_delete, leases, look,
     machine::{Machine, NewOutcomes, Stop},
     refusal::malformed,
+    response_limits::CommandAnswers,
 };
 use crate::{
     command::{Command, Done, Operation, Outcome, Proposal, Refusal, SecretView},
@@ -79,7 +79,7 @@ pub(super) fn apply_once(
 /// Drops outcomes that have left the window, and deletes the values that were retained for them.
 pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     forget_outcomes(machine);
-    lingering::remove(machine)
+    deferred_delete::remove(machine)
 }
 
 fn recall(machine: &Machine<'_, '_>, id: ProposalId) -> io::Result<Option<Outcome>> {

@@ -1,6 +1,6 @@
 //! The configuration of a node, and the errors that keep it from starting.
 
-use crate::{command::AuditRetention, propose::relief};
+use crate::{command::AuditRetention, propose::low_disk_exemptions};
 use conclave_raft::{
     node::RaftOptions,
     storage::{fatal::OnFatal, snapshot_policy::SnapshotPolicyOptions, space::Reserves},
@@ -115,7 +115,7 @@ pub(super) fn raft_options(options: &ClusterOptions, on_fatal: OnFatal) -> RaftO
             ordinary_bytes: options.reserve_bytes,
             relieving_bytes: options.last_reserve_bytes,
         },
-        classify: Arc::new(relief::classify),
+        classify: Arc::new(low_disk_exemptions::classify),
         free_space_file: None,
         sync: options.sync,
         on_fatal,

@@ -4,7 +4,7 @@
 use super::{
     BATCH_COMMANDS, COMMAND_OVERHEAD_BYTES,
     lane::{Admission, Lane, Turn},
-    relief,
+    low_disk_exemptions,
     ticket::{Claim, Reply, Tried},
 };
 use crate::{
@@ -188,7 +188,7 @@ fn only_relieving(proposals: Vec<Proposal>, replies: Vec<Reply>) -> (Vec<Proposa
     let (relieving, ordinary): (Vec<_>, Vec<_>) = proposals
         .into_iter()
         .zip(replies)
-        .partition(|(proposal, _)| relief::relieves(&proposal.command));
+        .partition(|(proposal, _)| low_disk_exemptions::relieves(&proposal.command));
     ordinary
         .into_iter()
         .for_each(|(_, reply)| reply.say(Tried::NoSpace));

@@ -12,20 +12,20 @@
 //! | `lane` | the batching queue |
 //! | `enter` | on the leader, appends batches as timestamped entries |
 //! | `forward` | on a follower, forwards batches to the leader |
-//! | `own` | recognizes internal commands, which only the leader may propose |
-//! | `relief` | which commands are accepted while disk space is below the reserve |
+//! | `internal` | recognizes internal commands, which only the leader may propose |
+//! | `low_disk_exemptions` | which commands are accepted while disk space is below the reserve |
 
 mod enter;
 mod forward;
+mod internal;
 mod lane;
-mod own;
-pub(crate) mod relief;
+pub(crate) mod low_disk_exemptions;
 mod ticket;
 
 pub(crate) use enter::EntryLane;
 pub(crate) use forward::ForwardLane;
+pub(crate) use internal::is_the_clusters_own;
 pub(crate) use lane::Admission;
-pub(crate) use own::is_the_clusters_own;
 pub(crate) use ticket::Tried;
 
 use crate::{

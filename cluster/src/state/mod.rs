@@ -10,38 +10,38 @@
 //! | `key_range` | key ranges and scan directions |
 //! | `meta` | the applied position, counters and settings |
 //! | `digest` | the multiset hash by which replicas are compared |
-//! | `residents` | the fields of a secret that are stored inline in its name key's row |
-//! | `recent` | the caches of apply: rows, the retry window and deferred deletions |
+//! | `inline_secret` | the fields of a secret that are stored inline in its name key's row |
+//! | `caches` | the caches of apply: rows, the retry window and deferred deletions |
 //! | `active_versions` | the cache for polls |
 //! | `moment` | the version of the state that a cached row is valid from |
 //! | `outlines` | bulk reads of version summaries, for listings |
 //! | `leases` | lease lookups and validity |
-//! | `upkeep` | when the next time-driven maintenance is due |
+//! | `next_expiry` | when the next time-driven maintenance is due |
 //! | `generation` | switches the database directory atomically |
-//! | `filling` | builds a database from a backup |
+//! | `builder` | builds a database from a backup |
 //! | `database` | RocksDB, its options and errors |
 
 mod active_versions;
+mod builder;
+mod caches;
 mod database;
+mod deferred_delete_index;
 mod digest;
-mod filling;
 mod generation;
+mod inline_secret;
 mod key_range;
 mod leases;
 mod meta;
 mod moment;
+mod next_expiry;
 mod outlines;
-mod recent;
-mod recent_lingering;
-mod recent_rows;
-mod recent_window;
-mod residents;
+mod row_cache;
 mod rows;
 mod store;
 mod table;
 mod transaction;
-mod upkeep;
 mod view;
+mod window_index;
 
 pub use crate::audit::{AuditFilter, AuditPage};
 pub use digest::{DIGEST_INTERVAL, DIGESTS_KEPT};
@@ -50,23 +50,23 @@ pub use outlines::Outline;
 pub use store::Store;
 pub use view::StateView;
 
+pub(crate) use builder::Filling;
 pub(crate) use database::Cursor;
 #[cfg(test)]
 pub(crate) use database::ROWS_READ_BY_THREAD;
 pub(crate) use digest::Digest;
 #[cfg(test)]
 pub(crate) use digest::Term;
-pub(crate) use filling::Filling;
 pub(crate) use generation::copy;
+pub(crate) use inline_secret::{PlaceRow, Resident, residence};
+#[cfg(test)]
+pub(crate) use inline_secret::{RECORDS_TOGETHER, RESIDENT_BYTES_MAX};
 pub(crate) use key_range::{Direction, KeyRange};
 pub(crate) use leases::{all_above, living_lease};
 pub(crate) use meta::{
     AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditTreeMeta, FOUNDINGS_KEY, JOINED_KEY, Joined, LEASES_KEY,
     LeaseMeta, MEMBERSHIP_KEY, META_KEY,
 };
-pub(crate) use residents::{PlaceRow, Resident, residence};
-#[cfg(test)]
-pub(crate) use residents::{RECORDS_TOGETHER, RESIDENT_BYTES_MAX};
 pub(crate) use rows::{LingeringValue, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
 pub(crate) use table::Table;
 pub(crate) use transaction::Transaction;

@@ -5,6 +5,7 @@
 //! readers never wait for it. Otherwise the whole node would stall, and a leader would lose its leadership.
 
 use super::{
+    caches::Recent,
     database::Database,
     digest::Digest,
     generation,
@@ -13,8 +14,7 @@ use super::{
         RENAMED_LOGS_KEY, RenamedLog,
     },
     moment::Moment,
-    recent::Recent,
-    recent_rows::RecentRows,
+    row_cache::RecentRows,
     rows::Rows,
     table::Table,
     transaction::{RUNNING_DIGEST_KEY, Transaction},

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub enum Table {
     /// [`super::meta::Meta`] and the membership.
     Meta = 0,
-    /// Name key (48) → [`super::residents::PlaceRow`].
+    /// Name key (48) → [`super::inline_secret::PlaceRow`].
     Place = 1,
     /// Secret ID (16) → `SecretRecord`. Inline fields in the name key's row override it.
     Secret = 2,

@@ -6,15 +6,15 @@
 //! into runs.
 
 use super::{
+    caches::Recent,
     database::Database,
+    deferred_delete_index::RecentLingering,
     digest::{DIGEST_INTERVAL, DIGESTS_KEPT, Digest, Term},
     key_range::{Direction, KeyRange},
     moment::Moment,
-    recent::Recent,
-    recent_lingering::RecentLingering,
-    recent_window::RememberedRow,
     rows::{Row, Rows, WindowRow, window_key},
     table::Table,
+    window_index::RememberedRow,
 };
 use crate::model::{Place, ProposalId, Sealed, SecretId, SecretSettings, Token};
 use conclave_raft::codec;
@@ -527,7 +527,7 @@ impl Write {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::recent_rows::RecentRows;
+    use crate::state::row_cache::RecentRows;
     use std::sync::Arc;
 
     /// A command may write the same large row thousands of times.

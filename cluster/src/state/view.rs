@@ -4,18 +4,18 @@ use super::{
     database::{Cursor, Database, count_row_read},
     digest::Digest,
     generation,
+    inline_secret::{self, PlaceRow},
     key_range::{Direction, KeyRange},
     meta::{
         AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditKeeping, AuditTreeMeta, FOUNDINGS_KEY, FoundedOn, JOINED_KEY,
         Joined, MEMBERSHIP_KEY, META_KEY, Meta, RENAMED_LOGS_KEY, RenamedLog,
     },
     moment::Moment,
-    recent_rows::RecentRows,
-    residents::{self, PlaceRow},
+    next_expiry,
+    row_cache::RecentRows,
     rows::{self, Row, Rows, StoredValue},
     table::Table,
     transaction::RUNNING_DIGEST_KEY,
-    upkeep,
 };
 use crate::{
     audit::{AuditTree, KeptRoots, PlacePath, PlaceProof, PrunedRecord, places},
@@ -97,13 +97,13 @@ impl StateView {
     /// The state time from which a [`crate::command::Operation::Tick`] has work to do; `None` if nothing will
     /// expire.
     pub fn upkeep_due_ms(&self) -> io::Result<Option<u64>> {
-        upkeep::due_ms(self)
+        next_expiry::due_ms(self)
     }
 
     /// A name key's record.
     pub fn place(&self, place: &Place) -> io::Result<Option<PlaceRecord>> {
         let row = self.row(Table::Place, &place.to_key())?;
-        row.map(|row| residents::place_of_row(self, &row)).transpose()
+        row.map(|row| inline_secret::place_of_row(self, &row)).transpose()
     }
 
     /// The records of all name keys in a store, by the HMAC of the name.
@@ -133,7 +133,7 @@ impl StateView {
             let key = key
                 .try_into()
                 .map_err(|_| self.damage(Table::Place, "a key is malformed"))?;
-            places.push((Place::from_key(key).name, residents::place_of_row(self, row)?));
+            places.push((Place::from_key(key).name, inline_secret::place_of_row(self, row)?));
         }
         Ok(places)
     }
@@ -143,7 +143,7 @@ impl StateView {
         let Some(stored) = self.get(Table::Secret, &secret.0)? else {
             return Ok(None);
         };
-        let resident = match residents::residence(&stored) {
+        let resident = match inline_secret::residence(&stored) {
             Some(place) => PlaceRow::of(self, place)?.resident_of(self, *secret)?,
             None => None,
         };

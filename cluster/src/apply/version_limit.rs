@@ -6,7 +6,7 @@
 //! Before state machine version 7, no secret is marked.
 
 use super::{
-    lingering,
+    deferred_delete,
     machine::Machine,
     rules::FETCH,
     version_count::{self, VERSIONS_MAX},
@@ -57,7 +57,7 @@ pub(super) fn trim(
     };
     for (number, has_value) in gone {
         if has_value {
-            lingering::linger(machine, id, number)?;
+            deferred_delete::linger(machine, id, number)?;
         }
         machine.delete_version(id, number)?;
     }

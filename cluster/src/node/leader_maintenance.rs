@@ -20,6 +20,8 @@ use futures::FutureExt;
 use std::{io, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
+const LOG_TARGET: &str = "conclave_cluster::node::upkeep";
+
 /// How often the leader checks for due work.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -87,7 +89,7 @@ impl Inner {
             return Some(now);
         }
         if before.is_none() && (joined_ms > 0 || status.applied_index >= Some(NEW_CLUSTER_INDEX)) {
-            tracing::warn!(
+            tracing::warn!(target: LOG_TARGET,
                 "the audit is kept as the cluster was told, not as configured; see `conclave audit limit`"
             );
             return Some(now);
@@ -130,7 +132,7 @@ impl Inner {
                 self.map_places(deadline).await;
             }
             if let Err(error) = self.proposer.propose(&joins::upkeep(operation), deadline).await {
-                tracing::debug!(%error, "a command of the cluster's upkeep was not applied; trying again");
+                tracing::debug!(target: LOG_TARGET, %error, "a command of the cluster's upkeep was not applied; trying again");
             }
         }
         if self.options.rejoin == Rejoin::Automatic {
@@ -199,11 +201,15 @@ impl Inner {
                 .change_membership(change, Instant::now() + WORK_TIMEOUT)
                 .await
             {
-                Ok(()) => tracing::info!(%predecessor, %successor, "a node took its predecessor's place"),
-                Err(MembershipError::NotCaughtUp { behind_entries }) => {
-                    tracing::debug!(%successor, behind_entries, "a learner is catching up");
+                Ok(()) => {
+                    tracing::info!(target: LOG_TARGET, %predecessor, %successor, "a node took its predecessor's place")
                 }
-                Err(error) => tracing::warn!(%predecessor, %successor, %error, "a replacement has to wait"),
+                Err(MembershipError::NotCaughtUp { behind_entries }) => {
+                    tracing::debug!(target: LOG_TARGET, %successor, behind_entries, "a learner is catching up");
+                }
+                Err(error) => {
+                    tracing::warn!(target: LOG_TARGET, %predecessor, %successor, %error, "a replacement has to wait")
+                }
             }
         }
     }

@@ -2,8 +2,8 @@
 //! diverged.
 
 use super::{
-    database::Database, recent_lingering::RecentLingering, recent_rows::RecentRows,
-    recent_window::RecentWindow,
+    database::Database, deferred_delete_index::RecentLingering, row_cache::RecentRows,
+    window_index::RecentWindow,
 };
 use std::{io, sync::Arc};
 

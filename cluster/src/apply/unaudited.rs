@@ -11,9 +11,8 @@
 //!   can cause.
 
 use super::{
-    action,
+    action, audit_log,
     machine::{Machine, Stop},
-    recording,
     refusal::malformed_refusal,
     rules::{CHECKED_RETENTION, FETCH},
     subject::{self, Subject},
@@ -107,7 +106,7 @@ fn may_go_unrecorded(
             command.is_the_clusters_own() && machine.meta.retention == Meta::default().retention
         }
         Operation::SetAuditAge { .. } => {
-            command.is_the_clusters_own() && !recording::keeping(machine)?.is_age_set()
+            command.is_the_clusters_own() && !audit_log::keeping(machine)?.is_age_set()
         }
         Operation::Create { place, .. } => needs_no_stub(rules, *place),
         Operation::Put(put) => needs_no_stub(rules, put.place),
