@@ -33,7 +33,7 @@ pub const MEMBERS_JOINED: &str = "conclave_members_joined_total";
 
 /// Cached handles of the metrics on the hot path, because a registry lookup costs more than an update. They
 /// are first used after the recorder is installed.
-pub(crate) struct Kept {
+pub(crate) struct CachedHandles {
     pub proposals: Counter,
     pub polls_served: Counter,
     pub entry_commands: Histogram,
@@ -41,7 +41,7 @@ pub(crate) struct Kept {
     pub entries_in_flight: Gauge,
 }
 
-pub(crate) static KEPT: LazyLock<Kept> = LazyLock::new(|| Kept {
+pub(crate) static HANDLES: LazyLock<CachedHandles> = LazyLock::new(|| CachedHandles {
     proposals: counter!(PROPOSALS),
     polls_served: counter!(POLLS_SERVED),
     entry_commands: histogram!(ENTRY_COMMANDS),

@@ -29,7 +29,7 @@ pub use types::{
 };
 
 use crate::{
-    agreement::{Scrub, looking_twice},
+    agreement::{Scrub, retry_on_corruption},
     backup::Backup,
     command::{Command, LeaseView, Operation, Step},
     founding::{read_note, remove_note},
@@ -39,7 +39,7 @@ use crate::{
     state::{StateView, Store},
     time::{ClockReport, Clocks, LeaderClock, Noted},
 };
-use change_records::ChangeRecords;
+use change_records::ChangeAuthorizations;
 use conclave_raft::{
     identity::{ClusterId, RaftId},
     node::{Evidence, MemberDisk, RaftNode, RaftStatus, Role, SnapshotProgress},
@@ -155,7 +155,7 @@ impl Cluster {
     /// Runs a read on the local state, retrying once on corruption. If the corruption is confirmed, the node
     /// halts, as it does on its own reads. `what` names the data in the halt reason.
     pub fn read<T>(&self, what: &str, mut look: impl FnMut(&StateView) -> io::Result<T>) -> io::Result<T> {
-        let read = looking_twice(|| look(&self.view()));
+        let read = retry_on_corruption(|| look(&self.view()));
         if let Err(error) = &read
             && error.kind() == io::ErrorKind::InvalidData
         {
@@ -426,7 +426,7 @@ pub(crate) struct Inner {
     barriers: Barriers,
     scrub: Arc<Scrub>,
     joins: Joins,
-    change_records: ChangeRecords,
+    change_records: ChangeAuthorizations,
     space: Arc<dyn SpaceProbe>,
     status: watch::Sender<ClusterStatus>,
     /// Background tasks, aborted when the node stops.

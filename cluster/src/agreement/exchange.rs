@@ -2,8 +2,8 @@
 //! quorum.
 
 use super::{
-    fault::{Fault, looking_twice},
-    verdict::{Digest, judge},
+    fault::{Fault, retry_on_corruption},
+    verdict::{Digest, compare_digests},
 };
 use crate::{
     metric_definitions,
@@ -35,7 +35,7 @@ impl DigestExchange {
         loop {
             tokio::time::sleep(EXCHANGE_EVERY).await;
             let mut exchanged = self.exchange(&mut agreed_up_to).await;
-            if let Err(Fault::Differs(reason)) = &exchanged {
+            if let Err(Fault::Diverged(reason)) = &exchanged {
                 tracing::error!(reason, "comparing once more");
                 exchanged = self.exchange(&mut agreed_up_to).await;
             }
@@ -46,7 +46,7 @@ impl DigestExchange {
     }
 
     async fn exchange(&self, agreed_up_to: &mut u64) -> Result<(), Fault> {
-        let kept = looking_twice(|| self.store.view().kept_digests())
+        let kept = retry_on_corruption(|| self.store.view().kept_digests())
             .map_err(|error| Fault::of_reading("the kept digests", &error))?;
         let mine: BTreeMap<u64, Digest> = kept
             .into_iter()
@@ -67,7 +67,7 @@ impl DigestExchange {
             .filter(|&&voter| voter != me)
             .map(|&voter| self.ask(voter, *agreed_up_to));
         let others: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        let verdict = judge(&mine, &others, voters.len(), voters.contains(&me));
+        let verdict = compare_digests(&mine, &others, voters.len(), voters.contains(&me));
         metrics::counter!(metric_definitions::DIGESTS_COMPARED).increment(verdict.agreed.len() as u64);
         if let Some(index) = verdict.undecided_at {
             metrics::counter!(metric_definitions::DIGESTS_DIFFERING).increment(1);
@@ -78,7 +78,7 @@ impl DigestExchange {
         }
         if let Some(index) = verdict.alone_at {
             metrics::counter!(metric_definitions::DIGESTS_DIFFERING).increment(1);
-            return Err(Fault::Differs(format!(
+            return Err(Fault::Diverged(format!(
                 "the state at index {index} differs from that of a majority of the nodes"
             )));
         }

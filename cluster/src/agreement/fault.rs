@@ -11,11 +11,11 @@ use std::io;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Fault {
     /// The state differs from a quorum's.
-    Differs(String),
+    Diverged(String),
     /// The stored state is corrupt.
-    Damaged(String),
+    Corrupt(String),
     /// Any other failure, which a restart may fix.
-    Passing(String),
+    Transient(String),
 }
 
 impl Fault {
@@ -23,29 +23,29 @@ impl Fault {
     pub(crate) fn of_reading(what: &str, error: &io::Error) -> Self {
         let reason = format!("{what} cannot be read: {error}");
         match error.kind() {
-            io::ErrorKind::InvalidData => Self::Damaged(reason),
-            _ => Self::Passing(reason),
+            io::ErrorKind::InvalidData => Self::Corrupt(reason),
+            _ => Self::Transient(reason),
         }
     }
 
     pub(crate) fn reason(&self) -> &str {
         match self {
-            Self::Differs(reason) | Self::Damaged(reason) | Self::Passing(reason) => reason,
+            Self::Diverged(reason) | Self::Corrupt(reason) | Self::Transient(reason) => reason,
         }
     }
 
     pub(crate) async fn halt(self, raft: &RaftNode) {
         tracing::error!(reason = self.reason(), "this node halts");
         match self {
-            Self::Differs(reason) => raft.halt_for_good(reason, Evidence::Majority).await,
-            Self::Damaged(reason) => raft.halt_for_good(reason, Evidence::OwnLook).await,
-            Self::Passing(reason) => raft.halt(reason),
+            Self::Diverged(reason) => raft.halt_for_good(reason, Evidence::Majority).await,
+            Self::Corrupt(reason) => raft.halt_for_good(reason, Evidence::OwnLook).await,
+            Self::Transient(reason) => raft.halt(reason),
         }
     }
 }
 
 /// Runs a read and retries it once if it finds corruption. Use it wherever corruption would halt the node.
-pub(crate) fn looking_twice<T>(mut look: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+pub(crate) fn retry_on_corruption<T>(mut look: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     match look() {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::error!(%error, "bytes are not what was written; looking once more");
@@ -63,7 +63,8 @@ mod tests {
     fn what_is_gone_at_a_second_look_is_no_damage() {
         let of = |kinds: &[Option<io::ErrorKind>]| {
             let mut looks = kinds.iter();
-            let looked = looking_twice(|| looks.next().unwrap().map_or(Ok(()), |kind| Err(kind.into())));
+            let looked =
+                retry_on_corruption(|| looks.next().unwrap().map_or(Ok(()), |kind| Err(kind.into())));
             (looked.is_ok(), looks.len())
         };
         let (bad, failed) = (Some(io::ErrorKind::InvalidData), Some(io::ErrorKind::Other));
@@ -77,7 +78,7 @@ mod tests {
     fn only_bytes_that_changed_are_damage() {
         let of = |kind| Fault::of_reading("it", &io::Error::new(kind, "why"));
         let reason = "it cannot be read: why".to_owned();
-        assert_eq!(of(io::ErrorKind::InvalidData), Fault::Damaged(reason.clone()));
-        assert_eq!(of(io::ErrorKind::Other), Fault::Passing(reason));
+        assert_eq!(of(io::ErrorKind::InvalidData), Fault::Corrupt(reason.clone()));
+        assert_eq!(of(io::ErrorKind::Other), Fault::Transient(reason));
     }
 }

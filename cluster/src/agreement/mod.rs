@@ -17,5 +17,5 @@ mod scrub;
 mod verdict;
 
 pub(crate) use exchange::DigestExchange;
-pub(crate) use fault::{Fault, looking_twice};
+pub(crate) use fault::{Fault, retry_on_corruption};
 pub(crate) use scrub::{PAUSE as SCRUB_PAUSE, Scrub};

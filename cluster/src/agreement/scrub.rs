@@ -23,7 +23,7 @@ use tokio::{
 pub(crate) const PAUSE: Duration = Duration::from_secs(600);
 
 /// The minimum time between two scrubs triggered by members that received a corrupt snapshot.
-const DOUBTED_PAUSE: Duration = Duration::from_secs(60);
+const TRIGGERED_SCRUB_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Read rate of a verification, which an operator waits for: about disk speed, but too slow to occupy a whole
 /// CPU.
@@ -72,8 +72,8 @@ impl Scrub {
                 () = doubted => tracing::warn!("a member found this node's snapshot to be bad; looking through the state"),
             }
             doubts.mark_unchanged();
-            earliest = Instant::now() + DOUBTED_PAUSE;
-            let scanned = self.scan_surely(self.bytes_per_s, |_| {}).await;
+            earliest = Instant::now() + TRIGGERED_SCRUB_INTERVAL;
+            let scanned = self.scan_confirmed(self.bytes_per_s, |_| {}).await;
             if let Err(fault) = scanned.and_then(ScannedDigest::check) {
                 return (self.halt)(fault).await;
             }
@@ -85,10 +85,10 @@ impl Scrub {
     pub(crate) async fn verify(self: Arc<Self>) -> Result<ScannedDigest, String> {
         let scanned = {
             let _one = self.one_verification.lock().await;
-            let running = Running::begin(&self.progress, self.store.view().approximate_bytes());
-            let tell = running.teller();
+            let running = ProgressGuard::begin(&self.progress, self.store.view().approximate_bytes());
+            let tell = running.progress_callback();
             let bytes_per_s = VERIFICATION_BYTES_PER_S.max(self.bytes_per_s);
-            self.scan_surely(bytes_per_s, tell).await
+            self.scan_confirmed(bytes_per_s, tell).await
         };
         if let Err(fault) = scanned.clone().and_then(ScannedDigest::check) {
             Runtime::spawn(async move {
@@ -105,20 +105,20 @@ impl Scrub {
         *self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn scan_surely(
+    async fn scan_confirmed(
         &self,
         bytes_per_s: u64,
         tell: impl Fn(u64) + Clone + Send + 'static,
     ) -> Result<ScannedDigest, Fault> {
         let mut rates = [bytes_per_s, VERIFICATION_BYTES_PER_S.max(bytes_per_s)].into_iter();
-        let scanned = look_surely(|| {
+        let scanned = scan_twice_on_corruption(|| {
             let bytes_per_s = rates.next().unwrap_or(bytes_per_s);
             self.scan(bytes_per_s, tell.clone())
         });
         let scanned = scanned.await;
         if !matches!(
             scanned.clone().and_then(ScannedDigest::check),
-            Ok(()) | Err(Fault::Passing(_))
+            Ok(()) | Err(Fault::Transient(_))
         ) {
             metrics::counter!(metric_definitions::DIGESTS_DIFFERING).increment(1);
         }
@@ -141,9 +141,9 @@ impl Scrub {
             })
         })
         .await
-        .map_err(|error| Fault::Passing(format!("the scan of the state broke off: {error}")))?
+        .map_err(|error| Fault::Transient(format!("the scan of the state broke off: {error}")))?
         .map_err(|error| Fault::of_reading("the state", &error))?
-        .ok_or_else(|| Fault::Passing("the scan of the state was given up".to_owned()))?;
+        .ok_or_else(|| Fault::Transient("the scan of the state was given up".to_owned()))?;
         drop(waiting);
         metrics::counter!(metric_definitions::SCRUBS).increment(1);
         Ok(scanned)
@@ -151,9 +151,9 @@ impl Scrub {
 }
 
 /// Publishes a verification's progress until it is dropped.
-struct Running(Arc<std::sync::Mutex<Option<ScanProgress>>>);
+struct ProgressGuard(Arc<std::sync::Mutex<Option<ScanProgress>>>);
 
-impl Running {
+impl ProgressGuard {
     fn begin(shown: &Arc<std::sync::Mutex<Option<ScanProgress>>>, total_bytes: u64) -> Self {
         *shown.lock().unwrap_or_else(PoisonError::into_inner) = Some(ScanProgress {
             scanned_bytes: 0,
@@ -164,7 +164,7 @@ impl Running {
 
     /// Returns a callback that takes the number of bytes read. It does nothing once the verification has
     /// finished.
-    fn teller(&self) -> impl Fn(u64) + Clone + Send + use<> {
+    fn progress_callback(&self) -> impl Fn(u64) + Clone + Send + use<> {
         let shown = self.0.clone();
         move |scanned_bytes| {
             if let Some(progress) = &mut *shown.lock().unwrap_or_else(PoisonError::into_inner) {
@@ -176,7 +176,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ProgressGuard {
     fn drop(&mut self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
@@ -184,12 +184,12 @@ impl Drop for Running {
 
 /// Scans again if the first scan found corruption. A full scan reads enough to hit transient errors, so only
 /// a repeated failure counts.
-async fn look_surely<Look>(mut look: impl FnMut() -> Look) -> Result<ScannedDigest, Fault>
+async fn scan_twice_on_corruption<Look>(mut look: impl FnMut() -> Look) -> Result<ScannedDigest, Fault>
 where
     Look: Future<Output = Result<ScannedDigest, Fault>>,
 {
     let first = look().await;
-    let Err(Fault::Damaged(reason)) = first.clone().and_then(ScannedDigest::check) else {
+    let Err(Fault::Corrupt(reason)) = first.clone().and_then(ScannedDigest::check) else {
         return first;
     };
     tracing::error!(
@@ -210,7 +210,7 @@ impl ScannedDigest {
         if self.scanned == self.running {
             return Ok(());
         }
-        Err(Fault::Damaged(format!(
+        Err(Fault::Corrupt(format!(
             "the stored state at index {} is not what was written: a rescan gives another digest",
             self.index
         )))
@@ -230,8 +230,8 @@ mod tests {
     #[test]
     fn a_verification_shows_how_far_it_is_until_it_ends() {
         let shown = Arc::default();
-        let running = Running::begin(&shown, 100);
-        let tell = running.teller();
+        let running = ProgressGuard::begin(&shown, 100);
+        let tell = running.progress_callback();
         let progress = |shown: &std::sync::Mutex<Option<ScanProgress>>| *shown.lock().unwrap();
         tell(60);
         assert_eq!(
@@ -259,8 +259,8 @@ mod tests {
             scanned: [2; 32],
             ..whole
         };
-        let unreadable = Err(Fault::Damaged("a block is bad".into()));
-        let failed = Err(Fault::Passing("no descriptor".into()));
+        let unreadable = Err(Fault::Corrupt("a block is bad".into()));
+        let failed = Err(Fault::Transient("no descriptor".into()));
         for (looks, found, looked) in [
             (vec![Ok(whole), Ok(other)], Ok(whole), 1),
             (vec![Ok(other), Ok(whole)], Ok(whole), 2),
@@ -270,7 +270,7 @@ mod tests {
             (vec![failed.clone(), Ok(whole)], failed, 1),
         ] {
             let (all, mut looks) = (looks.len(), looks.into_iter());
-            let surely = look_surely(|| std::future::ready(looks.next().unwrap())).await;
+            let surely = scan_twice_on_corruption(|| std::future::ready(looks.next().unwrap())).await;
             assert_eq!((surely, all - looks.len()), (found, looked));
         }
     }
@@ -294,7 +294,7 @@ mod tests {
         assert!(!running.is_finished() && reasons.is_empty());
         store.overwrite_for_test(Table::Value, b"cold", b"changed");
         let fault = reasons.recv().await.expect("it halts");
-        assert!(matches!(&fault, Fault::Damaged(reason) if reason.contains("not what was written")));
+        assert!(matches!(&fault, Fault::Corrupt(reason) if reason.contains("not what was written")));
         running.await.expect("it ends");
         drop(directory);
     }

@@ -18,7 +18,7 @@ pub(super) struct Verdict {
 
 /// Compares at every index for which this node saved a digest. `others` has one map per other voter that
 /// responded; `mine_counts` is whether this node is a voter.
-pub(super) fn judge(
+pub(super) fn compare_digests(
     mine: &BTreeMap<u64, Digest>,
     others: &[BTreeMap<u64, Digest>],
     voters: usize,
@@ -58,10 +58,10 @@ mod tests {
     #[test]
     fn the_one_that_differs_knows_it_and_the_others_go_on() {
         let (good, bad) = (kept(&[(256, 1), (512, 2)]), kept(&[(256, 1), (512, 9)]));
-        let of_bad = judge(&bad, &[good.clone(), good.clone()], 3, true);
+        let of_bad = compare_digests(&bad, &[good.clone(), good.clone()], 3, true);
         assert_eq!(of_bad.alone_at, Some(512));
         assert_eq!(of_bad.agreed, [256]);
-        let of_good = judge(&good, &[good.clone(), bad], 3, true);
+        let of_good = compare_digests(&good, &[good.clone(), bad], 3, true);
         assert_eq!(
             of_good,
             Verdict {
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn without_a_majority_nobody_is_guilty() {
-        let verdict = judge(&kept(&[(256, 1)]), &[kept(&[(256, 2)])], 3, true);
+        let verdict = compare_digests(&kept(&[(256, 1)]), &[kept(&[(256, 2)])], 3, true);
         assert_eq!(
             verdict,
             Verdict {
@@ -81,13 +81,13 @@ mod tests {
                 ..Verdict::default()
             }
         );
-        let waiting = judge(&kept(&[(256, 1)]), &[kept(&[])], 3, true);
+        let waiting = compare_digests(&kept(&[(256, 1)]), &[kept(&[])], 3, true);
         assert_eq!(waiting, Verdict::default());
     }
 
     #[test]
     fn a_learner_is_judged_by_the_voters() {
-        let verdict = judge(
+        let verdict = compare_digests(
             &kept(&[(256, 1)]),
             &[kept(&[(256, 2)]), kept(&[(256, 2)])],
             3,

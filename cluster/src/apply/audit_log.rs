@@ -6,7 +6,7 @@
 use super::{
     machine::Machine,
     portions::Portions,
-    rules::{AUDIT_TREE, CHECKED_RETENTION, LAST_PRUNED, RESIDENTS},
+    rules::{AUDIT_TREE, CHECKED_RETENTION, INLINE_SECRETS, LAST_PRUNED},
     subject::Subject,
     tree,
 };
@@ -22,38 +22,38 @@ use std::{collections::BTreeMap, io, ops::ControlFlow};
 /// The lowest allowed size limit of the audit log.
 pub const AUDIT_LIMIT_BYTES_MIN: u64 = 16 * 1024;
 
-/// At the limit, pruning frees 1/`FREE_PART` of it, so that gaps are few and large.
-const FREE_PART: u64 = 16;
+/// At the limit, pruning frees 1/`PRUNE_DIVISOR` of it, so that gaps are few and large.
+const PRUNE_DIVISOR: u64 = 16;
 /// How often entries are pruned by age. The long interval keeps gaps few and large.
-const LOOK_EVERY_MS: u64 = 60 * 60 * 1000;
+const AGE_CHECK_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
 /// Headroom above the limit while secret reads are rejected. Each is a divisor of the limit: rejections,
 /// changes and reads for archiving are audited up to that much more.
-const ROOM_FOR_REFUSALS: u64 = 8;
-const ROOM_FOR_CHANGES: u64 = 4;
-const ROOM_FOR_ARCHIVING: u64 = 2;
+const REJECTIONS_HEADROOM_DIVISOR: u64 = 8;
+const CHANGES_HEADROOM_DIVISOR: u64 = 4;
+const ARCHIVING_HEADROOM_DIVISOR: u64 = 2;
 
 /// Whether secret reads are rejected because the audit log is full.
-pub(super) fn refuses_disclosures(machine: &Machine<'_, '_>) -> io::Result<bool> {
+pub(super) fn rejects_secret_reads(machine: &Machine<'_, '_>) -> io::Result<bool> {
     is_above(machine, None)
 }
 
 /// Whether there is still space to audit reads that were rejected because the log is full.
-pub(super) fn records_refused(machine: &Machine<'_, '_>) -> io::Result<bool> {
-    Ok(!is_above(machine, Some(ROOM_FOR_REFUSALS))?)
+pub(super) fn audits_rejected_reads(machine: &Machine<'_, '_>) -> io::Result<bool> {
+    Ok(!is_above(machine, Some(REJECTIONS_HEADROOM_DIVISOR))?)
 }
 
 /// Whether the headroom for changes is used up too. Audited operations then fail, except those that free
 /// space.
 pub(super) fn is_exhausted(machine: &Machine<'_, '_>) -> io::Result<bool> {
-    is_above(machine, Some(ROOM_FOR_CHANGES))
+    is_above(machine, Some(CHANGES_HEADROOM_DIVISOR))
 }
 
 /// Whether there is still space to audit reads of the audit log, which archiving needs in order to free
 /// space.
 pub(super) fn can_be_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
     Ok(machine.meta.retention.at_limit == AtAuditLimit::PruneArchived
-        && !is_above(machine, Some(ROOM_FOR_ARCHIVING))?)
+        && !is_above(machine, Some(ARCHIVING_HEADROOM_DIVISOR))?)
 }
 
 /// Whether the log has reached its limit plus 1/`part` of it, and pruning cannot free space.
@@ -192,7 +192,7 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
         pruned.clear();
     }
     if is_all && kept_from_ms.is_some() {
-        let look_ms = now_ms.saturating_add(LOOK_EVERY_MS);
+        let look_ms = now_ms.saturating_add(AGE_CHECK_INTERVAL_MS);
         let keeping = AuditKeeping { look_ms, ..keeping };
         machine.rows.put(Table::Meta, AUDIT_KEEPING_KEY, &keeping);
     }
@@ -229,10 +229,10 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     }
 }
 
-/// How many bytes to prune: none below the limit, then enough to free 1/`FREE_PART` of it.
+/// How many bytes to prune: none below the limit, then enough to free 1/`PRUNE_DIVISOR` of it.
 fn excess_bytes(meta: &Meta) -> u64 {
     let (audit, limit_bytes) = (meta.audit, meta.retention.limit_bytes);
-    let part_bytes = limit_bytes / FREE_PART;
+    let part_bytes = limit_bytes / PRUNE_DIVISOR;
     let full_bytes = match meta.retention.at_limit {
         AtAuditLimit::RefuseDisclosures => return 0,
         AtAuditLimit::PruneOldest => limit_bytes,
@@ -281,7 +281,7 @@ fn append(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord)
         record.previous_leaf = at.record.last_leaf;
     }
     let rules = machine.meta.rules_version;
-    let (has_tree, is_each_indexed) = (rules >= AUDIT_TREE, rules < RESIDENTS);
+    let (has_tree, is_each_indexed) = (rules >= AUDIT_TREE, rules < INLINE_SECRETS);
     let leaf = if has_tree {
         leaf_hash(&preimage(key, &record))
     } else {

@@ -3,7 +3,7 @@
 
 use super::{
     audit_log::{self, AUDIT_LIMIT_BYTES_MIN},
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     rules::{AUDIT_AGE, AUDIT_TREE, FETCH},
     tree,
 };
@@ -14,7 +14,7 @@ use crate::{
     },
     model::{Action, EndAction, SecretSettings},
     state::{
-        AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditKeeping, AuditTreeMeta, JOINED_KEY, Joined, Meta, Rows,
+        AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditKeeping, AuditTreeMeta, JOINED_KEY, JoinTimes, Meta, Rows,
         Table, Transaction,
     },
 };
@@ -27,9 +27,9 @@ pub(super) fn note_members(rows: &mut Transaction<'_>, meta: &mut Meta, membersh
     let Ok(membership) = decode_membership(membership) else {
         return Ok(());
     };
-    let before: Joined = rows.get(Table::Meta, JOINED_KEY)?.unwrap_or_default();
+    let before: JoinTimes = rows.get(Table::Meta, JOINED_KEY)?.unwrap_or_default();
     let came = |raft_id: u64| before.get(&raft_id).copied().unwrap_or(meta.time_ms);
-    let joined: Joined = membership.nodes().map(|(id, _)| (*id, came(*id))).collect();
+    let joined: JoinTimes = membership.nodes().map(|(id, _)| (*id, came(*id))).collect();
     rows.put(Table::Meta, JOINED_KEY, &joined);
     if let Some(highest) = membership.nodes().map(|(id, _)| *id).max() {
         meta.next_raft_id = meta.next_raft_id.max(highest.saturating_add(1));
@@ -150,7 +150,7 @@ fn of_end(end: EndAction) -> u32 {
 }
 
 /// Allocates a Raft ID that was never used.
-pub(super) fn allocate_raft_id(machine: &mut Machine<'_, '_>) -> Result<Done, Stop> {
+pub(super) fn allocate_raft_id(machine: &mut Machine<'_, '_>) -> Result<Done, StepError> {
     let raft_id = machine.meta.next_raft_id;
     machine.meta.next_raft_id = raft_id
         .checked_add(1)
@@ -160,7 +160,7 @@ pub(super) fn allocate_raft_id(machine: &mut Machine<'_, '_>) -> Result<Done, St
 
 /// Raises the state machine version by one. A node that does not support the new version halts instead of
 /// diverging.
-pub(super) fn raise_rules(machine: &mut Machine<'_, '_>, version: u32) -> Result<Done, Stop> {
+pub(super) fn raise_rules(machine: &mut Machine<'_, '_>, version: u32) -> Result<Done, StepError> {
     let current = machine.meta.rules_version;
     if version == current {
         return Ok(Done::Done);
@@ -179,7 +179,7 @@ pub(super) fn raise_rules(machine: &mut Machine<'_, '_>, version: u32) -> Result
 pub(super) fn set_audit_retention(
     machine: &mut Machine<'_, '_>,
     retention: AuditRetention,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     if retention.limit_bytes < AUDIT_LIMIT_BYTES_MIN {
         return Err(Refusal::Malformed("the audit's limit is too low".to_owned()).into());
     }
@@ -188,7 +188,7 @@ pub(super) fn set_audit_retention(
 }
 
 /// Sets how long audit entries are retained.
-pub(super) fn set_audit_age(machine: &mut Machine<'_, '_>, keep_ms: Option<u64>) -> Result<Done, Stop> {
+pub(super) fn set_audit_age(machine: &mut Machine<'_, '_>, keep_ms: Option<u64>) -> Result<Done, StepError> {
     let keeping = AuditKeeping {
         keep_ms,
         look_ms: machine.now_ms(),
@@ -199,7 +199,7 @@ pub(super) fn set_audit_age(machine: &mut Machine<'_, '_>, keep_ms: Option<u64>)
 }
 
 /// Records how many audit entries are archived. The count never decreases.
-pub(super) fn note_archived(machine: &mut Machine<'_, '_>, records: u64) -> Result<Done, Stop> {
+pub(super) fn note_archived(machine: &mut Machine<'_, '_>, records: u64) -> Result<Done, StepError> {
     let tree: AuditTreeMeta = machine.rows.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default();
     if records > tree.size {
         return Err(Refusal::Malformed("the audit has fewer records".to_owned()).into());

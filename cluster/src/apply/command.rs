@@ -3,11 +3,11 @@
 
 use super::{
     action, audit_log, cluster, disclose, fetch, leases, look,
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     precondition, put,
     refusal::{kind_of, malformed},
     reseal,
-    response_limits::CommandAnswers,
+    response_limits::StepResults,
     secrets,
     subject::Subject,
     unaudited, versions,
@@ -35,7 +35,7 @@ pub(super) fn perform(
     node: RaftId,
     command: &Command,
 ) -> io::Result<Outcome> {
-    if let Some(what) = broken_limit(command) {
+    if let Some(what) = exceeded_limit(command) {
         return Ok(malformed(what));
     }
     if leases::has_late_grant(machine, command) {
@@ -50,13 +50,13 @@ pub(super) fn perform(
         node,
         command,
     };
-    let mut answers = CommandAnswers::default();
+    let mut answers = StepResults::default();
     for (number, guard) in command.guards.iter().enumerate() {
         let mut subject = Subject::of(machine, &guard.operation)?;
         match machine.attempt(|machine| answers.push(perform_step(machine, command, guard, &mut subject)?)) {
             Ok(()) => recorder.record(machine, number, &subject, subject.outcome)?,
-            Err(Stop::Damage(error)) => return Err(error),
-            Err(Stop::Refused(refusal)) => {
+            Err(StepError::Damage(error)) => return Err(error),
+            Err(StepError::Refused(refusal)) => {
                 return recorder.refuse(machine, number, number, &subject, refusal);
             }
         }
@@ -78,8 +78,8 @@ pub(super) fn perform(
             }
             Ok(Outcome::Done(answers.into_answers()))
         }
-        Err(Stop::Damage(error)) => Err(error),
-        Err(Stop::Refused(refusal)) => {
+        Err(StepError::Damage(error)) => Err(error),
+        Err(StepError::Refused(refusal)) => {
             let refused = guards + subjects.len() - 1;
             let subject = subjects.pop().expect("the refused step has a subject");
             recorder.refuse(machine, guards, refused, &subject, refusal)
@@ -92,11 +92,11 @@ fn perform_step(
     command: &Command,
     step: &Step,
     subject: &mut Subject,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     unaudited::check(machine, command, step)?;
     if audit_log::is_exhausted(machine)?
         && let Some(stub) = unaudited::recorded(step, subject, machine.meta.rules_version)
-        && !makes_room(machine, &step.operation, stub.action)?
+        && !frees_audit_space(machine, &step.operation, stub.action)?
     {
         return Err(Refusal::AuditFull.into());
     }
@@ -122,7 +122,7 @@ fn perform_step(
             spare_active,
             refuse_destroyed,
         } => {
-            let refused = versions::Refused {
+            let refused = versions::RejectPolicy {
                 active: *spare_active,
                 destroyed: *refuse_destroyed,
                 unfit: true,
@@ -130,7 +130,7 @@ fn perform_step(
             versions::change(machine, *at, versions, *change, refused, subject)
         }
         Operation::ChangeKnownVersions { at, versions, change } => {
-            let refused = versions::Refused {
+            let refused = versions::RejectPolicy {
                 active: false,
                 destroyed: true,
                 unfit: false,
@@ -205,7 +205,7 @@ fn perform_step(
         }
         Operation::KeepRoots => {
             machine.growth.keep_roots = true;
-            if !command.is_the_clusters_own() {
+            if !command.is_internal() {
                 machine.rows.want_view();
             }
             Ok(Done::Done)
@@ -214,7 +214,7 @@ fn perform_step(
 }
 
 /// Whether the operation helps to free space in a full audit log.
-fn makes_room(machine: &Machine<'_, '_>, operation: &Operation, action: Action) -> io::Result<bool> {
+fn frees_audit_space(machine: &Machine<'_, '_>, operation: &Operation, action: Action) -> io::Result<bool> {
     Ok(match operation {
         Operation::SetAuditRetention(_) | Operation::SetAuditAge { .. } => true,
         Operation::NoteArchived { records } => {
@@ -225,7 +225,7 @@ fn makes_room(machine: &Machine<'_, '_>, operation: &Operation, action: Action) 
     })
 }
 
-fn broken_limit(command: &Command) -> Option<&'static str> {
+fn exceeded_limit(command: &Command) -> Option<&'static str> {
     let all: Vec<&Step> = command.guards.iter().chain(&command.steps).collect();
     if all.len() > STEPS_MAX {
         return Some("too many steps");
@@ -324,12 +324,12 @@ impl Recorder<'_> {
         let is_unrecorded = match refusal {
             // The log has no space, not even for the abandoned steps.
             _ if audit_log::is_exhausted(machine)? => true,
-            Refusal::AuditFull => !audit_log::records_refused(machine)?,
+            Refusal::AuditFull => !audit_log::audits_rejected_reads(machine)?,
             // The API layer authorizes the request again and audits its own denial.
             Refusal::LeaseEnded { .. } | Refusal::Changed => true,
             _ => {
                 let operation = self.steps().nth(refused).map(|step| &step.operation);
-                operation.is_some_and(|operation| is_to_be_sealed_again(operation, &refusal))
+                operation.is_some_and(|operation| will_be_reencrypted(operation, &refusal))
             }
         };
         if is_unrecorded {
@@ -376,7 +376,7 @@ impl Recorder<'_> {
 
 /// Whether the rejection only tells the API layer which secret the name key resolves to. It then re-encrypts
 /// the value for that secret and retries, and the retry is audited instead.
-fn is_to_be_sealed_again(operation: &Operation, refusal: &Refusal) -> bool {
+fn will_be_reencrypted(operation: &Operation, refusal: &Refusal) -> bool {
     match (operation, refusal) {
         (Operation::Put(_), Refusal::OtherSecret { .. }) => true,
         (Operation::Put(put), Refusal::NotFound) => put.create.is_none(),

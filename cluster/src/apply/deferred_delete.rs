@@ -8,7 +8,7 @@
 use super::{machine::Machine, rules::FETCH};
 use crate::{
     model::{SecretId, Version},
-    state::{Direction, KeyRange, LingeringValue, Rows, Table, keys},
+    state::{DeferredDelete, Direction, KeyRange, Rows, Table, keys},
 };
 use std::{io, mem, ops::ControlFlow};
 
@@ -20,7 +20,11 @@ const REMOVED_BYTES_PER_ENTRY: u64 = 16 * 1024 * 1024;
 const VALUES_PER_ROW: usize = 1024;
 
 /// Schedules the deletion of a value that no version refers to any more.
-pub(super) fn linger(machine: &mut Machine<'_, '_>, secret: SecretId, version: Version) -> io::Result<()> {
+pub(super) fn schedule_deletion(
+    machine: &mut Machine<'_, '_>,
+    secret: SecretId,
+    version: Version,
+) -> io::Result<()> {
     if machine.meta.rules_version >= FETCH {
         let term = machine
             .rows
@@ -30,7 +34,7 @@ pub(super) fn linger(machine: &mut Machine<'_, '_>, secret: SecretId, version: V
                 .rows
                 .damage(Table::Value, "the value of a version is missing")
         })?;
-        machine.lingering.push(LingeringValue {
+        machine.lingering.push(DeferredDelete {
             secret,
             version,
             term,
@@ -82,7 +86,7 @@ fn remove_together(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         let Some(key) = rows.pop_front() else { break };
         note_removed(machine, &key);
         let row = machine.rows.take(Table::LingeringValues, key)?;
-        let values: Vec<LingeringValue> = machine.rows.decode(Table::LingeringValues, &row)?;
+        let values: Vec<DeferredDelete> = machine.rows.decode(Table::LingeringValues, &row)?;
         removed += values.len();
         for value in values {
             let key = keys::version_key(value.secret, value.version);

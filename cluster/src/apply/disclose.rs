@@ -2,7 +2,7 @@
 
 use super::{
     audit_log,
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     resolve,
     subject::Subject,
     version_count, versions,
@@ -22,7 +22,7 @@ pub(super) fn disclose(
     unless_active_is: Option<Version>,
     value_is_needed: bool,
     subject: &mut Subject,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let (id, secret) = resolve::living_secret(machine, at)?;
     if let Some(known) = unless_active_is.filter(|&known| secret.active == Some(known))
         && machine
@@ -32,7 +32,7 @@ pub(super) fn disclose(
         subject.is_recorded = false;
         return Ok(Done::NotModified { version: known });
     }
-    if audit_log::refuses_disclosures(machine)? {
+    if audit_log::rejects_secret_reads(machine)? {
         return Err(Refusal::AuditFull.into());
     }
     let (number, version) = resolve::available_version(machine, (id, &secret), which)?;
@@ -61,7 +61,7 @@ pub(super) fn value_of(
     (id, number): (SecretId, Version),
     version: &VersionRecord,
     value_is_needed: bool,
-) -> Result<(StoredValue, ValueDigest), Stop> {
+) -> Result<(StoredValue, ValueDigest), StepError> {
     let value = if value_is_needed {
         machine.value(id, number)?
     } else {
@@ -85,7 +85,7 @@ pub(super) fn count(
     machine: &mut Machine<'_, '_>,
     (id, mut secret): (SecretId, SecretRecord),
     (number, mut version): (Version, VersionRecord),
-) -> Result<(), Stop> {
+) -> Result<(), StepError> {
     let disclosures_left = left_after(&version);
     if disclosures_left == version.disclosures_left {
         return Ok(());

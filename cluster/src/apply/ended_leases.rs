@@ -48,7 +48,7 @@ pub(super) fn end(
 }
 
 /// Schedules the expiry of a valid lease.
-pub(super) fn will_end(machine: &mut Machine<'_, '_>, lease: LeaseId, ends_ms: u64) -> io::Result<()> {
+pub(super) fn schedule_expiry(machine: &mut Machine<'_, '_>, lease: LeaseId, ends_ms: u64) -> io::Result<()> {
     machine
         .rows
         .put_key(Table::LeaseEnd, &keys::due_lease_key(ends_ms, lease));
@@ -88,7 +88,7 @@ fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
     for (at_index, lease) in gone {
         let record = record(machine, lease)?;
         let is_released = matches!(record.state, LeaseState::Released { .. });
-        if record.has_below && !is_released && !end_below(machine, lease, at_index, &mut left)? {
+        if record.has_below && !is_released && !end_children(machine, lease, at_index, &mut left)? {
             // The next Raft entry continues with its children.
             note_due(machine, |due| {
                 due.first_ended_index = due.first_ended_index.min(at_index);
@@ -104,14 +104,14 @@ fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
             machine.rows.delete(Table::Lease, &lease.0);
         }
         if let Some(parent) = record.parent {
-            let_go(machine, parent, lease)?;
+            unlink_child(machine, parent, lease)?;
         }
     }
     Ok(())
 }
 
 /// Ends up to `left` children of a lease that ended at `at_index`. Returns whether none remain.
-fn end_below(
+fn end_children(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
     at_index: u64,
@@ -120,7 +120,7 @@ fn end_below(
     let ended_key = keys::due_lease_key(at_index, lease);
     let after: Option<Option<LeaseId>> = machine.rows.get(Table::EndedLease, &ended_key)?;
     let after = after.flatten();
-    let (below, has_more) = first_below(machine, lease, after, *left)?;
+    let (below, has_more) = first_children(machine, lease, after, *left)?;
     *left -= below.len();
     for &lease in &below {
         let mut record = record(machine, lease)?;
@@ -136,7 +136,7 @@ fn end_below(
 }
 
 /// Unlinks a deleted lease from `parent`. Deletes the row of a released parent once its last child is gone.
-fn let_go(machine: &mut Machine<'_, '_>, parent: LeaseId, lease: LeaseId) -> io::Result<()> {
+fn unlink_child(machine: &mut Machine<'_, '_>, parent: LeaseId, lease: LeaseId) -> io::Result<()> {
     let below_key = keys::lease_below_key(parent, lease);
     machine.rows.delete(Table::LeaseBelow, &below_key);
     let record: Option<LeaseRecord> = machine.rows.get(Table::Lease, &parent.0)?;
@@ -153,12 +153,12 @@ fn let_go(machine: &mut Machine<'_, '_>, parent: LeaseId, lease: LeaseId) -> io:
 /// Whether a lease has children. Children are deleted in key order, so searching after `gone` first skips
 /// RocksDB's tombstones.
 fn has_below(machine: &Machine<'_, '_>, lease: LeaseId, gone: Option<LeaseId>) -> io::Result<bool> {
-    let is_any = |after| Ok::<_, io::Error>(!first_below(machine, lease, after, 1)?.0.is_empty());
+    let is_any = |after| Ok::<_, io::Error>(!first_children(machine, lease, after, 1)?.0.is_empty());
     Ok(gone.is_some() && is_any(gone)? || is_any(None)?)
 }
 
 /// Up to `most` children of a lease that follow `after`, and whether there are more.
-fn first_below(
+fn first_children(
     machine: &Machine<'_, '_>,
     lease: LeaseId,
     after: Option<LeaseId>,

@@ -3,7 +3,7 @@
 
 use super::{
     audit_log, disclose,
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     resolve,
     subject::Subject,
 };
@@ -20,7 +20,7 @@ pub(super) fn fetch(
     which: Which,
     value_is_needed: bool,
     subject: &mut Subject,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let now_ms = machine.now_ms();
     let (id, secret) = resolve::living_secret(machine, at)?;
     let (number, version) = resolve::wanted_version(machine, (id, &secret), which)?;
@@ -40,7 +40,7 @@ pub(super) fn fetch(
         value: None,
     };
     if version.is_available(now_ms) {
-        if audit_log::refuses_disclosures(machine)? {
+        if audit_log::rejects_secret_reads(machine)? {
             return Err(Refusal::AuditFull.into());
         }
         let (value, digest) = disclose::value_of(machine, (id, number), &version, value_is_needed)?;

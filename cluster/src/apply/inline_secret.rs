@@ -1,14 +1,14 @@
 //! Reads and writes the rows of name keys, secrets and versions. From state machine version 8, the fields of
-//! a secret that a put changes are stored inline in its name key's row ([`Resident`]).
+//! a secret that a put changes are stored inline in its name key's row ([`InlineSecret`]).
 //!
 //! Invariants: inline copies of versions equal the versions' own rows, and a secret with inline fields has no
 //! separate version count row. When a secret leaves its name key, the inline fields move back to its own
 //! rows.
 
-use super::{machine::Machine, rules::RESIDENTS};
+use super::{machine::Machine, rules::INLINE_SECRETS};
 use crate::{
     model::{Place, PlaceRecord, SecretId, SecretRecord, Version, VersionRecord},
-    state::{PlaceRow, Resident, Rows, Table, VersionCount, keys, residence},
+    state::{InlineSecret, PlaceRow, Rows, Table, VersionCount, inline_location, keys},
 };
 use std::{
     cell::{Ref, RefCell},
@@ -17,17 +17,17 @@ use std::{
 
 /// Cache of the name key and the secret last read or written. A command reads the same ones repeatedly.
 #[derive(Default)]
-pub(super) struct LastRead {
+pub(super) struct LastReadCache {
     place: RefCell<Option<(Place, PlaceRow)>>,
-    secret: RefCell<Option<Known>>,
+    secret: RefCell<Option<CachedSecret>>,
 }
 
 /// A cached secret.
-struct Known {
+struct CachedSecret {
     id: SecretId,
     /// The secret's own row, without the inline fields applied.
     stored: SecretRecord,
-    resident: Option<Resident>,
+    resident: Option<InlineSecret>,
 }
 
 impl Machine<'_, '_> {
@@ -58,7 +58,7 @@ impl Machine<'_, '_> {
     pub(super) fn put_place(&mut self, at: Place, record: PlaceRecord) -> io::Result<()> {
         let mut row = self.take_place_row(at)?;
         if row.record.secret != record.secret {
-            self.dislodge(&mut row)?;
+            self.remove_inline(&mut row)?;
         }
         row.record = record;
         self.put_place_row(at, row);
@@ -73,7 +73,7 @@ impl Machine<'_, '_> {
     }
 
     pub(super) fn secret(&self, id: SecretId) -> io::Result<Option<SecretRecord>> {
-        if !self.learn(id)? {
+        if !self.load_secret(id)? {
             return Ok(None);
         }
         let known = self.last_read.secret.borrow();
@@ -91,11 +91,11 @@ impl Machine<'_, '_> {
     }
 
     pub(super) fn put_secret(&mut self, id: SecretId, record: &SecretRecord) -> io::Result<()> {
-        self.learn(id)?;
+        self.load_secret(id)?;
         let before = self.last_read.secret.take().filter(|known| known.id == id);
         let (stored, before) = before.map_or((None, None), |known| (Some(known.stored), known.resident));
-        let resident = self.lodge(id, record, before)?;
-        let is_said = |stored: &SecretRecord| resident.is_some() && Resident::completes(stored, record);
+        let resident = self.store_inline(id, record, before)?;
+        let is_said = |stored: &SecretRecord| resident.is_some() && InlineSecret::completes(stored, record);
         let stored = match stored.filter(is_said) {
             Some(stored) => stored,
             None => {
@@ -105,7 +105,7 @@ impl Machine<'_, '_> {
         };
         self.last_read
             .secret
-            .replace(Some(Known { id, stored, resident }));
+            .replace(Some(CachedSecret { id, stored, resident }));
         Ok(())
     }
 
@@ -133,7 +133,7 @@ impl Machine<'_, '_> {
     ) -> io::Result<()> {
         self.rows
             .put(Table::Version, &keys::version_key(id, number), record);
-        self.change_resident(id, |resident| {
+        self.update_inline_secret(id, |resident| {
             let mut copies = resident.versions.iter_mut();
             let copy = copies.find(|(copied, _)| *copied == number);
             copy.map(|(_, copy)| *copy = record.clone()).is_some()
@@ -143,7 +143,7 @@ impl Machine<'_, '_> {
 
     pub(super) fn delete_version(&mut self, id: SecretId, number: Version) -> io::Result<()> {
         self.rows.delete(Table::Version, &keys::version_key(id, number));
-        self.change_resident(id, |resident| {
+        self.update_inline_secret(id, |resident| {
             let copies = resident.versions.len();
             resident.versions.retain(|(copied, _)| *copied != number);
             resident.versions.len() < copies
@@ -153,7 +153,7 @@ impl Machine<'_, '_> {
 
     /// A secret's version count, if it is stored.
     pub(super) fn version_count(&self, id: SecretId) -> io::Result<Option<VersionCount>> {
-        if self.learn(id)?
+        if self.load_secret(id)?
             && let Some(known) = &*self.last_read.secret.borrow()
             && let Some(resident) = &known.resident
         {
@@ -163,7 +163,7 @@ impl Machine<'_, '_> {
     }
 
     pub(super) fn put_version_count(&mut self, id: SecretId, count: Option<VersionCount>) -> io::Result<()> {
-        let is_resident = self.change_resident(id, |resident| {
+        let is_resident = self.update_inline_secret(id, |resident| {
             resident.count = count;
             true
         })?;
@@ -177,7 +177,7 @@ impl Machine<'_, '_> {
     }
 
     /// Loads a secret into the cache. Returns whether it exists.
-    fn learn(&self, id: SecretId) -> io::Result<bool> {
+    fn load_secret(&self, id: SecretId) -> io::Result<bool> {
         let last = self.last_read.secret.borrow().as_ref().map(|known| known.id);
         if last == Some(id) {
             return Ok(true);
@@ -185,24 +185,24 @@ impl Machine<'_, '_> {
         let Some(stored) = self.rows.get(Table::Secret, &id.0)? else {
             return Ok(false);
         };
-        let resident = match residence(&stored) {
-            Some(at) => self.place_row(at)?.resident_of(&*self.rows, id)?,
+        let resident = match inline_location(&stored) {
+            Some(at) => self.place_row(at)?.inline_secret_of(&*self.rows, id)?,
             None => None,
         };
         self.last_read
             .secret
-            .replace(Some(Known { id, stored, resident }));
+            .replace(Some(CachedSecret { id, stored, resident }));
         Ok(true)
     }
 
     /// Stores a secret's inline fields in its name key's row, if it has a name key and they fit.
-    fn lodge(
+    fn store_inline(
         &mut self,
         id: SecretId,
         record: &SecretRecord,
-        before: Option<Resident>,
-    ) -> io::Result<Option<Resident>> {
-        let Some(at) = residence(record).filter(|_| self.meta.rules_version >= RESIDENTS) else {
+        before: Option<InlineSecret>,
+    ) -> io::Result<Option<InlineSecret>> {
+        let Some(at) = inline_location(record).filter(|_| self.meta.rules_version >= INLINE_SECRETS) else {
             return Ok(None);
         };
         if self.place_row(at)?.record.secret != Some(id) {
@@ -225,7 +225,7 @@ impl Machine<'_, '_> {
             };
             versions.extend(version.map(|version| (number, version)));
         }
-        let resident = Resident {
+        let resident = InlineSecret {
             changed_ms: record.changed_ms,
             active: record.active,
             used: record.used.clone(),
@@ -237,17 +237,17 @@ impl Machine<'_, '_> {
         if before.is_none() && count.is_some() {
             self.rows.delete(Table::VersionCount, &id.0);
         }
-        self.write_resident(id, at, resident)
+        self.write_inline_secret(id, at, resident)
     }
 
     /// Changes a secret's inline fields. `change` returns whether it changed anything; this returns the same,
     /// or `false` if the secret has no inline fields.
-    fn change_resident(
+    fn update_inline_secret(
         &mut self,
         id: SecretId,
-        change: impl FnOnce(&mut Resident) -> bool,
+        change: impl FnOnce(&mut InlineSecret) -> bool,
     ) -> io::Result<bool> {
-        self.learn(id)?;
+        self.load_secret(id)?;
         let Some(mut known) = self.last_read.secret.take().filter(|known| known.id == id) else {
             return Ok(false);
         };
@@ -262,7 +262,7 @@ impl Machine<'_, '_> {
         let is_changed = change(&mut resident);
         if is_changed {
             let whole = resident.complete(known.stored.clone());
-            known.resident = self.write_resident(id, at, resident)?;
+            known.resident = self.write_inline_secret(id, at, resident)?;
             if known.resident.is_none() {
                 self.rows.put(Table::Secret, &id.0, &whole);
                 known.stored = whole;
@@ -276,14 +276,14 @@ impl Machine<'_, '_> {
 
     /// Returns `None` if the inline fields are too large. The caller must then write the secret's own row in
     /// full.
-    fn write_resident(
+    fn write_inline_secret(
         &mut self,
         id: SecretId,
         at: Place,
-        mut resident: Resident,
-    ) -> io::Result<Option<Resident>> {
+        mut resident: InlineSecret,
+    ) -> io::Result<Option<InlineSecret>> {
         let mut row = self.take_place_row(at)?;
-        let fits = row.set_resident(&mut resident);
+        let fits = row.set_inline_secret(&mut resident);
         if let (false, Some(count)) = (fits, resident.count) {
             self.rows.put(Table::VersionCount, &id.0, &count);
         }
@@ -293,14 +293,14 @@ impl Machine<'_, '_> {
 
     /// Clears the inline fields of a secret that leaves its name key, and moves its version count back to its
     /// own row.
-    fn dislodge(&mut self, row: &mut PlaceRow) -> io::Result<()> {
+    fn remove_inline(&mut self, row: &mut PlaceRow) -> io::Result<()> {
         self.last_read.secret.take();
         if let Some(resident) = row.resident(&*self.rows)?
             && let (Some(count), Some(id)) = (resident.count, row.record.secret)
         {
             self.rows.put(Table::VersionCount, &id.0, &count);
         }
-        row.clear_resident();
+        row.clear_inline_secret();
         Ok(())
     }
 }

@@ -2,8 +2,8 @@
 
 use super::{
     audit_log,
-    ended_leases::{end, will_end},
-    machine::{Machine, Stop},
+    ended_leases::{end, schedule_expiry},
+    machine::{Machine, StepError},
     refusal::malformed_refusal,
 };
 use crate::{
@@ -26,7 +26,7 @@ pub(super) fn has_late_grant(machine: &Machine<'_, '_>, command: &Command) -> bo
 }
 
 /// Creates a lease.
-pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Done, Stop> {
+pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Done, StepError> {
     check_form(machine, grant)?;
     let now_ms = machine.now_ms();
     let parent = match grant.parent {
@@ -68,7 +68,7 @@ pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Done
         .put(Table::LeaseContent, &grant.lease.0, &grant.content);
     machine.rows.put(Table::LeaseByHandle, &handle_key, &grant.lease);
     if let Some(ends_ms) = ends_ms {
-        will_end(machine, grant.lease, ends_ms)?;
+        schedule_expiry(machine, grant.lease, ends_ms)?;
     }
     if let Some((parent, mut above)) = parent {
         let below_key = keys::lease_below_key(parent, grant.lease);
@@ -88,9 +88,9 @@ pub(super) fn redeem(
     lease: LeaseId,
     disclose: bool,
     value_is_needed: bool,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let mut record = living(machine, lease)?;
-    if disclose && audit_log::refuses_disclosures(machine)? {
+    if disclose && audit_log::rejects_secret_reads(machine)? {
         return Err(Refusal::AuditFull.into());
     }
     if let Some(uses_left) = record.uses_left {
@@ -118,7 +118,11 @@ pub(super) fn redeem(
 }
 
 /// Moves a lease's expiry, up to its maximum. A lease without an expiry is unchanged.
-pub(super) fn renew(machine: &mut Machine<'_, '_>, lease: LeaseId, lifetime_ms: u64) -> Result<Done, Stop> {
+pub(super) fn renew(
+    machine: &mut Machine<'_, '_>,
+    lease: LeaseId,
+    lifetime_ms: u64,
+) -> Result<Done, StepError> {
     let mut record = living(machine, lease)?;
     if let Some(before_ms) = record.ends_ms {
         let wanted_ms = machine.now_ms().saturating_add(lifetime_ms);
@@ -127,7 +131,7 @@ pub(super) fn renew(machine: &mut Machine<'_, '_>, lease: LeaseId, lifetime_ms: 
         machine
             .rows
             .delete(Table::LeaseEnd, &keys::due_lease_key(before_ms, lease));
-        will_end(machine, lease, ends_ms)?;
+        schedule_expiry(machine, lease, ends_ms)?;
         machine.rows.put(Table::Lease, &lease.0, &record);
     }
     Ok(Done::Until {
@@ -141,7 +145,7 @@ pub(super) fn refill(
     lease: LeaseId,
     content: &Sealed,
     at_revision: u64,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let mut record = living(machine, lease)?;
     if record.revision != at_revision {
         return Err(Refusal::Changed.into());
@@ -153,7 +157,11 @@ pub(super) fn refill(
 }
 
 /// Ends a lease and its descendants. With `release`, its children become orphans instead.
-pub(super) fn revoke(machine: &mut Machine<'_, '_>, lease: LeaseId, release: bool) -> Result<Done, Stop> {
+pub(super) fn revoke(
+    machine: &mut Machine<'_, '_>,
+    lease: LeaseId,
+    release: bool,
+) -> Result<Done, StepError> {
     let found = living_lease(&*machine.rows, lease, machine.now_ms())?;
     let mut record = found.ok_or(Refusal::NotFound)?;
     let at_index = machine.position.index;
@@ -168,13 +176,13 @@ pub(super) fn revoke(machine: &mut Machine<'_, '_>, lease: LeaseId, release: boo
 
 /// A lease's content and revision, for a repeated response. `None` if a restore or recovery removed the
 /// lease.
-pub(super) fn content_again(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<Option<(Sealed, u64)>> {
+pub(super) fn reload_content(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<Option<(Sealed, u64)>> {
     let content: Option<Sealed> = machine.rows.get(Table::LeaseContent, &lease.0)?;
     let record: Option<LeaseRecord> = machine.rows.get(Table::Lease, &lease.0)?;
     Ok(content.zip(record.map(|record| record.revision)))
 }
 
-fn check_form(machine: &Machine<'_, '_>, grant: &Grant) -> Result<(), Stop> {
+fn check_form(machine: &Machine<'_, '_>, grant: &Grant) -> Result<(), StepError> {
     let broken = if grant.sealed_at_index >= machine.position.index {
         Some("the lease was sealed after it was appended")
     } else if grant.lifetime_ms.is_none() && grant.last_ms.is_some() {
@@ -187,7 +195,7 @@ fn check_form(machine: &Machine<'_, '_>, grant: &Grant) -> Result<(), Stop> {
     broken.map_or(Ok(()), |what| Err(malformed_refusal(what).into()))
 }
 
-fn living(machine: &Machine<'_, '_>, lease: LeaseId) -> Result<LeaseRecord, Stop> {
+fn living(machine: &Machine<'_, '_>, lease: LeaseId) -> Result<LeaseRecord, StepError> {
     let living = living_lease(&*machine.rows, lease, machine.now_ms())?;
     Ok(living.ok_or(Refusal::LeaseEnded { lease })?)
 }

@@ -1,7 +1,7 @@
 //! The `Look` operation: an audited metadata read.
 
 use super::{
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     resolve,
     response_limits::COMMAND_ANSWER_BYTES_MAX,
 };
@@ -13,7 +13,7 @@ use crate::{
 use std::ops::ControlFlow;
 
 /// Reads metadata. Writes nothing except the audit entry.
-pub(super) fn look(machine: &mut Machine<'_, '_>, look: Look) -> Result<Done, Stop> {
+pub(super) fn look(machine: &mut Machine<'_, '_>, look: Look) -> Result<Done, StepError> {
     match look {
         Look::Secret(at) => {
             let (id, secret) = resolve::secret(machine, at)?;
@@ -28,7 +28,7 @@ pub(super) fn view(
     machine: &Machine<'_, '_>,
     id: SecretId,
     secret: SecretRecord,
-) -> Result<SecretView, Stop> {
+) -> Result<SecretView, StepError> {
     let now_ms = machine.now_ms();
     let (mut versions, mut bytes) = (Vec::new(), 0);
     machine.scan_versions(id, Direction::Ascending, |number, version| {

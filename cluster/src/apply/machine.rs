@@ -1,13 +1,13 @@
 //! `Machine`, the context of every operation: typed access to the records, and rollback when a step is
 //! rejected.
 
-use super::inline_secret::LastRead;
+use super::inline_secret::LastReadCache;
 use crate::{
     audit::HASH_BYTES,
     command::Refusal,
     model::{Action, OutcomeKind, SecretId, SecretRecord, Token, Version, VersionRecord},
     state::{
-        Direction, KeyRange, LingeringValue, Meta, Rows, StoredValue, Table, Transaction, WindowOutcome, keys,
+        DeferredDelete, Direction, KeyRange, Meta, Rows, StoredValue, Table, Transaction, WindowOutcome, keys,
     },
 };
 use conclave_raft::state_machine::LogPosition;
@@ -29,12 +29,12 @@ pub(super) struct Machine<'m, 'd> {
     pub(super) remembered_from: u64,
     /// Number of leases that this Raft entry granted.
     pub(super) granted: usize,
-    pub(super) last_read: LastRead,
+    pub(super) last_read: LastReadCache,
     /// Outcomes of this entry that are not yet written to a row.
     pub(super) outcomes: NewOutcomes,
     /// Values whose deletion this entry scheduled.
-    pub(super) lingering: Vec<LingeringValue>,
-    pub(super) growth: Growth,
+    pub(super) lingering: Vec<DeferredDelete>,
+    pub(super) growth: PendingTreeUpdates,
 }
 
 /// Outcomes to be written as one row of the retry window.
@@ -48,7 +48,7 @@ pub(super) struct NewOutcomes {
 
 /// A Raft entry's pending changes to the audit log's Merkle tree and map.
 #[derive(Default)]
-pub(super) struct Growth {
+pub(super) struct PendingTreeUpdates {
     pub(super) leaves: Vec<[u8; HASH_BYTES]>,
     /// Name keys that this entry made out of date in the Merkle map.
     pub(super) changed_places: u64,
@@ -62,20 +62,20 @@ pub(super) struct Growth {
 
 /// Why an operation failed.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(super) enum StepError {
     /// The command is rejected, identically on every node.
     Refused(Refusal),
     /// The local state is corrupt or unreadable: the node halts.
     Damage(io::Error),
 }
 
-impl From<Refusal> for Stop {
+impl From<Refusal> for StepError {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl From<io::Error> for Stop {
+impl From<io::Error> for StepError {
     fn from(error: io::Error) -> Self {
         Self::Damage(error)
     }
@@ -97,10 +97,10 @@ impl<'m, 'd> Machine<'m, 'd> {
             last_indexed: None,
             remembered_from: position.index,
             granted: 0,
-            last_read: LastRead::default(),
+            last_read: LastReadCache::default(),
             outcomes: NewOutcomes::default(),
             lingering: Vec::new(),
-            growth: Growth::default(),
+            growth: PendingTreeUpdates::default(),
         }
     }
 
@@ -122,7 +122,7 @@ impl<'m, 'd> Machine<'m, 'd> {
             Ok(_) => self.rows.keep(),
             Err(_) => {
                 self.rows.undo();
-                self.last_read = LastRead::default();
+                self.last_read = LastReadCache::default();
                 *self.meta = meta;
                 self.lingering.truncate(lingering);
                 (self.growth.keep_roots, self.growth.map_places) = growth;

@@ -77,7 +77,7 @@ pub use cluster::{first_rules, first_rules_of_command};
 pub use command::{DESCRIPTION_BYTES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
 pub(crate) use portions::{MAPPED_PER_ENTRY_MAX, Portions};
 pub use response_limits::COMMAND_ANSWER_BYTES_MAX;
-pub(crate) use response_limits::RunAnswers;
+pub(crate) use response_limits::RunBudget;
 pub(crate) use restore_leases::{remove_unselected, survives};
 pub(crate) use rules::LAST_PRUNED;
 pub use rules::{CHECKED_RETENTION, FETCH, NEWEST_RULES};
@@ -96,7 +96,7 @@ use conclave_raft::{
 };
 use machine::Machine;
 use refusal::malformed;
-use response_limits::EntryAnswers;
+use response_limits::EntryBudget;
 use std::io;
 
 /// Applies one Raft entry. Returns an encoded [`EntryResponse`], or no bytes for a blank or membership entry
@@ -108,7 +108,7 @@ use std::io;
 pub(crate) fn apply_entry(
     rows: &mut Transaction<'_>,
     meta: &mut Meta,
-    answers: &mut RunAnswers,
+    answers: &mut RunBudget,
     entry: &CommittedEntry,
     order: Order,
 ) -> io::Result<Bytes> {
@@ -203,7 +203,7 @@ pub(crate) fn check_rules(meta: &Meta) -> io::Result<()> {
 
 fn apply_proposals(
     machine: &mut Machine<'_, '_>,
-    answers: &mut EntryAnswers<'_>,
+    answers: &mut EntryBudget<'_>,
     entry: &Entry,
     order: Order,
 ) -> io::Result<Vec<Option<Outcome>>> {

@@ -1,6 +1,6 @@
 //! Checks a step's preconditions. They can refer to any record, including ones that the step does not write.
 
-use super::machine::{Machine, Stop};
+use super::machine::{Machine, StepError};
 use crate::{
     command::{Precondition, Refusal},
     model::Place,
@@ -9,7 +9,7 @@ use crate::{
 use std::io;
 
 /// Rejects the step with the first precondition that fails.
-pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -> Result<(), Stop> {
+pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -> Result<(), StepError> {
     for (number, precondition) in (0..).zip(preconditions) {
         if !holds(machine, *precondition)? {
             let refusal = match *precondition {

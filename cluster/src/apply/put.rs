@@ -2,7 +2,7 @@
 
 use super::{
     deferred_delete,
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     numbers, resolve,
     rules::FETCH,
     secrets,
@@ -27,7 +27,7 @@ pub(super) fn put(
     put: &Put,
     is_checked: bool,
     subject: &mut Subject,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let place = machine.place(put.place)?;
     let existing = match place.secret {
         Some(secret) if secret != put.secret => return Err(Refusal::OtherSecret { secret }.into()),
@@ -92,7 +92,7 @@ fn keep(
     put: &Put,
     mut secret: SecretRecord,
     version: Version,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     if secret.active != Some(version)
         && machine.meta.rules_version >= FETCH
         && activates(machine, put, &secret)?
@@ -110,10 +110,12 @@ fn keep(
 }
 
 /// Whether the put's version becomes active.
-fn activates(machine: &Machine<'_, '_>, put: &Put, secret: &SecretRecord) -> Result<bool, Stop> {
+fn activates(machine: &Machine<'_, '_>, put: &Put, secret: &SecretRecord) -> Result<bool, StepError> {
     Ok(match put.activation {
         Activation::Always => true,
-        Activation::WhenNoneActive => resolve::standing_version(machine, (put.secret, secret))?.is_none(),
+        Activation::WhenNoneActive => {
+            resolve::effective_active_version(machine, (put.secret, secret))?.is_none()
+        }
         Activation::Never => false,
     })
 }
@@ -137,7 +139,7 @@ fn version_of_same_value(
     machine: &Machine<'_, '_>,
     put: &Put,
     secret: &SecretRecord,
-) -> Result<Option<Version>, Stop> {
+) -> Result<Option<Version>, StepError> {
     let is_same = |version: &VersionRecord| {
         // This compares the digest's key too: digests under different keys never match.
         version.is_available(machine.now_ms()) && version.digest == Some(put.digest)
@@ -160,7 +162,7 @@ fn choose_number(
     choice: NumberChoice,
     place: &PlaceRecord,
     existing: Option<&SecretRecord>,
-) -> Result<Version, Stop> {
+) -> Result<Version, StepError> {
     match choice {
         NumberChoice::Next => {
             let least = numbers::least(machine)?;
@@ -210,7 +212,7 @@ fn destroy_oldest(
     new: Version,
     keep: u32,
     count: &mut VersionCount,
-) -> Result<(), Stop> {
+) -> Result<(), StepError> {
     let excess = count.values.saturating_sub(keep) as usize;
     if excess == 0 {
         return Ok(());
@@ -227,7 +229,7 @@ fn destroy_oldest(
         }
     })?;
     for number in oldest {
-        deferred_delete::linger(machine, id, number)?;
+        deferred_delete::schedule_deletion(machine, id, number)?;
         machine.delete_version(id, number)?;
         count.rows -= 1;
         count.values -= 1;
@@ -236,7 +238,11 @@ fn destroy_oldest(
 }
 
 /// Enforces `VERSIONS_MAX`, and deletes the rows of destroyed versions once there are too many.
-fn bound_versions(machine: &mut Machine<'_, '_>, id: SecretId, count: &mut VersionCount) -> Result<(), Stop> {
+fn bound_versions(
+    machine: &mut Machine<'_, '_>,
+    id: SecretId,
+    count: &mut VersionCount,
+) -> Result<(), StepError> {
     if count.values > VERSIONS_MAX {
         return Err(Refusal::TooManyVersions { limit: VERSIONS_MAX }.into());
     }

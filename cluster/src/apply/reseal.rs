@@ -2,7 +2,7 @@
 //! soft-deleted secrets too, because they must outlive the old key.
 
 use super::{
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     refusal::malformed_refusal,
     resolve,
 };
@@ -18,7 +18,7 @@ pub(super) fn reseal(
     id: SecretId,
     part: SealedPart,
     replacement: &Sealed,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let mut secret = resealed_secret(machine, id)?;
     match part {
         SealedPart::Name => secret.name = replacement.clone(),
@@ -47,7 +47,7 @@ pub(super) fn reseal_value(
     number: Version,
     replacement: &Sealed,
     digest: ValueDigest,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let secret = resealed_secret(machine, id)?;
     let present = resolve::version_with_value(machine, (id, &secret), number)?.digest;
     if present.is_some_and(|present| present.key >= digest.key) {
@@ -59,7 +59,7 @@ pub(super) fn reseal_value(
 }
 
 /// Loads a secret and increments both its revisions.
-fn resealed_secret(machine: &Machine<'_, '_>, id: SecretId) -> Result<SecretRecord, Stop> {
+fn resealed_secret(machine: &Machine<'_, '_>, id: SecretId) -> Result<SecretRecord, StepError> {
     let mut secret = machine.secret(id)?.ok_or(Refusal::NotFound)?;
     secret.revision += 1;
     secret.sealed_revision += 1;
@@ -72,7 +72,7 @@ fn replace(
     number: Version,
     replacement: &Sealed,
     digest: Option<ValueDigest>,
-) -> Result<(), Stop> {
+) -> Result<(), StepError> {
     let mut version = resolve::version_with_value(machine, (id, secret), number)?;
     version.sealed_revision = secret.sealed_revision;
     version.digest = digest.or(version.digest);

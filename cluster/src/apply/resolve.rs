@@ -1,7 +1,7 @@
 //! Finds the secret and the version that an operation addresses.
 
 use super::{
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     rules::FETCH,
 };
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 use std::io;
 
 /// The addressed secret. A lookup by ID also finds a soft-deleted one.
-pub(super) fn secret(machine: &Machine<'_, '_>, at: Expected) -> Result<(SecretId, SecretRecord), Stop> {
+pub(super) fn secret(machine: &Machine<'_, '_>, at: Expected) -> Result<(SecretId, SecretRecord), StepError> {
     let (id, record) = match at {
         Expected::At(place) => match machine.place(place)?.secret {
             Some(secret) => {
@@ -34,7 +34,7 @@ pub(super) fn secret(machine: &Machine<'_, '_>, at: Expected) -> Result<(SecretI
 pub(super) fn living_secret(
     machine: &Machine<'_, '_>,
     at: Expected,
-) -> Result<(SecretId, SecretRecord), Stop> {
+) -> Result<(SecretId, SecretRecord), StepError> {
     let (id, record) = secret(machine, at)?;
     if record.deleted.is_some() {
         return Err(Refusal::NotFound.into());
@@ -47,7 +47,7 @@ pub(super) fn version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
     version: Version,
-) -> Result<VersionRecord, Stop> {
+) -> Result<VersionRecord, StepError> {
     match machine.version(id, version)? {
         Some(record) => Ok(record),
         None if secret.used.contains(version) => Err(Refusal::NotAvailable {
@@ -64,7 +64,7 @@ pub(super) fn version_with_value(
     machine: &Machine<'_, '_>,
     whose: (SecretId, &SecretRecord),
     number: Version,
-) -> Result<VersionRecord, Stop> {
+) -> Result<VersionRecord, StepError> {
     let record = version(machine, whose, number)?;
     if record.has_value() {
         return Ok(record);
@@ -79,7 +79,7 @@ pub(super) fn version_with_value(
 
 /// The active version, or `None` if it is deleted, expired or used up. Before state machine version 7, its
 /// state is ignored.
-pub(super) fn standing_version(
+pub(super) fn effective_active_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
 ) -> io::Result<Option<Version>> {
@@ -98,7 +98,7 @@ pub(super) fn available_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
     which: Which,
-) -> Result<(Version, VersionRecord), Stop> {
+) -> Result<(Version, VersionRecord), StepError> {
     let now_ms = machine.now_ms();
     let (number, record) = wanted_version(machine, (id, secret), which)?;
     if !record.is_available(now_ms) {
@@ -116,7 +116,7 @@ pub(super) fn wanted_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
     which: Which,
-) -> Result<(Version, VersionRecord), Stop> {
+) -> Result<(Version, VersionRecord), StepError> {
     let now_ms = machine.now_ms();
     let number = match which {
         Which::Number(number) => Some(number),

@@ -6,7 +6,7 @@
 //! Invariant: the limits per entry and per run never affect the state, because nodes differ in which
 //! proposals they wait for.
 
-use super::machine::Stop;
+use super::machine::StepError;
 use crate::command::{Done, Outcome, Refusal};
 
 /// Maximum response size of one command. A single step's result may exceed it.
@@ -17,11 +17,11 @@ const ENTRY_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const RUN_ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The remaining response budget of a run of entries.
-pub(crate) struct RunAnswers {
+pub(crate) struct RunBudget {
     left_bytes: usize,
 }
 
-impl RunAnswers {
+impl RunBudget {
     pub(crate) fn new() -> Self {
         Self {
             left_bytes: RUN_ANSWER_BYTES_MAX,
@@ -29,8 +29,8 @@ impl RunAnswers {
     }
 
     /// The budget for one entry. If no proposer waits on this node (`answered` is false), it admits nothing.
-    pub(super) fn of_entry(&mut self, answered: bool) -> EntryAnswers<'_> {
-        EntryAnswers {
+    pub(super) fn of_entry(&mut self, answered: bool) -> EntryBudget<'_> {
+        EntryBudget {
             run: self,
             bytes: 0,
             answered,
@@ -39,13 +39,13 @@ impl RunAnswers {
 }
 
 /// The remaining response budget of a Raft entry.
-pub(super) struct EntryAnswers<'r> {
-    run: &'r mut RunAnswers,
+pub(super) struct EntryBudget<'r> {
+    run: &'r mut RunBudget,
     bytes: usize,
     answered: bool,
 }
 
-impl EntryAnswers<'_> {
+impl EntryBudget<'_> {
     /// Returns the outcome, or `None` if it does not fit in the budget.
     pub(super) fn admit(&mut self, outcome: Outcome) -> Option<Outcome> {
         let bytes = outcome.large_bytes();
@@ -61,14 +61,14 @@ impl EntryAnswers<'_> {
 
 /// Collects the results of one command's steps.
 #[derive(Default)]
-pub(super) struct CommandAnswers {
+pub(super) struct StepResults {
     answers: Vec<Done>,
     bytes: usize,
 }
 
-impl CommandAnswers {
+impl StepResults {
     /// Adds a step's result, or rejects the command if its response would become too large.
-    pub(super) fn push(&mut self, answer: Done) -> Result<(), Stop> {
+    pub(super) fn push(&mut self, answer: Done) -> Result<(), StepError> {
         let bytes = answer.large_bytes();
         if self.bytes > 0 && self.bytes + bytes > COMMAND_ANSWER_BYTES_MAX {
             return Err(Refusal::AnswerTooLarge.into());
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn an_entry_is_answered_up_to_its_bound_or_one_larger_command() {
-        let mut run = RunAnswers::new();
+        let mut run = RunBudget::new();
         let mut entry = run.of_entry(true);
         assert!(entry.admit(outcome(ENTRY_ANSWER_BYTES_MAX / 2)).is_some());
         assert!(entry.admit(outcome(ENTRY_ANSWER_BYTES_MAX)).is_none());
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_run_is_answered_up_to_its_bound() {
-        let mut run = RunAnswers::new();
+        let mut run = RunBudget::new();
         let answered = (0..10)
             .filter(|_| {
                 run.of_entry(true)
@@ -124,13 +124,13 @@ mod tests {
 
     #[test]
     fn nobody_waits() {
-        let mut run = RunAnswers::new();
+        let mut run = RunBudget::new();
         assert!(run.of_entry(false).admit(outcome(1)).is_none());
     }
 
     #[test]
     fn a_commands_answers_are_bounded_except_for_a_single_one() {
-        let mut answers = CommandAnswers::default();
+        let mut answers = StepResults::default();
         assert!(answers.push(Done::Recorded).is_ok());
         assert!(answers.push(answer(COMMAND_ANSWER_BYTES_MAX + 1)).is_ok());
         assert!(answers.push(Done::Recorded).is_err(), "nothing fits beside it");

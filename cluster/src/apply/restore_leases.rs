@@ -4,7 +4,7 @@
 
 use crate::{
     model::{LeaseId, LeaseRecord, LeaseState},
-    state::{Direction, KeyRange, Rows, Table, Transaction, all_above, keys},
+    state::{Direction, KeyRange, Rows, Table, Transaction, all_ancestors, keys},
 };
 use std::{io, ops::ControlFlow};
 
@@ -18,7 +18,7 @@ pub(crate) fn survives(
     selects: &dyn Fn(&LeaseRecord) -> bool,
 ) -> io::Result<bool> {
     let is_kept = |record: &LeaseRecord| qualifies(record, selects);
-    Ok(is_kept(record) && all_above(rows, record, is_kept)?)
+    Ok(is_kept(record) && all_ancestors(rows, record, is_kept)?)
 }
 
 /// Processes one batch of `table` after the key `after`. In [`Table::Lease`] the survivors stay; any other

@@ -31,7 +31,7 @@ pub const FETCH: u32 = 7;
 
 /// From this version, a name key's row holds the fields of its secret that a put changes, and its latest
 /// audit entries until they are indexed as a group. More name keys may be out of date in the Merkle map.
-pub(super) const RESIDENTS: u32 = 8;
+pub(super) const INLINE_SECRETS: u32 = 8;
 
 /// From this version on, retention respects protected secrets, and apply does its maintenance in small portions.
 pub const CHECKED_RETENTION: u32 = 9;

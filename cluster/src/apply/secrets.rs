@@ -2,7 +2,7 @@
 
 use super::{
     deferred_delete,
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     numbers, resolve,
     subject::Subject,
     version_count, version_limit,
@@ -20,7 +20,7 @@ pub(super) fn create(
     id: SecretId,
     create: &Create,
     subject: &mut Subject,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     if machine.place(place)?.secret.is_some() || machine.is_known(id)? {
         return Err(Refusal::AlreadyExists.into());
     }
@@ -40,7 +40,7 @@ pub(super) fn make(
     place: Place,
     id: SecretId,
     create: &Create,
-) -> Result<SecretRecord, Stop> {
+) -> Result<SecretRecord, StepError> {
     if machine.is_known(id)? {
         return Err(Refusal::NotFound.into());
     }
@@ -67,7 +67,7 @@ pub(super) fn delete(
     machine: &mut Machine<'_, '_>,
     at: Expected,
     recoverable_ms: Option<u64>,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let (id, secret) = resolve::secret(machine, at)?;
     if secret.settings.protected {
         return Err(Refusal::Protected.into());
@@ -80,7 +80,7 @@ pub(super) fn delete(
 }
 
 /// Restores a soft-deleted secret under its former name key.
-pub(super) fn restore(machine: &mut Machine<'_, '_>, id: SecretId, place: Place) -> Result<Done, Stop> {
+pub(super) fn restore(machine: &mut Machine<'_, '_>, id: SecretId, place: Place) -> Result<Done, StepError> {
     let mut secret = machine.secret(id)?.ok_or(Refusal::NotFound)?;
     let deletion = secret.deleted.ok_or(Refusal::AlreadyExists)?;
     let mut record = machine.place(place)?;
@@ -107,7 +107,7 @@ pub(super) fn relocate(
     at: Expected,
     to: Place,
     name: &Sealed,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let (id, mut secret) = resolve::living_secret(machine, at)?;
     if let Some(from) = secret.place.filter(|&from| from != to) {
         let mut target = machine.place(to)?;
@@ -139,7 +139,7 @@ pub(super) fn configure(
     at: Expected,
     metadata: Option<&Sealed>,
     settings: Option<&SecretSettings>,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let (id, mut secret) = resolve::living_secret(machine, at)?;
     if let Some(metadata) = metadata {
         secret.metadata = Some(metadata.clone());
@@ -155,10 +155,10 @@ pub(super) fn configure(
     Ok(Done::Done)
 }
 
-fn destroy(machine: &mut Machine<'_, '_>, id: SecretId, secret: &SecretRecord) -> Result<(), Stop> {
+fn destroy(machine: &mut Machine<'_, '_>, id: SecretId, secret: &SecretRecord) -> Result<(), StepError> {
     for (number, has_value) in machine.versions(id)? {
         if has_value {
-            deferred_delete::linger(machine, id, number)?;
+            deferred_delete::schedule_deletion(machine, id, number)?;
         }
         machine.delete_version(id, number)?;
     }
@@ -180,7 +180,7 @@ fn delete_recoverably(
     id: SecretId,
     mut secret: SecretRecord,
     recoverable_ms: u64,
-) -> Result<(), Stop> {
+) -> Result<(), StepError> {
     // A secret without a name key is already soft-deleted.
     let place = secret.place.ok_or(Refusal::NotFound)?;
     let now_ms = machine.now_ms();

@@ -34,7 +34,7 @@ impl Subject {
             // These refer to the name key, not to the secret that it points to.
             (Operation::Look(Look::Store(place)), _) => (Some(*place), None),
             (Operation::Refuse(refusing), _) => (refusing.place, None),
-            (_, Some(at)) => whereabouts(machine, at)?,
+            (_, Some(at)) => locate_secret(machine, at)?,
         };
         Ok(Self {
             place,
@@ -51,7 +51,7 @@ impl Subject {
 }
 
 /// A secret's name key (its former one, if it is soft-deleted) and ID.
-pub(super) fn whereabouts(
+pub(super) fn locate_secret(
     machine: &Machine<'_, '_>,
     at: Expected,
 ) -> io::Result<(Option<Place>, Option<SecretId>)> {

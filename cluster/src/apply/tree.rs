@@ -7,7 +7,7 @@
 use super::{
     machine::Machine,
     portions::{MAPPED_PER_ENTRY_MAX, Portions},
-    rules::{AUDIT_TREE, CHECKED_RETENTION, FETCH, RESIDENTS},
+    rules::{AUDIT_TREE, CHECKED_RETENTION, FETCH, INLINE_SECRETS},
 };
 use crate::{
     audit::{
@@ -22,9 +22,13 @@ use tlog_tiles::Tile;
 
 /// An audit log up to this size is added to the tree when the tree starts, so that it covers a new cluster's
 /// first entries. A larger log is treated as pruned.
-const YOUNG_AUDIT_BYTES: u64 = 4 * 1024 * 1024;
+const ADOPTED_AUDIT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Maximum number of outdated name keys in the map, by the state machine version from which it applies.
-const CHANGED_PLACES_MAX: [(u32, u64); 3] = [(RESIDENTS, 24 * 1024), (FETCH, 16 * 1024), (AUDIT_TREE, 1024)];
+const CHANGED_PLACES_MAX: [(u32, u64); 3] = [
+    (INLINE_SECRETS, 24 * 1024),
+    (FETCH, 16 * 1024),
+    (AUDIT_TREE, 1024),
+];
 /// Number of saved pairs of roots.
 const ROOTS_KEPT: u64 = 1024;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -36,7 +40,7 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let mut tree = AuditTreeMeta::default();
     let audit = machine.meta.audit;
     let mut records: Vec<(AuditKey, AuditRecord)> = Vec::new();
-    if audit.pruned_through.is_some() || audit.bytes > YOUNG_AUDIT_BYTES {
+    if audit.pruned_through.is_some() || audit.bytes > ADOPTED_AUDIT_BYTES_MAX {
         tree.gone_until_ms = machine.now_ms();
     } else {
         let rows = &machine.rows;

@@ -12,7 +12,7 @@
 
 use super::{
     action, audit_log,
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     refusal::malformed_refusal,
     rules::{CHECKED_RETENTION, FETCH},
     subject::{self, Subject},
@@ -26,15 +26,15 @@ use std::borrow::Cow;
 
 /// Rejects an internal operation that is not alone, a step whose audit stub is missing or names the wrong
 /// action, and a step that could exhaust version numbers in the system namespace.
-pub(super) fn check(machine: &Machine<'_, '_>, command: &Command, step: &Step) -> Result<(), Stop> {
+pub(super) fn check(machine: &Machine<'_, '_>, command: &Command, step: &Step) -> Result<(), StepError> {
     let is_own = matches!(
         step.operation,
         Operation::AllocateRaftId | Operation::RaiseRules { .. }
     );
-    if is_own && !command.is_the_clusters_own() {
+    if is_own && !command.is_internal() {
         return Err(malformed_refusal("an operation of the cluster's own stands alone").into());
     }
-    if stub_of(step).is_none() && !may_go_unrecorded(machine, command, &step.operation)? {
+    if stub_of(step).is_none() && !may_run_unaudited(machine, command, &step.operation)? {
         return Err(malformed_refusal("the step brings no audit record").into());
     }
     let rules = machine.meta.rules_version;
@@ -51,9 +51,11 @@ pub(super) fn check(machine: &Machine<'_, '_>, command: &Command, step: &Step) -
 /// the API layer from ever rewriting the keyring.
 fn may_use_up_numbers(operation: &Operation) -> bool {
     match operation {
-        Operation::Put(put) => is_the_systems(put.place) && matches!(put.number, NumberChoice::Exactly(_)),
-        Operation::Restore { place, .. } => is_the_systems(*place),
-        Operation::Move { to, .. } => is_the_systems(*to),
+        Operation::Put(put) => {
+            is_system_namespace(put.place) && matches!(put.number, NumberChoice::Exactly(_))
+        }
+        Operation::Restore { place, .. } => is_system_namespace(*place),
+        Operation::Move { to, .. } => is_system_namespace(*to),
         _ => false,
     }
 }
@@ -76,10 +78,10 @@ pub(super) fn recorded<'s>(step: &'s Step, subject: &Subject, rules: u32) -> Opt
         Operation::SetAuditRetention(_) | Operation::SetAuditAge { .. }
     );
     let is_by_the_core = sets_what_is_kept || rules >= FETCH && subject.place.is_some_and(is_revocation);
-    is_by_the_core.then(|| Cow::Owned(stub_of_the_core()))
+    is_by_the_core.then(|| Cow::Owned(internal_stub()))
 }
 
-fn stub_of_the_core() -> AuditStub {
+fn internal_stub() -> AuditStub {
     AuditStub {
         action: Action::Operate,
         principal: Token::NONE,
@@ -88,26 +90,24 @@ fn stub_of_the_core() -> AuditStub {
     }
 }
 
-fn may_go_unrecorded(
+fn may_run_unaudited(
     machine: &Machine<'_, '_>,
     command: &Command,
     operation: &Operation,
-) -> Result<bool, Stop> {
+) -> Result<bool, StepError> {
     let rules = machine.meta.rules_version;
     Ok(match operation {
         Operation::Tick | Operation::AllocateRaftId | Operation::RaiseRules { .. } => true,
-        Operation::KeepRoots => command.is_the_clusters_own(),
+        Operation::KeepRoots => command.is_internal(),
         Operation::Reseal { .. }
         | Operation::ResealValue { .. }
         | Operation::Refill { .. }
         | Operation::MapPlaces => true,
         // A new cluster's leader sets it once, and the state machine audits that itself.
         Operation::SetAuditRetention(_) => {
-            command.is_the_clusters_own() && machine.meta.retention == Meta::default().retention
+            command.is_internal() && machine.meta.retention == Meta::default().retention
         }
-        Operation::SetAuditAge { .. } => {
-            command.is_the_clusters_own() && !audit_log::keeping(machine)?.is_age_set()
-        }
+        Operation::SetAuditAge { .. } => command.is_internal() && !audit_log::keeping(machine)?.is_age_set(),
         Operation::Create { place, .. } => needs_no_stub(rules, *place),
         Operation::Put(put) => needs_no_stub(rules, put.place),
         Operation::Activate { at, .. }
@@ -120,7 +120,7 @@ fn may_go_unrecorded(
         | Operation::SetExpiry { at, .. }
         | Operation::ChangeKnownVersions { at, .. }
         | Operation::Look(Look::Secret(at)) => {
-            let (place, _) = subject::whereabouts(machine, *at)?;
+            let (place, _) = subject::locate_secret(machine, *at)?;
             place.is_some_and(|place| needs_no_stub(rules, place))
         }
         Operation::Look(Look::Store(place)) => needs_no_stub(rules, *place),
@@ -138,13 +138,13 @@ fn may_go_unrecorded(
 fn needs_no_stub(rules: u32, place: Place) -> bool {
     let is_excepted =
         place == Place::KEYRING || place.store == Token::AUDIT_SIGNATURES || is_revocation(place);
-    is_the_systems(place) && (is_excepted || rules < FETCH)
+    is_system_namespace(place) && (is_excepted || rules < FETCH)
 }
 
 fn is_revocation(place: Place) -> bool {
-    is_the_systems(place) && place.store == Token::REVOKED_CERTIFICATES
+    is_system_namespace(place) && place.store == Token::REVOKED_CERTIFICATES
 }
 
-fn is_the_systems(place: Place) -> bool {
+fn is_system_namespace(place: Place) -> bool {
     place.namespace == Token::SYSTEM_NAMESPACE
 }

@@ -18,9 +18,9 @@ pub const VERSIONS_MAX: u32 = 16 * 1024;
 
 /// Up to this many versions, no count is stored. Changing it needs a new state machine version, because it
 /// decides which rows exist.
-pub(super) const COUNTED_EACH_TIME: u32 = 64;
-/// [`COUNTED_EACH_TIME`], lowered in tests.
-const FEW: u32 = if cfg!(test) { 2 } else { COUNTED_EACH_TIME };
+pub(super) const UNCOUNTED_VERSIONS_MAX: u32 = 64;
+/// [`UNCOUNTED_VERSIONS_MAX`], lowered in tests.
+const FEW: u32 = if cfg!(test) { 2 } else { UNCOUNTED_VERSIONS_MAX };
 
 /// The count including a new version whose row is already written. `None` if the secret cannot exceed a
 /// limit.

@@ -57,7 +57,7 @@ pub(super) fn trim(
     };
     for (number, has_value) in gone {
         if has_value {
-            deferred_delete::linger(machine, id, number)?;
+            deferred_delete::schedule_deletion(machine, id, number)?;
         }
         machine.delete_version(id, number)?;
     }

@@ -2,7 +2,7 @@
 
 use super::{
     deferred_delete,
-    machine::{Machine, Stop},
+    machine::{Machine, StepError},
     refusal::kind_of,
     resolve,
     rules::{CHECKED_RETENTION, FETCH},
@@ -19,7 +19,11 @@ use std::io;
 pub const CHANGED_VERSIONS_MAX: usize = 4096;
 
 /// Makes an available version the active one.
-pub(super) fn activate(machine: &mut Machine<'_, '_>, at: Expected, version: Version) -> Result<Done, Stop> {
+pub(super) fn activate(
+    machine: &mut Machine<'_, '_>,
+    at: Expected,
+    version: Version,
+) -> Result<Done, StepError> {
     let (id, mut secret) = resolve::living_secret(machine, at)?;
     resolve::available_version(machine, (id, &secret), Which::Number(version))?;
     if secret.active != Some(version) {
@@ -32,7 +36,7 @@ pub(super) fn activate(machine: &mut Machine<'_, '_>, at: Expected, version: Ver
 
 /// Which kinds of version make the whole change fail.
 #[derive(Clone, Copy)]
-pub(super) struct Refused {
+pub(super) struct RejectPolicy {
     pub(super) active: bool,
     /// Versions that are already destroyed, even if the change would leave them so.
     pub(super) destroyed: bool,
@@ -46,9 +50,9 @@ pub(super) fn change(
     at: Expected,
     versions: &[Version],
     change: VersionChange,
-    refused: Refused,
+    refused: RejectPolicy,
     subject: &mut Subject,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     // A secret that is scheduled for deletion still holds values, and a restore would bring them back.
     let reaches_deleted = change == VersionChange::Destroy && machine.meta.rules_version >= CHECKED_RETENTION;
     let (id, mut secret) = match reaches_deleted {
@@ -56,12 +60,12 @@ pub(super) fn change(
         false => resolve::living_secret(machine, at)?,
     };
     if refused.active
-        && let Some(version) = resolve::standing_version(machine, (id, &secret))?
+        && let Some(version) = resolve::effective_active_version(machine, (id, &secret))?
         && versions.contains(&version)
     {
         return Err(Refusal::ActiveVersion { version }.into());
     }
-    let must_keep = match secret.settings.protected && takes_away(change) {
+    let must_keep = match secret.settings.protected && deletes_or_destroys(change) {
         true => protected_availability(machine, id)?,
         false => None,
     };
@@ -71,7 +75,7 @@ pub(super) fn change(
         match change_one(machine, (id, &mut secret), number, change, refused.destroyed) {
             Ok(true) => changed += 1,
             Ok(false) => unchanged = OutcomeKind::Refused,
-            Err(Stop::Refused(refusal)) if !refused.unfit => {
+            Err(StepError::Refused(refusal)) if !refused.unfit => {
                 if kind_of(&refusal, machine.meta.rules_version) == OutcomeKind::Refused {
                     unchanged = OutcomeKind::Refused;
                 }
@@ -109,11 +113,13 @@ fn change_one(
     number: Version,
     change: VersionChange,
     refuse_destroyed: bool,
-) -> Result<bool, Stop> {
+) -> Result<bool, StepError> {
     let mut version = match resolve::version(machine, (id, secret), number) {
         Ok(version) => version,
         // The version is destroyed and its row deleted.
-        Err(Stop::Refused(Refusal::NotAvailable { .. })) if takes_away(change) && !refuse_destroyed => {
+        Err(StepError::Refused(Refusal::NotAvailable { .. }))
+            if deletes_or_destroys(change) && !refuse_destroyed =>
+        {
             return Ok(false);
         }
         Err(stop) => return Err(stop),
@@ -125,7 +131,7 @@ fn change_one(
     if refuse_destroyed && version.state == VersionState::Destroyed {
         return Err(refusal(&version).into());
     }
-    let (now_ms, ends_stay) = (machine.now_ms(), ends_stay(machine));
+    let (now_ms, expiry_is_permanent) = (machine.now_ms(), expiry_is_permanent(machine));
     let (was_enabled, expires_ms) = (version.state == VersionState::Enabled, version.expires_ms);
     let change = match change {
         VersionChange::UndeleteFor { .. } if undelete_keeps_expiry(machine, &version) => {
@@ -134,7 +140,7 @@ fn change_one(
         change => change,
     };
     settle(machine, &mut version);
-    let Ok(mut state) = state_after(version.state, change, now_ms, ends_stay) else {
+    let Ok(mut state) = state_after(version.state, change, now_ms, expiry_is_permanent) else {
         return Err(refusal(&version).into());
     };
     if let VersionChange::UndeleteFor { lifetime_ms } = change
@@ -153,7 +159,7 @@ fn change_one(
     let Some(state) = state else {
         return Ok(false);
     };
-    if state == VersionState::Enabled && ends_stay && version.has_ended(now_ms) {
+    if state == VersionState::Enabled && expiry_is_permanent && version.has_ended(now_ms) {
         return Err(refusal(&version).into());
     }
     if state == VersionState::Destroyed {
@@ -180,7 +186,7 @@ pub(super) fn configure(
     number: Version,
     metadata: Option<&Sealed>,
     limits: Limits,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let (id, mut secret) = resolve::living_secret(machine, at)?;
     let mut version = resolve::version_with_value(machine, (id, &secret), number)?;
     let now_ms = machine.now_ms();
@@ -211,7 +217,7 @@ pub(super) fn set_expiry(
     which: Which,
     expires_ms: u64,
     subject: &mut Subject,
-) -> Result<Done, Stop> {
+) -> Result<Done, StepError> {
     let (id, mut secret) = resolve::living_secret(machine, at)?;
     let (number, _) = resolve::wanted_version(machine, (id, &secret), which)?;
     subject.version = Some(number);
@@ -232,7 +238,7 @@ pub(super) fn destroy(
     number: Version,
     version: &mut VersionRecord,
 ) -> io::Result<()> {
-    deferred_delete::linger(machine, id, number)?;
+    deferred_delete::schedule_deletion(machine, id, number)?;
     version.state = VersionState::Destroyed;
     version.digest = None;
     version.metadata = None;
@@ -247,18 +253,18 @@ pub(super) fn destroy(
 
 /// Whether, at the current state machine version, an expired or used-up version keeps the resulting state
 /// when its limits change.
-fn ends_stay(machine: &Machine<'_, '_>) -> bool {
+fn expiry_is_permanent(machine: &Machine<'_, '_>) -> bool {
     machine.meta.rules_version >= FETCH
 }
 
 /// Stores the state that expiry or the last read led to. Call it before changing a version.
 fn settle(machine: &Machine<'_, '_>, version: &mut VersionRecord) {
-    if ends_stay(machine) {
+    if expiry_is_permanent(machine) {
         version.state = version.state_at(machine.now_ms());
     }
 }
 
-fn takes_away(change: VersionChange) -> bool {
+fn deletes_or_destroys(change: VersionChange) -> bool {
     matches!(change, VersionChange::Destroy | VersionChange::Delete { .. })
 }
 
@@ -325,15 +331,15 @@ fn has_version(machine: &Machine<'_, '_>, id: SecretId, at_least: Availability) 
 }
 
 /// The state does not allow the change.
-struct NoSuchChange;
+struct TransitionError;
 
 /// The state after a change, or `None` if it stays the same.
 fn state_after(
     state: VersionState,
     change: VersionChange,
     now_ms: u64,
-    ends_stay: bool,
-) -> Result<Option<VersionState>, NoSuchChange> {
+    expiry_is_permanent: bool,
+) -> Result<Option<VersionState>, TransitionError> {
     use VersionChange::{Delete, Destroy, Disable, Enable, Undelete, UndeleteFor};
     use VersionState::{Deleted, DeletedDisabled, Destroyed, Disabled, Enabled};
     let until_ms = |recoverable_ms: Option<u64>| {
@@ -342,8 +348,8 @@ fn state_after(
     match (change, state) {
         (Destroy | Delete { .. }, Destroyed) => Ok(None),
         (Destroy, _) => Ok(Some(Destroyed)),
-        (_, Destroyed) => Err(NoSuchChange),
-        (Delete { recoverable_ms }, Disabled) if ends_stay => Ok(Some(DeletedDisabled {
+        (_, Destroyed) => Err(TransitionError),
+        (Delete { recoverable_ms }, Disabled) if expiry_is_permanent => Ok(Some(DeletedDisabled {
             until_ms: until_ms(recoverable_ms),
         })),
         (Delete { recoverable_ms }, Enabled | Disabled) => Ok(Some(Deleted {
@@ -352,7 +358,7 @@ fn state_after(
         (Delete { .. }, Deleted { .. } | DeletedDisabled { .. }) => Ok(None),
         (Disable, Enabled) => Ok(Some(Disabled)),
         (Disable, Disabled) => Ok(None),
-        (Disable, Deleted { .. } | DeletedDisabled { .. }) => Err(NoSuchChange),
+        (Disable, Deleted { .. } | DeletedDisabled { .. }) => Err(TransitionError),
         (
             Enable | Undelete | UndeleteFor { .. },
             Deleted {
@@ -361,7 +367,7 @@ fn state_after(
             | DeletedDisabled {
                 until_ms: Some(until_ms),
             },
-        ) if until_ms <= now_ms => Err(NoSuchChange),
+        ) if until_ms <= now_ms => Err(TransitionError),
         (Undelete | UndeleteFor { .. }, DeletedDisabled { .. }) => Ok(Some(Disabled)),
         (Enable, DeletedDisabled { .. } | Disabled) => Ok(Some(Enabled)),
         (Enable | Undelete | UndeleteFor { .. }, Deleted { .. }) => Ok(Some(Enabled)),

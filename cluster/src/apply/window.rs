@@ -12,9 +12,9 @@
 
 use super::{
     cluster, command, deferred_delete, leases, look,
-    machine::{Machine, NewOutcomes, Stop},
+    machine::{Machine, NewOutcomes, StepError},
     refusal::malformed,
-    response_limits::CommandAnswers,
+    response_limits::StepResults,
 };
 use crate::{
     command::{Command, Done, Operation, Outcome, Proposal, Refusal, SecretView},
@@ -35,7 +35,7 @@ pub const WINDOW_BYTES: u64 = 256 * 1024 * 1024;
 /// Maximum size of the outcomes in one row. A single outcome may exceed it.
 const ROW_BYTES: usize = 64 * 1024;
 /// Outcomes dropped per Raft entry, rounded up to whole entries.
-const FORGOTTEN_PER_ENTRY: usize = 4096;
+const EXPIRED_PER_ENTRY: usize = 4096;
 
 const UNDECODABLE: &str = "the command cannot be decoded";
 
@@ -90,19 +90,19 @@ fn recall(machine: &Machine<'_, '_>, id: ProposalId) -> io::Result<Option<Outcom
         Outcome::Done(remembered) => remembered,
         refused => return Ok(Some(refused)),
     };
-    let mut answers = CommandAnswers::default();
+    let mut answers = StepResults::default();
     for (step, answer) in (0_u16..).zip(remembered) {
         match complete(machine, answer).and_then(|answer| answers.push(answer)) {
             Ok(()) => {}
-            Err(Stop::Refused(refusal)) => return Ok(Some(Outcome::Refused { step, refusal })),
-            Err(Stop::Damage(error)) => return Err(error),
+            Err(StepError::Refused(refusal)) => return Ok(Some(Outcome::Refused { step, refusal })),
+            Err(StepError::Damage(error)) => return Err(error),
         }
     }
     Ok(Some(Outcome::Done(answers.into_answers())))
 }
 
 /// Adds what [`shorten`] left out.
-fn complete(machine: &Machine<'_, '_>, answer: Done) -> Result<Done, Stop> {
+fn complete(machine: &Machine<'_, '_>, answer: Done) -> Result<Done, StepError> {
     Ok(match answer {
         Done::Disclosed(mut disclosed) => {
             // If the value was re-encrypted since, this is the same plaintext under a newer key.
@@ -132,7 +132,7 @@ fn complete(machine: &Machine<'_, '_>, answer: Done) -> Result<Done, Stop> {
             _ => Done::Secret(Box::new(gone(*seen))),
         },
         Done::Lease(mut view) => {
-            let again = leases::content_again(machine, view.lease)?;
+            let again = leases::reload_content(machine, view.lease)?;
             // Only a restore or recovery removes a lease this early, and that revokes it.
             let (content, revision) = again.ok_or(Refusal::LeaseEnded { lease: view.lease })?;
             view.content = content;
@@ -271,7 +271,7 @@ fn forget_outcomes(machine: &mut Machine<'_, '_>) {
         if oldest.index != window.floor_index {
             let is_old = oldest.time_ms.saturating_add(WINDOW_MS) <= now_ms;
             let is_full = window.outcomes > WINDOW_OUTCOMES || window.bytes > WINDOW_BYTES;
-            if !(is_old || is_full) || forgotten >= FORGOTTEN_PER_ENTRY {
+            if !(is_old || is_full) || forgotten >= EXPIRED_PER_ENTRY {
                 machine.remembered_from = oldest.index;
                 return;
             }

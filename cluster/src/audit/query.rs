@@ -9,7 +9,7 @@ use std::io;
 
 /// Maximum number of index seeks and audit entries examined per page. A page that is cut short says where to
 /// resume.
-const LOOKS_PER_PAGE: usize = 200_000;
+const READS_PER_PAGE: usize = 200_000;
 
 impl StateView {
     /// Up to `limit` matching audit entries, starting at `from`. Newest first if `descending`.
@@ -45,25 +45,25 @@ impl StateView {
             if index != target.index {
                 target = end_of_entry(index, direction);
             }
-            if looks > LOOKS_PER_PAGE {
+            if looks > READS_PER_PAGE {
                 let next = Some(target);
                 return Ok(AuditPage { records, next });
             }
             // Scan this Raft entry's audit entries: those of the name key or the lease, or all.
             let mut of_entry = match &mut about_place {
-                Some(about_place) => OfEntry::Named {
+                Some(about_place) => EntryCursor::Named {
                     records: about_place,
                     next: Some(target),
                     direction,
                 },
-                None => OfEntry::rows(self, filter.lease, target, direction),
+                None => EntryCursor::rows(self, filter.lease, target, direction),
             };
             while let Some((key, record)) = of_entry.next(self)? {
                 if key < first || key > last {
                     return Ok(AuditPage { records, next: None });
                 }
                 looks += 1;
-                if looks > LOOKS_PER_PAGE {
+                if looks > READS_PER_PAGE {
                     let next = Some(key);
                     return Ok(AuditPage { records, next });
                 }
@@ -95,7 +95,7 @@ impl StateView {
 }
 
 /// A cursor over the audit entries of one Raft entry.
-enum OfEntry<'r, 'v> {
+enum EntryCursor<'r, 'v> {
     /// The audit entries of one name key.
     Named {
         records: &'r mut PlaceRecords<'v>,
@@ -112,7 +112,7 @@ enum OfEntry<'r, 'v> {
     },
 }
 
-impl<'v> OfEntry<'_, 'v> {
+impl<'v> EntryCursor<'_, 'v> {
     /// Starts at `from`, and visits only the audit entries of `lease` if it is given.
     fn rows(view: &'v StateView, lease: Option<LeaseId>, from: AuditKey, direction: Direction) -> Self {
         let (table, prefix) = match lease {
@@ -172,7 +172,7 @@ impl<'v> OfEntry<'_, 'v> {
 
 /// Leapfrog join: the first Raft entry at or beyond `target` that all indexes list. If `looks` exceeds the
 /// page's budget, returns the position reached so far.
-fn next_entry(orders: &mut [Order<'_>], mut target: u64, looks: &mut usize) -> io::Result<Option<u64>> {
+fn next_entry(orders: &mut [IndexCursor<'_>], mut target: u64, looks: &mut usize) -> io::Result<Option<u64>> {
     let all = orders.len();
     let mut agreed = 0;
     loop {
@@ -183,7 +183,7 @@ fn next_entry(orders: &mut [Order<'_>], mut target: u64, looks: &mut usize) -> i
             };
             agreed = if found == target { agreed + 1 } else { 1 };
             target = found;
-            if agreed >= all || *looks > LOOKS_PER_PAGE {
+            if agreed >= all || *looks > READS_PER_PAGE {
                 return Ok(Some(target));
             }
         }
@@ -207,7 +207,7 @@ fn end_of_entry(index: u64, direction: Direction) -> AuditKey {
 }
 
 /// The sorted Raft entries that match one condition of the filter.
-struct Order<'v> {
+struct IndexCursor<'v> {
     view: &'v StateView,
     direction: Direction,
     /// One stream, or several that are merged (one per action and outcome).
@@ -230,7 +230,7 @@ enum Keys<'v> {
     },
 }
 
-impl<'v> Order<'v> {
+impl<'v> IndexCursor<'v> {
     fn new(view: &'v StateView, direction: Direction, keys: Vec<Keys<'v>>) -> Self {
         let keys = keys.into_iter();
         Self {
@@ -279,9 +279,9 @@ impl Stream<'_> {
             // The next key usually matches, and is cheaper than a seek.
             Some(Some(_)) => match self.keys.next(view)? {
                 Some(next) if is_there(next) => Some(next),
-                _ => self.keys.leap(view, target, direction)?,
+                _ => self.keys.seek_entry(view, target, direction)?,
             },
-            None => self.keys.leap(view, target, direction)?,
+            None => self.keys.seek_entry(view, target, direction)?,
         };
         self.head = Some(found);
         Ok(())
@@ -302,7 +302,7 @@ impl Keys<'_> {
     }
 
     /// The first entry at or beyond `target`.
-    fn leap(&mut self, view: &StateView, target: u64, direction: Direction) -> io::Result<Option<u64>> {
+    fn seek_entry(&mut self, view: &StateView, target: u64, direction: Direction) -> io::Result<Option<u64>> {
         let target = end_of_entry(target, direction);
         let (table, prefix, cursor) = match self {
             Self::OfPlace(records) => return Ok(records.seek(target, direction)?.map(|key| key.index)),
@@ -337,13 +337,17 @@ fn entry_of(
         .ok_or_else(|| view.damage(table, "a key is malformed"))
 }
 
-fn orders<'v>(view: &'v StateView, filter: &AuditFilter, direction: Direction) -> io::Result<Vec<Order<'v>>> {
+fn orders<'v>(
+    view: &'v StateView,
+    filter: &AuditFilter,
+    direction: Direction,
+) -> io::Result<Vec<IndexCursor<'v>>> {
     let mut orders = Vec::new();
     if let Some(place) = filter.place {
         let keys = Keys::OfPlace(PlaceRecords::of(view, place)?);
-        orders.push(Order::new(view, direction, vec![keys]));
+        orders.push(IndexCursor::new(view, direction, vec![keys]));
     }
-    let of_rows = |table, prefixes| Order::of_rows(view, direction, table, prefixes);
+    let of_rows = |table, prefixes| IndexCursor::of_rows(view, direction, table, prefixes);
     if let Some(lease) = filter.lease {
         orders.push(of_rows(
             Table::AuditByLease,

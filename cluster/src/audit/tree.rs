@@ -24,7 +24,7 @@ pub const TILE_HEIGHT: u8 = 8;
 /// Rows scanned from the end before falling back to binary search. Lower in tests, to cover both paths.
 const LAST_ROWS: usize = if cfg!(test) { 8 } else { 32 };
 /// Size of the tile cache. Proofs of adjacent audit entries need the same tiles.
-const TILES_REMEMBERED: NonZeroUsize = NonZeroUsize::new(64).expect("it is not 0");
+const TILE_CACHE_SIZE: NonZeroUsize = NonZeroUsize::new(64).expect("it is not 0");
 
 /// A read-only view of the audit log's Merkle tree.
 ///
@@ -44,7 +44,7 @@ type Tiles = LruCache<(u8, u64), Rc<[u8]>>;
 
 /// The range of leaves that one Raft entry added.
 #[derive(Clone, Copy)]
-struct LeavesOf {
+struct LeafRange {
     entry: u64,
     first: u64,
     /// Exclusive.
@@ -57,7 +57,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
             rows,
             size: meta.size,
             first_entry: meta.first_entry,
-            tiles: RefCell::new(LruCache::new(TILES_REMEMBERED)),
+            tiles: RefCell::new(LruCache::new(TILE_CACHE_SIZE)),
             damage: RefCell::default(),
         }
     }
@@ -259,7 +259,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
 
     /// The row that holds a leaf, or `None` if it is pruned. Scans the last rows, then uses binary search
     /// over the log index.
-    fn row_of(&self, leaf: u64) -> io::Result<Option<LeavesOf>> {
+    fn row_of(&self, leaf: u64) -> io::Result<Option<LeafRange>> {
         // Apply reads only the last leaves, so try those first.
         let (mut passed, mut oldest) = (0, None);
         self.rows.scan(
@@ -291,7 +291,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
     }
 
     /// The first row of this entry or a later one.
-    fn row_from(&self, entry: u64) -> io::Result<Option<LeavesOf>> {
+    fn row_from(&self, entry: u64) -> io::Result<Option<LeafRange>> {
         let range = leaves_from(entry);
         let mut found = None;
         self.rows
@@ -303,7 +303,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
     }
 
     /// Decodes a row into its range of leaves and their hashes.
-    fn read_row<'b>(&self, key: &[u8], row: &'b [u8]) -> io::Result<(LeavesOf, &'b [u8])> {
+    fn read_row<'b>(&self, key: &[u8], row: &'b [u8]) -> io::Result<(LeafRange, &'b [u8])> {
         let malformed = || self.rows.damage(Table::AuditTree, "a row of leaves is malformed");
         let entry = key
             .get(1..)
@@ -312,7 +312,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         let first = keys::index_at_start(row).ok_or_else(malformed)?;
         let hashes = &row[8..];
         let end = first + (hashes.len() / HASH_BYTES) as u64;
-        Ok((LeavesOf { entry, first, end }, hashes))
+        Ok((LeafRange { entry, first, end }, hashes))
     }
 }
 

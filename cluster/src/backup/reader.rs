@@ -52,7 +52,7 @@ pub enum BackupError {
 
 /// Parses the header from a backup's first bytes. `None` if they are too few or not a backup.
 pub fn begins_as(bytes: &[u8]) -> Option<Header> {
-    Parts::begin(bytes).ok().map(|(_, header)| header)
+    PartReader::begin(bytes).ok().map(|(_, header)| header)
 }
 
 /// Reads and verifies a whole backup. Calls `tell` periodically with the header and the number of bytes read.
@@ -69,7 +69,7 @@ pub(crate) fn read(
     mut take: impl FnMut(&[Pair]) -> io::Result<()>,
     mut tell: impl FnMut(&Header, u64),
 ) -> Result<Contents, BackupError> {
-    let (mut parts, header) = Parts::begin(source)?;
+    let (mut parts, header) = PartReader::begin(source)?;
     if header.rules_version > NEWEST_RULES {
         return Err(unsound(format!(
             "its cluster applies by rules {}, and this version knows only those up to {NEWEST_RULES}: use the version \
@@ -77,7 +77,7 @@ pub(crate) fn read(
             header.rules_version
         )));
     }
-    let mut seen = Seen::default();
+    let mut seen = PairValidator::default();
     loop {
         tell(&header, parts.bytes);
         let sha256 = parts.read.clone().finalize().into();
@@ -107,7 +107,7 @@ pub(crate) fn read(
 
 /// Validation state over the pairs read so far.
 #[derive(Default)]
-struct Seen {
+struct PairValidator {
     pairs: u64,
     digest: StateDigest,
     last: Option<Pair>,
@@ -144,7 +144,7 @@ impl KeyringRows {
     }
 }
 
-impl Seen {
+impl PairValidator {
     fn note(&mut self, header: &Header, pair: &Pair) -> Result<(), BackupError> {
         let last = self.last.as_ref().map(|last| (last.table, &last.key));
         // A duplicate pair could compensate for a missing one in the digest.
@@ -188,14 +188,14 @@ fn unreadable(error: codec::CodecError) -> BackupError {
 }
 
 /// Reads parts.
-struct Parts<R> {
+struct PartReader<R> {
     source: R,
     /// Number and hash of the bytes read so far.
     bytes: u64,
     read: Sha256,
 }
 
-impl<R: Read> Parts<R> {
+impl<R: Read> PartReader<R> {
     fn begin(source: R) -> Result<(Self, Header), BackupError> {
         let mut parts = Self {
             source,

@@ -35,7 +35,7 @@ pub struct Step {
 impl Command {
     /// Whether this is an internal command: one maintenance step without guards, preconditions or an audit
     /// stub. Only the leader proposes these; they are rejected from other nodes.
-    pub(crate) fn is_the_clusters_own(&self) -> bool {
+    pub(crate) fn is_internal(&self) -> bool {
         let [step] = self.steps.as_slice() else {
             return false;
         };

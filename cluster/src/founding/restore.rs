@@ -3,7 +3,7 @@
 use super::{Founded, Founder, LeaseSelection};
 use crate::{
     backup::{self, BackupError, Contents, Header},
-    state::{self, Filling, StateView, Store},
+    state::{self, StateBuilder, StateView, Store},
 };
 use conclave_raft::{
     formation::{Founding, finish_founding},
@@ -52,10 +52,10 @@ impl Founder {
     ) -> Result<Result<Founded, E>, BackupError> {
         let directory = DirectoryLock::take(&self.data_dir)?;
         finish_founding(&directory)?;
-        self.check_that_it_is_nobodys()?;
+        self.check_directory_is_unused()?;
         let founding = Founding::begin(&directory)?;
         let state = founding.folder().join(state::DIRECTORY);
-        let filling = Filling::begin(&state)?;
+        let filling = StateBuilder::begin(&state)?;
         let add = |pairs: &[backup::Pair]| {
             let pairs = pairs.iter();
             filling.add(pairs.map(|pair| (pair.table, &pair.key[..], &pair.value[..])))
@@ -78,7 +78,7 @@ impl Founder {
         }
     }
 
-    fn check_that_it_is_nobodys(&self) -> io::Result<()> {
+    fn check_directory_is_unused(&self) -> io::Result<()> {
         let disk = SegmentDisk::within(&self.data_dir);
         if !disk.exists() {
             return Ok(());

@@ -4,7 +4,7 @@
 use crate::{
     apply,
     model::{LeaseId, LeaseRecord},
-    state::{Direction, KeyRange, Rows, StateView, Table, all_above},
+    state::{Direction, KeyRange, Rows, StateView, Table, all_ancestors},
 };
 use std::{io, ops::ControlFlow};
 
@@ -39,7 +39,7 @@ impl LeaseSelection {
             let lease = key.try_into().map(LeaseId);
             let lease = lease.map_err(|_| view.damage(Table::Lease, "a key is malformed"))?;
             let record: LeaseRecord = view.decode(Table::Lease, row)?;
-            if record.stands(now_ms) && all_above(view, &record, |above| above.stands(now_ms))? {
+            if record.stands(now_ms) && all_ancestors(view, &record, |above| above.stands(now_ms))? {
                 visit(lease, &record, apply::survives(view, &record, &*self.0)?)?;
             }
             Ok(ControlFlow::Continue(()))

@@ -29,16 +29,16 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The audit entries that this node has accepted as the leader, and the change that each authorized.
 #[derive(Default)]
-pub(super) struct ChangeRecords {
-    used: Mutex<BTreeMap<AuditKey, Used>>,
+pub(super) struct ChangeAuthorizations {
+    used: Mutex<BTreeMap<AuditKey, UsedAuditEntry>>,
 }
 
-struct Used {
+struct UsedAuditEntry {
     operation: MemberOperation,
     time_ms: u64,
 }
 
-impl ChangeRecords {
+impl ChangeAuthorizations {
     /// Checks the audit entry and marks it as used for this operation.
     fn claim(
         &self,
@@ -67,7 +67,7 @@ impl ChangeRecords {
             None => {
                 let operation = operation.clone();
                 let time_ms = record.time_ms;
-                used.insert(key, Used { operation, time_ms });
+                used.insert(key, UsedAuditEntry { operation, time_ms });
                 Ok(())
             }
         }
@@ -111,7 +111,7 @@ impl Inner {
     /// The leader's time, if this node is the leader and its clock is set.
     pub(super) fn leaders_time_ms(&self) -> Option<u64> {
         let seen = self.leadership.borrow().clone();
-        let stamp = self.clock.stamp(seen.term).filter(|_| seen.leads_here())?;
+        let stamp = self.clock.stamp(seen.term).filter(|_| seen.is_leader())?;
         Some(stamp.time_ms.max(self.store.view().time_ms()))
     }
 }
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_record_serves_one_change_which_may_be_asked_again() {
-        let records = ChangeRecords::default();
+        let records = ChangeAuthorizations::default();
         let claim =
             |key, operation: &MemberOperation| records.claim(key, &record(), NODE, operation, TIME_MS + 1);
         assert!(claim(key(7), &PROMOTE).is_ok());
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn a_record_is_its_proposers_of_an_operation_that_went_on_and_fresh() {
         let claim = |record: &AuditRecord, asker, now_ms| {
-            ChangeRecords::default().claim(key(7), record, asker, &PROMOTE, now_ms)
+            ChangeAuthorizations::default().claim(key(7), record, asker, &PROMOTE, now_ms)
         };
         assert!(claim(&record(), NODE, TIME_MS + FRESH_MS - 1).is_ok());
         assert!(claim(&record(), NODE, TIME_MS + FRESH_MS).is_err());

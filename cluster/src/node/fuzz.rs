@@ -12,7 +12,9 @@ fn peer_messages() {
         codec::encode(&PeerRequest::Digests { above_index: 300 }),
         codec::encode(&PeerRequest::Propose(Vec::new())),
         codec::encode(&PeerAnswer::Unready),
-        codec::encode(&PeerAnswer::Proposed(vec![crate::propose::Tried::NoSpace])),
+        codec::encode(&PeerAnswer::Proposed(vec![
+            crate::propose::AttemptResult::NoSpace,
+        ])),
         codec::encode(&PeerAnswer::Digests(vec![(256, [7; 32])])),
         codec::encode(&PeerAnswer::Verified(Err("why".to_owned()))),
     ];

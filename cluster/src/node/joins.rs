@@ -9,7 +9,7 @@ use super::{Inner, ProposeError};
 use crate::{
     command::{Command, Done, Operation, Outcome, Step},
     metric_definitions,
-    state::Joined,
+    state::JoinTimes,
 };
 use conclave_raft::{
     formation::messages::{JoinGrant, JoinRefusal},
@@ -38,22 +38,22 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// of all nodes.
 #[derive(Default)]
 pub(super) struct Joins {
-    memory: Mutex<Memory>,
+    memory: Mutex<RecentJoins>,
     one_at_a_time: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
-struct Memory {
+struct RecentJoins {
     /// When this node last allocated an ID for each name. The ID may not have reached the membership.
     given_out: BTreeMap<String, Instant>,
     approved: BTreeMap<String, Instant>,
 }
 
 /// The inputs of a join decision.
-struct Now<'n> {
+struct JoinContext<'n> {
     members: &'n BTreeMap<RaftId, Member>,
     /// Each member's join time, in state time.
-    joined: &'n Joined,
+    joined: &'n JoinTimes,
     /// The leader's time in milliseconds.
     time_ms: u64,
     instant: Instant,
@@ -67,7 +67,7 @@ impl Joins {
         memory.approved.insert(name.to_owned(), until);
     }
 
-    fn may_join(&self, name: &str, now: &Now<'_>) -> Result<(), String> {
+    fn may_join(&self, name: &str, now: &JoinContext<'_>) -> Result<(), String> {
         let memory = self.memory();
         if memory
             .approved
@@ -111,13 +111,13 @@ impl Joins {
         Ok(())
     }
 
-    fn gave_out(&self, name: &str) {
+    fn record_allocation(&self, name: &str) {
         let mut memory = self.memory();
         memory.approved.remove(name);
         memory.given_out.insert(name.to_owned(), Instant::now());
     }
 
-    fn memory(&self) -> std::sync::MutexGuard<'_, Memory> {
+    fn memory(&self) -> std::sync::MutexGuard<'_, RecentJoins> {
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -127,7 +127,7 @@ impl Inner {
     /// redirects to the leader.
     pub(super) async fn join(&self, from: Peer) -> Result<JoinGrant, JoinRefusal> {
         let seen = self.leadership.borrow().clone();
-        if !seen.leads_here() {
+        if !seen.is_leader() {
             let leader = seen.leader.ok_or("no node leads at the moment")?;
             let status = self.raft.status();
             let leader = status.borrow().members.get(&leader).cloned();
@@ -153,7 +153,7 @@ impl Inner {
         let _one = self.joins.one_at_a_time.lock().await;
         let status = self.raft.status().borrow().clone();
         self.may_join_now(name, &status)?;
-        let raft_id = self.let_in(name, address, &status).await?;
+        let raft_id = self.add_as_learner(name, address, &status).await?;
         tracing::info!(node = name, %raft_id, "an empty directory joined as a learner");
         metrics::counter!(metric_definitions::MEMBERS_JOINED).increment(1);
         Ok(raft_id)
@@ -162,7 +162,7 @@ impl Inner {
     fn may_join_now(&self, name: &str, status: &RaftStatus) -> Result<(), String> {
         let time_ms = self.leaders_time_ms().ok_or("leadership is changing")?;
         let joined = self.store.view().joined().map_err(|error| error.to_string())?;
-        let now = Now {
+        let now = JoinContext {
             members: &status.members,
             joined: &joined,
             time_ms,
@@ -171,7 +171,7 @@ impl Inner {
         self.joins.may_join(name, &now)
     }
 
-    async fn let_in(&self, name: &str, address: &str, status: &RaftStatus) -> Result<RaftId, String> {
+    async fn add_as_learner(&self, name: &str, address: &str, status: &RaftStatus) -> Result<RaftId, String> {
         let deadline = Instant::now() + JOIN_TIMEOUT;
         // Existing learners of that name are incarnations whose directory is gone.
         for (&raft_id, _) in status
@@ -186,7 +186,7 @@ impl Inner {
             .allocate_raft_id(deadline)
             .await
             .map_err(|error| error.to_string())?;
-        self.joins.gave_out(name);
+        self.joins.record_allocation(name);
         let record = NodeRecord {
             name: name.to_owned(),
             address: address.to_owned(),
@@ -235,15 +235,15 @@ mod tests {
     use super::*;
 
     /// Raft ID, name, whether it votes, matched index and join time.
-    type Came = (u64, &'static str, bool, Option<u64>, u64);
+    type MemberSpec = (u64, &'static str, bool, Option<u64>, u64);
 
     struct Cluster {
         members: BTreeMap<RaftId, Member>,
-        joined: Joined,
+        joined: JoinTimes,
     }
 
-    fn cluster(members: &[Came]) -> Cluster {
-        let member = |&(raft_id, name, voter, matched_index, _): &Came| {
+    fn cluster(members: &[MemberSpec]) -> Cluster {
+        let member = |&(raft_id, name, voter, matched_index, _): &MemberSpec| {
             let record = NodeRecord {
                 name: name.into(),
                 address: "127.0.0.1:1".into(),
@@ -267,7 +267,7 @@ mod tests {
 
     impl Cluster {
         fn may_join(&self, joins: &Joins, name: &str, time_ms: u64) -> Result<(), String> {
-            let now = Now {
+            let now = JoinContext {
                 members: &self.members,
                 joined: &self.joined,
                 time_ms,
@@ -328,7 +328,7 @@ mod tests {
     fn an_id_that_came_into_no_membership_counts() {
         let joins = Joins::default();
         let founders = cluster(&[(1, "a", true, None, 0), (2, "b", true, None, 0)]);
-        joins.gave_out("b");
+        joins.record_allocation("b");
         assert!(founders.may_join(&joins, "b", NOW_MS).is_err());
         assert!(founders.may_join(&joins, "a", NOW_MS).is_ok());
     }

@@ -7,7 +7,7 @@
 
 use super::{Inner, Leadership, Rejoin, joins};
 use crate::{
-    agreement::{Fault, looking_twice},
+    agreement::{Fault, retry_on_corruption},
     apply::{AUDIT_LIMIT_BYTES_MIN, CHECKED_RETENTION, LAST_PRUNED, first_rules},
     command::Operation,
     state::{Meta, StateView},
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave_cluster::node::upkeep";
 
 /// How often the leader checks for due work.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// While maintenance is behind, the leader proposes a tick whenever no entry was applied for this long.
 const BACKLOG_PAUSE: Duration = Duration::from_millis(5);
@@ -49,14 +49,14 @@ pub(super) async fn run(node: Arc<Inner>) {
     let mut clock_report = node.clock_report.subscribe();
     let mut founds = None;
     loop {
-        let rules_known = clock_report.borrow().rules_known_by_all;
+        let rules_known = clock_report.borrow().min_supported_version;
         let seen = leadership.borrow_and_update().clone();
         let status = node.raft.status().borrow().clone();
         founds = node.founds(founds, &status);
-        if seen.leads_here() {
+        if seen.is_leader() {
             tokio::select! {
                 biased;
-                () = node.keep_up(&seen, &status, founds > Some(Instant::now())) => {}
+                () = node.run_due_work(&seen, &status, founds > Some(Instant::now())) => {}
                 _ = leadership.changed() => {
                     leadership.mark_changed();
                     continue;
@@ -65,8 +65,8 @@ pub(super) async fn run(node: Arc<Inner>) {
         }
         tokio::select! {
             biased;
-            () = tokio::time::sleep(LOOK_EVERY) => {}
-            () = clock_report.wait_for(|report| report.rules_known_by_all > rules_known).map(drop) => {}
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = clock_report.wait_for(|report| report.min_supported_version > rules_known).map(drop) => {}
             _ = leadership.changed() => leadership.mark_changed(),
         }
     }
@@ -117,8 +117,8 @@ impl Inner {
         Ok(operations.into_iter().flatten().collect())
     }
 
-    async fn keep_up(&self, seen: &Leadership, status: &RaftStatus, founds: bool) {
-        let due = match looking_twice(|| self.due(seen, founds)) {
+    async fn run_due_work(&self, seen: &Leadership, status: &RaftStatus, founds: bool) {
+        let due = match retry_on_corruption(|| self.due(seen, founds)) {
             Ok(due) => due,
             Err(error) => {
                 return Fault::of_reading("the window of outcomes", &error)
@@ -136,7 +136,7 @@ impl Inner {
             }
         }
         if self.options.rejoin == Rejoin::Automatic {
-            self.let_successors_take_over(status).await;
+            self.replace_predecessors(status).await;
         }
         self.work_off_backlog().await;
     }
@@ -168,7 +168,7 @@ impl Inner {
             due.extend(unset.filter(|operation| may_be_set(operation, meta.rules_version)));
         }
         due.extend(rules_to_raise(
-            self.clock_report.borrow().rules_known_by_all,
+            self.clock_report.borrow().min_supported_version,
             meta.rules_version,
         ));
         let now_ms = self.clock.stamp(seen.term).map_or(0, |stamp| stamp.time_ms);
@@ -190,7 +190,7 @@ impl Inner {
         Ok(new_records >= CHECKPOINT_RECORDS || new_records > 0 && elapsed >= self.options.checkpoint_every)
     }
 
-    async fn let_successors_take_over(&self, status: &RaftStatus) {
+    async fn replace_predecessors(&self, status: &RaftStatus) {
         for (predecessor, successor) in successions(status) {
             let change = MembershipChange::Replace {
                 predecessor,

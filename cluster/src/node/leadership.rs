@@ -22,7 +22,7 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     /// Whether this node is the leader and not stopping.
-    pub(crate) fn leads_here(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.leads && !self.stopped
     }
 }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a verification waits for the latest membership before it uses this node's own view.
-const LOOK_TIME: Duration = Duration::from_secs(1);
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Inner {
     /// Runs the operation on the leader, forwarding it if needed. `record` is the audit entry that this node
@@ -40,13 +40,13 @@ impl Inner {
             }
             let done = match seen.leader {
                 _ if Instant::now() >= deadline => return Err(OperateError::NoLeader),
-                _ if seen.leads_here() => {
+                _ if seen.is_leader() => {
                     let own_id = self.raft.status().borrow().raft_id.unwrap_or_default();
-                    self.operate_here(own_id, operation.clone(), record, deadline)
+                    self.operate_as_leader(own_id, operation.clone(), record, deadline)
                         .await
                 }
                 Some(leader) => {
-                    self.operate_there(leader, operation.clone(), record, deadline)
+                    self.forward_operation(leader, operation.clone(), record, deadline)
                         .await
                 }
                 None => Err(OperateError::NoLeader),
@@ -70,7 +70,7 @@ impl Inner {
         }
     }
 
-    async fn operate_there(
+    async fn forward_operation(
         &self,
         leader: RaftId,
         operation: MemberOperation,
@@ -97,14 +97,14 @@ impl Inner {
     }
 
     /// Runs the operation for the node that audited it. Returns `NoLeader` unless this node is the leader.
-    pub(super) async fn operate_here(
+    pub(super) async fn operate_as_leader(
         self: &Arc<Self>,
         asker: RaftId,
         operation: MemberOperation,
         record: AuditKey,
         deadline: Instant,
     ) -> Result<RaftId, OperateError> {
-        if !self.leadership.borrow().leads_here() {
+        if !self.leadership.borrow().is_leader() {
             return Err(OperateError::NoLeader);
         }
         self.require_record(asker, record, &operation, deadline).await?;
@@ -235,7 +235,7 @@ impl Inner {
     /// Has every member rescan its state, and compares those that scanned at the same index.
     pub(super) async fn verify(self: &Arc<Self>, deadline: Instant) -> Result<Verification, OperateError> {
         // Include members that were just added.
-        let patience = deadline.min(Instant::now() + LOOK_TIME);
+        let patience = deadline.min(Instant::now() + MEMBERSHIP_TIMEOUT);
         let members = self.raft_status_now(patience).await.members;
         if members.is_empty() {
             return Err(OperateError::NoLeader);
@@ -249,7 +249,7 @@ impl Inner {
             }
         }))
         .await;
-        accuse_minority(&mut nodes);
+        flag_minority(&mut nodes);
         Ok(Verification { nodes })
     }
 
@@ -273,7 +273,7 @@ impl Inner {
         let mut leadership = self.leadership.subscribe();
         loop {
             let seen = leadership.borrow_and_update().clone();
-            if let Some(standing) = self.members_standing_here() {
+            if let Some(standing) = self.local_member_status() {
                 return Ok(standing);
             }
             if let Some(leader) = seen.leader {
@@ -297,8 +297,8 @@ impl Inner {
     }
 
     /// Each member's replication status, or `None` if this node is not the leader.
-    pub(super) fn members_standing_here(&self) -> Option<Vec<MemberStanding>> {
-        if !self.leadership.borrow().leads_here() {
+    pub(super) fn local_member_status(&self) -> Option<Vec<MemberStanding>> {
+        if !self.leadership.borrow().is_leader() {
             return None;
         }
         let disks = self.raft.disks();
@@ -338,7 +338,7 @@ impl Inner {
 }
 
 /// Among nodes that scanned at the same index, marks as failed those whose digest fewer than half share.
-fn accuse_minority(nodes: &mut [NodeVerification]) {
+fn flag_minority(nodes: &mut [NodeVerification]) {
     let scans: Vec<ScannedDigest> = nodes.iter().filter_map(|node| node.result.clone().ok()).collect();
     for node in nodes {
         let Ok(mine) = node.result else { continue };
@@ -382,7 +382,7 @@ mod tests {
             }),
         };
         let mut nodes = vec![node(1, 9, 1), node(2, 9, 1), node(3, 9, 2), node(4, 8, 7)];
-        accuse_minority(&mut nodes);
+        flag_minority(&mut nodes);
         let found: Vec<bool> = nodes.iter().map(|node| node.result.is_err()).collect();
         assert_eq!(found, [false, false, true, false]);
     }

@@ -9,7 +9,7 @@
 use super::{MemberStanding, OperateError, ScannedDigest};
 use crate::{
     model::{AuditKey, ProposalId},
-    propose::Tried,
+    propose::AttemptResult,
 };
 use bytes::Bytes;
 use conclave_raft::identity::RaftId;
@@ -45,7 +45,7 @@ pub(crate) enum PeerAnswer {
     /// Nothing was done.
     Unready,
     /// The result of each proposal.
-    Proposed(Vec<Tried>),
+    Proposed(Vec<AttemptResult>),
     /// A confirmed read index, and the leader's time in milliseconds.
     ReadIndex { index: u64, time_ms: u64 },
     /// The wall clock, the newest supported state machine version, and whether the requester is in this
@@ -162,11 +162,11 @@ mod tests {
         let done = codec::encode(&applied.outcome).split_off(1);
         let applied_bytes = [[251, 44, 1, 1, 2].as_slice(), &done].concat();
         golden(&[
-            (Tried::Applied(applied), applied_bytes.as_slice()),
-            (Tried::NotEntered, &[]),
-            (Tried::NoSpace, &[]),
-            (Tried::Overloaded, &[]),
-            (Tried::Unknown, &[]),
+            (AttemptResult::Applied(applied), applied_bytes.as_slice()),
+            (AttemptResult::NotEntered, &[]),
+            (AttemptResult::NoSpace, &[]),
+            (AttemptResult::Overloaded, &[]),
+            (AttemptResult::Unknown, &[]),
         ]);
         let scanned = ScannedDigest {
             index: 7,
@@ -177,7 +177,7 @@ mod tests {
         let digests = [[1, 7].as_slice(), &[3; 32]].concat();
         golden(&[
             (PeerAnswer::Unready, [].as_slice()),
-            (PeerAnswer::Proposed(vec![Tried::NoSpace]), &[1, 2]),
+            (PeerAnswer::Proposed(vec![AttemptResult::NoSpace]), &[1, 2]),
             (PeerAnswer::ReadIndex { index: 7, time_ms: 8 }, &[7, 8]),
             (
                 PeerAnswer::Clock {

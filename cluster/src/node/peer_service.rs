@@ -10,9 +10,9 @@ use super::{
     peer_message::{ForwardedProposal, PeerAnswer, PeerRequest},
 };
 use crate::{
-    agreement::{Fault, looking_twice},
+    agreement::{Fault, retry_on_corruption},
     command::Proposal,
-    propose::{Admission, BATCH_COMMANDS, Tried, is_the_clusters_own},
+    propose::{Admission, AttemptResult, BATCH_COMMANDS, is_internal},
 };
 use bytes::Bytes;
 use conclave_raft::{
@@ -93,7 +93,7 @@ impl Inner {
             return PeerAnswer::Unready;
         }
         match request {
-            PeerRequest::Propose(proposals) => self.enter_for(asker, proposals).await,
+            PeerRequest::Propose(proposals) => self.append_forwarded(asker, proposals).await,
             PeerRequest::ReadIndex => match self.barriers.answer_as_leader().await {
                 Some(confirmed) => PeerAnswer::ReadIndex {
                     index: confirmed.index,
@@ -109,7 +109,7 @@ impl Inner {
                 member: member || !knows_members,
             },
             PeerRequest::Digests { above_index } => {
-                match looking_twice(|| self.store.view().kept_digests()) {
+                match retry_on_corruption(|| self.store.view().kept_digests()) {
                     Ok(kept) => PeerAnswer::Digests(
                         kept.into_iter()
                             .filter(|&(index, _)| index > above_index)
@@ -136,21 +136,21 @@ impl Inner {
                 timeout_ms,
             } => {
                 let deadline = Instant::now() + Duration::from_millis(timeout_ms).min(LONGEST_WAIT);
-                match self.operate_here(asker, operation, record, deadline).await {
+                match self.operate_as_leader(asker, operation, record, deadline).await {
                     Err(OperateError::NoLeader) => PeerAnswer::Unready,
                     result => PeerAnswer::Operated(result),
                 }
             }
-            PeerRequest::Standing => match self.members_standing_here() {
+            PeerRequest::Standing => match self.local_member_status() {
                 Some(standing) => PeerAnswer::Standing(standing),
                 None => PeerAnswer::Unready,
             },
         }
     }
 
-    async fn enter_for(&self, asker: RaftId, proposals: Vec<ForwardedProposal>) -> PeerAnswer {
+    async fn append_forwarded(&self, asker: RaftId, proposals: Vec<ForwardedProposal>) -> PeerAnswer {
         let seen: Leadership = self.leadership.borrow().clone();
-        if !seen.leads_here() || proposals.len() > BATCH_COMMANDS {
+        if !seen.is_leader() || proposals.len() > BATCH_COMMANDS {
             return PeerAnswer::Unready;
         }
         let tries = proposals.into_iter().map(
@@ -159,11 +159,11 @@ impl Inner {
                  made_at_index,
                  command,
              }| async move {
-                if command.len() > self.proposer.command_limit_bytes || is_the_clusters_own(&command) {
-                    return Tried::NotEntered;
+                if command.len() > self.proposer.command_limit_bytes || is_internal(&command) {
+                    return AttemptResult::NotEntered;
                 }
                 let Some(admission) = Admission::take(&self.forwarded_admission, command.len()) else {
-                    return Tried::Overloaded;
+                    return AttemptResult::Overloaded;
                 };
                 // The proposing node comes from the connection's certificate.
                 let proposal = Proposal {
@@ -179,11 +179,11 @@ impl Inner {
         let mut bytes = 0;
         for one in &mut tried {
             let one_bytes = match one {
-                Tried::Applied(answer) => answer.outcome.large_bytes(),
+                AttemptResult::Applied(answer) => answer.outcome.large_bytes(),
                 _ => 0,
             };
             if bytes > 0 && bytes + one_bytes > ANSWER_BYTES {
-                *one = Tried::Unknown;
+                *one = AttemptResult::Unknown;
             } else {
                 bytes += one_bytes;
             }

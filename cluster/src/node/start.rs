@@ -2,13 +2,13 @@
 
 use super::{
     ClusterOptions, ClusterParts, ClusterStatus, Inner, Leadership, StartError,
-    change_records::ChangeRecords, joins::Joins, leader_maintenance, leadership, options::raft_options,
-    peer_service::Service, status_publisher, tasks::Tasks,
+    change_records::ChangeAuthorizations, joins::Joins, leader_maintenance, leadership,
+    options::raft_options, peer_service::Service, status_publisher, tasks::Tasks,
 };
 use crate::{
     agreement::{DigestExchange, Fault, SCRUB_PAUSE, Scrub},
     propose::{COMMAND_OVERHEAD_BYTES, EntryLane, ForwardLane, Proposer},
-    read::{Barriers, Confirmations},
+    read::{Barriers, ReadIndexSource},
     state::{self, Store},
     time::{ClockReport, ClockWatcher, LeaderClock},
 };
@@ -62,7 +62,7 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
     let entries = Arc::new(EntryLane::new(options.batch_bytes));
     let forwards = Arc::new(ForwardLane::new(options.batch_bytes));
     let barriers = Barriers::start(
-        Confirmations {
+        ReadIndexSource {
             raft: raft.clone(),
             clock: clock.clone(),
             clocks: clocks.clone(),
@@ -135,7 +135,7 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
         barriers,
         scrub,
         joins: Joins::default(),
-        change_records: ChangeRecords::default(),
+        change_records: ChangeAuthorizations::default(),
         space,
         status: watch::Sender::new(ClusterStatus::default()),
         tasks: Mutex::default(),

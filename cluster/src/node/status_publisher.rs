@@ -2,7 +2,7 @@
 
 use super::{ClusterStatus, Inner};
 use crate::{
-    agreement::{Fault, looking_twice},
+    agreement::{Fault, retry_on_corruption},
     state::{DIGEST_INTERVAL, StateView},
 };
 use conclave_raft::node::RaftStatus;
@@ -23,7 +23,7 @@ pub(super) async fn run(node: Arc<Inner>) {
         raft_status.mark_unchanged();
         clock_report.mark_unchanged();
         let raft = raft_status.borrow().clone();
-        match looking_twice(|| node.present_status(raft.clone())) {
+        match retry_on_corruption(|| node.present_status(raft.clone())) {
             Ok(present) => {
                 node.status.send_if_modified(|before| {
                     let changed = *before != present;
@@ -36,7 +36,7 @@ pub(super) async fn run(node: Arc<Inner>) {
                 fault.halt(&node.raft).await;
             }
         }
-        let stands_otherwise = standing.wait_for(|now| !stands_alike(now, &raft));
+        let stands_otherwise = standing.wait_for(|now| !same_leader_and_members(now, &raft));
         if matches!(tokio::time::timeout(PAUSE, stands_otherwise).await, Ok(Ok(_))) {
             continue;
         }
@@ -51,7 +51,7 @@ pub(super) async fn run(node: Arc<Inner>) {
 
 /// Whether the leader and the membership are the same. Their changes are published immediately, because a
 /// leader audits membership changes and may lead only briefly.
-fn stands_alike(one: &RaftStatus, other: &RaftStatus) -> bool {
+fn same_leader_and_members(one: &RaftStatus, other: &RaftStatus) -> bool {
     (one.role, one.leader, one.members_committed) == (other.role, other.leader, other.members_committed)
         && one.voter_sets == other.voter_sets
         && one.members.keys().eq(other.members.keys())
@@ -81,7 +81,7 @@ impl Inner {
         }
         let meta = view.meta();
         let report = *self.clock_report.borrow();
-        let removed = report.others_miss_us
+        let removed = report.removed_per_quorum
             || raft
                 .raft_id
                 .is_some_and(|me| !raft.members.is_empty() && !raft.members.contains_key(&me));

@@ -3,13 +3,13 @@
 
 use super::{
     BATCH_COMMANDS, COMMAND_OVERHEAD_BYTES,
-    lane::{Admission, Lane, Turn},
+    lane::{Admission, BatchPermit, Lane},
     low_disk_exemptions,
-    ticket::{Claim, Reply, Tried},
+    ticket::{AttemptResult, Claim, Reply},
 };
 use crate::{
     command::{Entry, EntryResponse, Proposal},
-    metric_definitions::KEPT,
+    metric_definitions::HANDLES,
     node::{Answer, Leadership},
     time::LeaderClock,
 };
@@ -33,12 +33,12 @@ const ANSWER_BYTES: usize = 16 * 1024 * 1024;
 pub(crate) struct EntryLane {
     lane: Lane,
     batch_bytes: usize,
-    answers: Arc<AnswerSizes>,
+    answers: Arc<ResponseSizes>,
 }
 
 /// A decaying maximum of the response size per command.
 #[derive(Default)]
-struct AnswerSizes {
+struct ResponseSizes {
     bytes_per_command: AtomicUsize,
 }
 
@@ -69,8 +69,8 @@ impl EntryLane {
         loop {
             self.lane.arrival().await;
             let seen = leadership.borrow_and_update().clone();
-            if !seen.leads_here() {
-                self.lane.refuse_all(&Tried::NotEntered);
+            if !seen.is_leader() {
+                self.lane.refuse_all(&AttemptResult::NotEntered);
                 continue;
             }
             // Get the permit first, so that proposals that arrive during the wait share the entry.
@@ -95,7 +95,7 @@ impl EntryLane {
                 .lane
                 .take_batch(self.batch_bytes, self.answers.commands_limit());
             let (proposals, replies) = if !raft.takes_ordinary_entries() {
-                only_relieving(proposals, replies)
+                keep_space_freeing(proposals, replies)
             } else {
                 (proposals, replies)
             };
@@ -104,9 +104,9 @@ impl EntryLane {
             }
             entered = proposals.len();
             let payload = encode(&Entry { stamp, proposals });
-            KEPT.entry_commands.record(replies.len() as f64);
-            KEPT.entry_bytes.record(payload.len() as f64);
-            let entering = Entering {
+            HANDLES.entry_commands.record(replies.len() as f64);
+            HANDLES.entry_bytes.record(payload.len() as f64);
+            let entering = InFlightEntry {
                 raft: raft.clone(),
                 term: seen.term,
                 answers: self.answers.clone(),
@@ -128,27 +128,27 @@ fn encode(entry: &Entry) -> Bytes {
 }
 
 /// The context of one entry in flight.
-struct Entering {
+struct InFlightEntry {
     raft: RaftNode,
     term: u64,
-    answers: Arc<AnswerSizes>,
+    answers: Arc<ResponseSizes>,
 }
 
-impl Entering {
-    async fn enter(self, payload: Bytes, replies: Vec<Reply>, turn: Turn) {
-        KEPT.entries_in_flight.increment(1.0);
+impl InFlightEntry {
+    async fn enter(self, payload: Bytes, replies: Vec<Reply>, turn: BatchPermit) {
+        HANDLES.entries_in_flight.increment(1.0);
         let proposed = self.raft.propose(self.term, payload).await;
-        KEPT.entries_in_flight.decrement(1.0);
+        HANDLES.entries_in_flight.decrement(1.0);
         drop(turn);
         match proposed {
             Ok(applied) => self.distribute(applied, replies),
-            Err(ProposeError::NotLeader { .. }) => say_to_all(replies, &Tried::NotEntered),
+            Err(ProposeError::NotLeader { .. }) => reply_to_all(replies, &AttemptResult::NotEntered),
             // Not expected: batches are far below the log's size limit, and few are in flight.
             Err(ProposeError::TooLarge { .. } | ProposeError::Busy) => {
-                say_to_all(replies, &Tried::NotEntered)
+                reply_to_all(replies, &AttemptResult::NotEntered)
             }
-            Err(ProposeError::NoSpace) => say_to_all(replies, &Tried::NoSpace),
-            Err(ProposeError::Unknown(_)) => say_to_all(replies, &Tried::Unknown),
+            Err(ProposeError::NoSpace) => reply_to_all(replies, &AttemptResult::NoSpace),
+            Err(ProposeError::Unknown(_)) => reply_to_all(replies, &AttemptResult::Unknown),
         }
     }
 
@@ -158,18 +158,18 @@ impl Entering {
             Ok(response) => response,
             Err(error) => {
                 tracing::error!(index, %error, "an entry's outcomes cannot be read");
-                return say_to_all(replies, &Tried::Unknown);
+                return reply_to_all(replies, &AttemptResult::Unknown);
             }
         };
         if response.outcomes.len() != replies.len() {
             tracing::error!(index, "an entry has another number of outcomes than of commands");
-            return say_to_all(replies, &Tried::Unknown);
+            return reply_to_all(replies, &AttemptResult::Unknown);
         }
         let answered = response.outcomes.iter().flatten().count();
         self.answers.observe(applied.response.len(), answered);
         for (position, (reply, outcome)) in (0_u32..).zip(replies.into_iter().zip(response.outcomes)) {
             reply.say(match outcome {
-                Some(outcome) => Tried::Applied(Answer {
+                Some(outcome) => AttemptResult::Applied(Answer {
                     index,
                     position,
                     time_ms: response.time_ms,
@@ -177,29 +177,29 @@ impl Entering {
                 }),
                 // The entry's response was full. The caller retries with the same ID in a smaller batch, and
                 // gets the stored outcome.
-                None => Tried::Unknown,
+                None => AttemptResult::Unknown,
             });
         }
     }
 }
 
 /// Rejects the proposals that need disk space, so that those that free space are not rejected with them.
-fn only_relieving(proposals: Vec<Proposal>, replies: Vec<Reply>) -> (Vec<Proposal>, Vec<Reply>) {
+fn keep_space_freeing(proposals: Vec<Proposal>, replies: Vec<Reply>) -> (Vec<Proposal>, Vec<Reply>) {
     let (relieving, ordinary): (Vec<_>, Vec<_>) = proposals
         .into_iter()
         .zip(replies)
         .partition(|(proposal, _)| low_disk_exemptions::relieves(&proposal.command));
     ordinary
         .into_iter()
-        .for_each(|(_, reply)| reply.say(Tried::NoSpace));
+        .for_each(|(_, reply)| reply.say(AttemptResult::NoSpace));
     relieving.into_iter().unzip()
 }
 
-fn say_to_all(replies: Vec<Reply>, tried: &Tried) {
+fn reply_to_all(replies: Vec<Reply>, tried: &AttemptResult) {
     replies.into_iter().for_each(|reply| reply.say(tried.clone()));
 }
 
-impl AnswerSizes {
+impl ResponseSizes {
     fn observe(&self, bytes: usize, commands: usize) {
         let seen = bytes / commands.max(1);
         let kept = self.bytes_per_command.load(Ordering::Relaxed);
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn batches_follow_the_size_of_answers_down_and_up() {
-        let sizes = AnswerSizes::default();
+        let sizes = ResponseSizes::default();
         assert_eq!(sizes.commands_limit(), BATCH_COMMANDS);
         sizes.observe(64 * 1024 * 1024, 64);
         assert_eq!(sizes.commands_limit(), 16);

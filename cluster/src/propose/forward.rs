@@ -3,8 +3,8 @@
 
 use super::{
     BATCH_COMMANDS,
-    lane::{Admission, Lane, Turn},
-    ticket::{Claim, Reply, Tried},
+    lane::{Admission, BatchPermit, Lane},
+    ticket::{AttemptResult, Claim, Reply},
 };
 use crate::{
     command::Proposal,
@@ -54,8 +54,8 @@ impl ForwardLane {
         loop {
             self.lane.arrival().await;
             let seen = leadership.borrow_and_update().clone();
-            let (Some(leader), false) = (seen.leader, seen.leads_here()) else {
-                self.lane.refuse_all(&Tried::NotEntered);
+            let (Some(leader), false) = (seen.leader, seen.is_leader()) else {
+                self.lane.refuse_all(&AttemptResult::NotEntered);
                 continue;
             };
             let turn = tokio::select! {
@@ -87,7 +87,7 @@ async fn forward(
     mut leadership: watch::Receiver<Leadership>,
     proposals: Vec<Proposal>,
     replies: Vec<Reply>,
-    turn: Turn,
+    turn: BatchPermit,
 ) {
     let proposals = proposals
         .into_iter()
@@ -107,14 +107,14 @@ async fn forward(
     drop(turn);
     let outcomes = match answered.map(|answer| codec::decode(&answer)) {
         Ok(Ok(PeerAnswer::Proposed(outcomes))) if outcomes.len() == replies.len() => outcomes,
-        Ok(Ok(PeerAnswer::Unready)) => vec![Tried::NotEntered; replies.len()],
-        Err(CallError::Busy { .. }) => vec![Tried::Overloaded; replies.len()],
+        Ok(Ok(PeerAnswer::Unready)) => vec![AttemptResult::NotEntered; replies.len()],
+        Err(CallError::Busy { .. }) => vec![AttemptResult::Overloaded; replies.len()],
         Ok(Ok(_)) | Ok(Err(_)) => {
             tracing::warn!(%leader, "the leader's answer to forwarded proposals cannot be understood");
-            vec![Tried::Unknown; replies.len()]
+            vec![AttemptResult::Unknown; replies.len()]
         }
         Err(CallError::Unreachable { .. } | CallError::TimedOut { .. }) => {
-            vec![Tried::Unknown; replies.len()]
+            vec![AttemptResult::Unknown; replies.len()]
         }
     };
     for (reply, outcome) in replies.into_iter().zip(outcomes) {

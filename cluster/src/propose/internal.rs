@@ -7,12 +7,12 @@ use bytes::Bytes;
 use conclave_raft::codec;
 
 /// A generous upper bound on the encoded size of an internal command.
-const OWN_COMMAND_BYTES: usize = 64;
+const INTERNAL_COMMAND_BYTES: usize = 64;
 
 /// Whether an encoded command is internal. Larger commands are not decoded.
-pub(crate) fn is_the_clusters_own(command: &Bytes) -> bool {
-    command.len() <= OWN_COMMAND_BYTES
-        && codec::decode::<Command>(command).is_ok_and(|command| command.is_the_clusters_own())
+pub(crate) fn is_internal(command: &Bytes) -> bool {
+    command.len() <= INTERNAL_COMMAND_BYTES
+        && codec::decode::<Command>(command).is_ok_and(|command| command.is_internal())
 }
 
 #[cfg(test)]
@@ -50,18 +50,18 @@ mod tests {
             Operation::KeepRoots,
         ] {
             let alone = encoded(vec![own.clone()]);
-            assert!(is_the_clusters_own(&alone), "{own:?} in {} bytes", alone.len());
+            assert!(is_internal(&alone), "{own:?} in {} bytes", alone.len());
         }
         let other = Operation::Delete {
             at: Expected::Id(SecretId([1; 16])),
             recoverable_ms: None,
         };
-        assert!(!is_the_clusters_own(&encoded(vec![other])));
+        assert!(!is_internal(&encoded(vec![other])));
         // Combined with other steps, it is rejected by apply.
-        assert!(!is_the_clusters_own(&encoded(vec![
+        assert!(!is_internal(&encoded(vec![
             Operation::AllocateRaftId,
             Operation::AllocateRaftId
         ])));
-        assert!(!is_the_clusters_own(&Bytes::from_static(b"garbage")));
+        assert!(!is_internal(&Bytes::from_static(b"garbage")));
     }
 }

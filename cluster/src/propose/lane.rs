@@ -8,7 +8,7 @@
 
 use super::{
     COMMAND_OVERHEAD_BYTES,
-    ticket::{self, Claim, Reply, Ticket, Tried},
+    ticket::{self, AttemptResult, Claim, Reply, Ticket},
 };
 use crate::command::Proposal;
 use std::{
@@ -25,7 +25,7 @@ use tokio::{
 /// puts; four lower their throughput by 10%.
 const BATCHES: usize = 2;
 /// How long a batch waits for more proposals while another is in flight.
-const COMPANY_WAIT: Duration = Duration::from_millis(10);
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// A permit for a proposal's bytes, which count against the queue's limit until it is dropped.
 pub(crate) struct Admission {
@@ -66,7 +66,7 @@ struct Queue {
 }
 
 /// A permit to send one batch, held while it is in flight.
-pub(super) type Turn = OwnedSemaphorePermit;
+pub(super) type BatchPermit = OwnedSemaphorePermit;
 
 impl Default for Lane {
     fn default() -> Self {
@@ -98,7 +98,7 @@ impl Lane {
     }
 
     /// Waits until the next batch may start. `before` is the number of commands in the previous one.
-    pub(super) async fn turn(&self, before: usize) -> Turn {
+    pub(super) async fn turn(&self, before: usize) -> BatchPermit {
         const NEVER_CLOSED: &str = "this semaphore is never closed";
         let turn = self.under_way.clone().acquire_owned().await.expect(NEVER_CLOSED);
         let enough = if self.queue().was_full {
@@ -111,7 +111,7 @@ impl Lane {
             () = self.arrivals(enough) => {}
             // No other batch is in flight.
             others = self.under_way.acquire_many(BATCHES as u32 - 1) => drop(others.expect(NEVER_CLOSED)),
-            () = sleep(COMPANY_WAIT) => {}
+            () = sleep(BATCH_DELAY) => {}
         }
         turn
     }
@@ -157,7 +157,7 @@ impl Lane {
     }
 
     /// Fails every queued attempt with `why`.
-    pub(super) fn refuse_all(&self, why: &Tried) {
+    pub(super) fn refuse_all(&self, why: &AttemptResult) {
         let tickets = std::mem::take(&mut self.queue().tickets);
         tickets.into_iter().for_each(|ticket| ticket.refuse(why.clone()));
     }
@@ -218,7 +218,7 @@ pub(super) mod tests {
         let mut arrive = |tickets: usize| {
             claims.extend((0..tickets).map(|_| lane.submit(proposal_of(1), Admission::free())));
         };
-        let sets_out = async |before| timeout(COMPANY_WAIT / 2, lane.turn(before)).await.ok();
+        let sets_out = async |before| timeout(BATCH_DELAY / 2, lane.turn(before)).await.ok();
 
         arrive(1);
         let first = sets_out(3).await;

@@ -32,11 +32,11 @@ pub(crate) fn classify(payload: &Bytes) -> EntryClass {
 pub(super) fn relieves(command: &Bytes) -> bool {
     codec::decode::<Command>(command).is_ok_and(|command| {
         let mut steps = command.guards.iter().chain(&command.steps);
-        command.guards.len() + command.steps.len() <= STEPS_MAX && steps.all(frees_or_keeps_going)
+        command.guards.len() + command.steps.len() <= STEPS_MAX && steps.all(is_exempt_step)
     })
 }
 
-fn frees_or_keeps_going(step: &Step) -> bool {
+fn is_exempt_step(step: &Step) -> bool {
     match &step.operation {
         Operation::Delete { recoverable_ms, .. } => recoverable_ms.is_none(),
         Operation::ChangeVersions { change, .. } | Operation::ChangeKnownVersions { change, .. } => {

@@ -24,9 +24,9 @@ mod ticket;
 
 pub(crate) use enter::EntryLane;
 pub(crate) use forward::ForwardLane;
-pub(crate) use internal::is_the_clusters_own;
+pub(crate) use internal::is_internal;
 pub(crate) use lane::Admission;
-pub(crate) use ticket::Tried;
+pub(crate) use ticket::AttemptResult;
 
 use crate::{
     command::{Command, Outcome, Proposal, Refusal},
@@ -60,7 +60,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a proposal waits for a new leader after the leader reported a full disk. A leader below its
 /// reserve transfers leadership.
-const NO_SPACE_PATIENCE: Duration = Duration::from_secs(2);
+const NO_SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Proposes commands for this node's API layer.
 pub(crate) struct Proposer {
@@ -88,7 +88,7 @@ impl Proposer {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Answer, ProposeError>> {
         Box::pin(async move {
-            metric_definitions::KEPT.proposals.increment(1);
+            metric_definitions::HANDLES.proposals.increment(1);
             let proposed = self.propose_within_limits(command, deadline).await;
             proposed.inspect_err(|error| metric_definitions::failed_proposals(error).increment(1))
         })
@@ -110,8 +110,10 @@ impl Proposer {
         }
         let admission = Admission::take(&self.admission, command.len()).ok_or(ProposeError::Overloaded)?;
         loop {
-            let mut pursuit = Pursuit::new(self.make(command.clone()));
-            let answer = self.pursue(&mut pursuit, &admission, deadline).await?;
+            let mut retry = RetryState::new(self.make(command.clone()));
+            let answer = self
+                .retry_until_deadline(&mut retry, &admission, deadline)
+                .await?;
             let too_late = matches!(
                 answer.outcome,
                 Outcome::Refused {
@@ -119,7 +121,7 @@ impl Proposer {
                     ..
                 }
             );
-            match (too_late, pursuit.perhaps_entered) {
+            match (too_late, retry.maybe_appended) {
                 (false, _) => return Ok(answer),
                 // An earlier attempt may have been applied, and its outcome has left the retry window.
                 (true, true) => return Err(ProposeError::OutcomeUnknown),
@@ -140,7 +142,7 @@ impl Proposer {
         let pursuits = (0..copies).map(|_| async {
             let admission = Admission::take(&self.admission, proposal.command.len());
             let admission = admission.ok_or(ProposeError::Overloaded)?;
-            self.pursue(&mut Pursuit::new(proposal.clone()), &admission, deadline)
+            self.retry_until_deadline(&mut RetryState::new(proposal.clone()), &admission, deadline)
                 .await
         });
         join_all(pursuits).await
@@ -168,9 +170,9 @@ impl Proposer {
         }
     }
 
-    async fn pursue(
+    async fn retry_until_deadline(
         &self,
-        pursuit: &mut Pursuit,
+        retry: &mut RetryState,
         admission: &Arc<Admission>,
         deadline: Instant,
     ) -> Result<Answer, ProposeError> {
@@ -178,15 +180,15 @@ impl Proposer {
         loop {
             let seen = leadership.borrow_and_update().clone();
             if seen.stopped {
-                return Err(pursuit.given_up(ProposeError::Stopping));
+                return Err(retry.given_up(ProposeError::Stopping));
             }
             if Instant::now() >= deadline {
-                return Err(pursuit.given_up(ProposeError::NoLeader));
+                return Err(retry.given_up(ProposeError::NoLeader));
             }
-            let mut claim = if seen.leads_here() {
-                self.entries.submit(pursuit.proposal.clone(), admission.clone())
+            let mut claim = if seen.is_leader() {
+                self.entries.submit(retry.proposal.clone(), admission.clone())
             } else if seen.leader.is_some() {
-                self.forwards.submit(pursuit.proposal.clone(), admission.clone())
+                self.forwards.submit(retry.proposal.clone(), admission.clone())
             } else {
                 // No leader is known; wait for one.
                 let _ = timeout_at(deadline, leadership.changed()).await;
@@ -199,20 +201,20 @@ impl Proposer {
                 () = sleep_until(deadline) => given_up(claim),
             };
             match tried {
-                Tried::Applied(answer) => return Ok(answer),
-                Tried::NotEntered => pursuit.refused(None),
-                Tried::Overloaded => pursuit.refused(Some(ProposeError::Overloaded)),
-                Tried::NoSpace => {
-                    pursuit.refused(Some(ProposeError::NoSpace));
-                    let since = *pursuit.no_space_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() > NO_SPACE_PATIENCE {
-                        return Err(pursuit.given_up(ProposeError::NoSpace));
+                AttemptResult::Applied(answer) => return Ok(answer),
+                AttemptResult::NotEntered => retry.refused(None),
+                AttemptResult::Overloaded => retry.refused(Some(ProposeError::Overloaded)),
+                AttemptResult::NoSpace => {
+                    retry.refused(Some(ProposeError::NoSpace));
+                    let since = *retry.no_space_since.get_or_insert_with(Instant::now);
+                    if since.elapsed() > NO_SPACE_TIMEOUT {
+                        return Err(retry.given_up(ProposeError::NoSpace));
                     }
                 }
-                Tried::Unknown => pursuit.perhaps_entered = true,
+                AttemptResult::Unknown => retry.maybe_appended = true,
             }
             metrics::counter!(metric_definitions::PROPOSAL_RETRIES).increment(1);
-            let pause = pursuit.backoff.pause();
+            let pause = retry.backoff.pause();
             tokio::select! {
                 biased;
                 _ = leadership.changed() => leadership.mark_changed(),
@@ -222,30 +224,30 @@ impl Proposer {
     }
 }
 
-fn given_up(claim: Claim) -> Tried {
+fn given_up(claim: Claim) -> AttemptResult {
     if claim.abandon() {
-        Tried::NotEntered
+        AttemptResult::NotEntered
     } else {
-        Tried::Unknown
+        AttemptResult::Unknown
     }
 }
 
 /// The retry state of one proposal.
-struct Pursuit {
+struct RetryState {
     proposal: Proposal,
     /// An attempt left this node's queues and may have been appended.
-    perhaps_entered: bool,
+    maybe_appended: bool,
     /// Why the last attempt was rejected, if it is more specific than "no leader".
     refusal: Option<ProposeError>,
     no_space_since: Option<Instant>,
     backoff: Backoff,
 }
 
-impl Pursuit {
+impl RetryState {
     fn new(proposal: Proposal) -> Self {
         Self {
             proposal,
-            perhaps_entered: false,
+            maybe_appended: false,
             refusal: None,
             no_space_since: None,
             backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
@@ -257,7 +259,7 @@ impl Pursuit {
     }
 
     fn given_up(&self, otherwise: ProposeError) -> ProposeError {
-        if self.perhaps_entered {
+        if self.maybe_appended {
             ProposeError::OutcomeUnknown
         } else {
             self.refusal.clone().unwrap_or(otherwise)
@@ -305,10 +307,10 @@ mod tests {
         let (first, reply) = take().await;
         assert_eq!(first.made_at_index, 5);
         status.send_replace(applied(9));
-        reply.say(Tried::Unknown);
+        reply.say(AttemptResult::Unknown);
         let (second, reply) = take().await;
         assert_eq!(second, first);
-        reply.say(Tried::Applied(Answer {
+        reply.say(AttemptResult::Applied(Answer {
             index: 8,
             position: 0,
             time_ms: 0,

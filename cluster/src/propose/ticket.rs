@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 /// The result of one attempt. The leader also sends it to the node that forwarded the proposal.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Tried {
+pub(crate) enum AttemptResult {
     /// The proposal was applied.
     Applied(Answer),
     /// This attempt was certainly not appended: the target is not the leader, or the message was not sent.
@@ -28,7 +28,7 @@ pub(crate) enum Tried {
 /// The caller's half of an attempt.
 pub(crate) struct Claim {
     state: Arc<AtomicU8>,
-    tried: oneshot::Receiver<Tried>,
+    tried: oneshot::Receiver<AttemptResult>,
 }
 
 /// The queue's half of an attempt, while it is queued.
@@ -40,7 +40,7 @@ pub(crate) struct Ticket {
 
 /// The queue's half of an attempt, once it is taken.
 pub(crate) struct Reply {
-    tried: oneshot::Sender<Tried>,
+    tried: oneshot::Sender<AttemptResult>,
     /// The bytes count against the limit until the attempt ends, even if the caller has gone.
     _admission: Arc<Admission>,
 }
@@ -72,11 +72,11 @@ pub(super) fn issue(proposal: Proposal, admission: Arc<Admission>) -> (Ticket, C
 
 impl Claim {
     /// Waits for the attempt's result.
-    pub(crate) async fn tried(&mut self) -> Tried {
+    pub(crate) async fn tried(&mut self) -> AttemptResult {
         match (&mut self.tried).await {
             Ok(tried) => tried,
-            Err(_) if self.state.load(Ordering::Acquire) == TAKEN => Tried::Unknown,
-            Err(_) => Tried::NotEntered,
+            Err(_) if self.state.load(Ordering::Acquire) == TAKEN => AttemptResult::Unknown,
+            Err(_) => AttemptResult::NotEntered,
         }
     }
 
@@ -107,14 +107,14 @@ impl Ticket {
     }
 
     /// Fails the attempt without sending it.
-    pub(super) fn refuse(self, why: Tried) {
+    pub(super) fn refuse(self, why: AttemptResult) {
         self.reply.say(why);
     }
 }
 
 impl Reply {
     /// Sends the result to the caller, if it is still waiting.
-    pub(super) fn say(self, tried: Tried) {
+    pub(super) fn say(self, tried: AttemptResult) {
         let _ = self.tried.send(tried);
     }
 }
@@ -142,9 +142,9 @@ mod tests {
     async fn a_lane_that_dies_leaves_the_truth() {
         let (ticket, mut claim) = issue(proposal_of(3), Admission::free());
         drop(ticket);
-        assert!(matches!(claim.tried().await, Tried::NotEntered));
+        assert!(matches!(claim.tried().await, AttemptResult::NotEntered));
         let (ticket, mut claim) = issue(proposal_of(3), Admission::free());
         drop(ticket.take());
-        assert!(matches!(claim.tried().await, Tried::Unknown));
+        assert!(matches!(claim.tried().await, AttemptResult::Unknown));
     }
 }

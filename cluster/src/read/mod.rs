@@ -64,14 +64,14 @@ pub(crate) struct ReadIndex {
 
 /// A read index, with this node's clock reading from before it was requested.
 #[derive(Clone, Copy, Debug)]
-struct Confirmed {
+struct Confirmation {
     read_index: ReadIndex,
     asked: Noted,
 }
 
 /// The dependencies of a confirmation round. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Confirmations {
+pub(crate) struct ReadIndexSource {
     pub(crate) raft: RaftNode,
     pub(crate) clock: Arc<LeaderClock>,
     pub(crate) clocks: Arc<dyn Clocks>,
@@ -87,8 +87,8 @@ pub(crate) struct Barriers {
     /// Quorum rounds while this node is the leader, shared by its own reads and followers' requests.
     leading: Arc<SharedRounds<Option<ReadIndex>>>,
     /// This node's rounds, which go to the leader wherever it is.
-    anywhere: SharedRounds<Option<Confirmed>>,
-    latest: Arc<Mutex<Option<Confirmed>>>,
+    anywhere: SharedRounds<Option<Confirmation>>,
+    latest: Arc<Mutex<Option<Confirmation>>>,
     /// The index of the last write that this node acknowledged.
     changed: AtomicU64,
     bound: Duration,
@@ -96,7 +96,7 @@ pub(crate) struct Barriers {
 
 impl Barriers {
     /// Starts the rounds' tasks, which stop when the barriers are dropped.
-    pub(crate) fn start(confirmations: Confirmations, bound: Duration) -> Self {
+    pub(crate) fn start(confirmations: ReadIndexSource, bound: Duration) -> Self {
         let (raft, leadership) = (confirmations.raft.clone(), confirmations.leadership.clone());
         let clocks = confirmations.clocks.clone();
         let latest = Arc::new(Mutex::new(None));
@@ -111,8 +111,8 @@ impl Barriers {
             async move {
                 // Read the clocks before sending the request: the state will be at least this fresh.
                 let asked = confirmations.clocks.note();
-                let read_index = confirmations.wherever_the_leader_is(&shared).await?;
-                let confirmed = Confirmed { read_index, asked };
+                let read_index = confirmations.request_read_index(&shared).await?;
+                let confirmed = Confirmation { read_index, asked };
                 *keep.lock().unwrap_or_else(PoisonError::into_inner) = Some(confirmed);
                 Some(confirmed)
             }
@@ -148,7 +148,7 @@ impl Barriers {
                 let freshness = self.applied(confirmed, deadline).await?;
                 // Check again: the wait took time, and the host may have been suspended.
                 if self.age(&confirmed) <= self.bound {
-                    metric_definitions::KEPT.polls_served.increment(1);
+                    metric_definitions::HANDLES.polls_served.increment(1);
                     return Ok(freshness);
                 }
             }
@@ -188,11 +188,11 @@ impl Barriers {
         self.leading.stop().await;
     }
 
-    fn latest(&self) -> Option<Confirmed> {
+    fn latest(&self) -> Option<Confirmation> {
         *self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn age(&self, confirmed: &Confirmed) -> Duration {
+    fn age(&self, confirmed: &Confirmation) -> Duration {
         #[cfg(feature = "planted-faults")]
         if conclave_raft::planted::is_planted("unbounded-polls") {
             return Duration::ZERO;
@@ -200,7 +200,7 @@ impl Barriers {
         self.clocks.longest_since(confirmed.asked)
     }
 
-    async fn confirm(&self, deadline: Instant) -> Result<Confirmed, ProposeError> {
+    async fn confirm(&self, deadline: Instant) -> Result<Confirmation, ProposeError> {
         let mut leadership = self.leadership.clone();
         loop {
             let seen = leadership.borrow_and_update().clone();
@@ -222,7 +222,7 @@ impl Barriers {
         }
     }
 
-    async fn applied(&self, confirmed: Confirmed, deadline: Instant) -> Result<Freshness, ProposeError> {
+    async fn applied(&self, confirmed: Confirmation, deadline: Instant) -> Result<Freshness, ProposeError> {
         let ReadIndex { index, time_ms } = confirmed.read_index;
         let index = index.max(self.changed.load(Ordering::Acquire));
         if !self.raft.wait_applied(index, deadline).await {
@@ -237,13 +237,13 @@ impl Barriers {
     }
 }
 
-impl Confirmations {
-    async fn wherever_the_leader_is(&self, leading: &SharedRounds<Option<ReadIndex>>) -> Option<ReadIndex> {
+impl ReadIndexSource {
+    async fn request_read_index(&self, leading: &SharedRounds<Option<ReadIndex>>) -> Option<ReadIndex> {
         let mut leadership = self.leadership.clone();
         let seen = leadership.borrow_and_update().clone();
         let leader = seen.leader?;
         let asked = async {
-            if seen.leads_here() {
+            if seen.is_leader() {
                 return leading.next().await.flatten();
             }
             let request = Bytes::from(codec::encode(&PeerRequest::ReadIndex));
@@ -270,7 +270,7 @@ impl Confirmations {
 
     async fn as_leader(&self) -> Option<ReadIndex> {
         let seen = self.leadership.borrow().clone();
-        if !seen.leads_here() {
+        if !seen.is_leader() {
             return None;
         }
         metrics::counter!(metric_definitions::READ_ROUNDS).increment(1);

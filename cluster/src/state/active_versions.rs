@@ -15,17 +15,17 @@ use std::{
 };
 
 /// Number of shards, each with its own lock.
-const PARTS: usize = 16;
+const SHARDS: usize = 16;
 /// Capacity of a shard, at 33 bytes per name key: 1.8 million and 69 MB in total. It is the most that a hash
 /// table of 2^17 slots holds without growing.
-const PLACES_PER_PART: usize = (1 << 17) / 8 * 7;
+const PLACES_PER_SHARD: usize = (1 << 17) / 8 * 7;
 /// Number of last-write marks, which secrets share by hash. With a million secrets, a write invalidates about
 /// three others.
 const MARKS: usize = 1 << 18;
 
 /// The cache of active versions.
 pub struct ActiveVersions {
-    parts: [Mutex<HashMap<PlaceHash, Active>>; PARTS],
+    parts: [Mutex<HashMap<PlaceHash, CachedVersion>>; SHARDS],
     /// For each mark, the moment of the last write to any secret that hashes to it.
     written: Box<[AtomicU64]>,
 }
@@ -34,7 +34,7 @@ pub struct ActiveVersions {
 type PlaceHash = [u8; 16];
 
 #[derive(Clone, Copy)]
-struct Active {
+struct CachedVersion {
     version: Version,
     mark: u32,
     since: Moment,
@@ -64,11 +64,11 @@ impl ActiveVersions {
         let hash = hash(place);
         let mark = mark(&secret.0);
         let mut part = self.part(&hash);
-        if part.len() >= PLACES_PER_PART {
+        if part.len() >= PLACES_PER_SHARD {
             // Evict everything: LRU order would take more memory than the entries.
             part.clear();
         }
-        part.insert(hash, Active { version, mark, since });
+        part.insert(hash, CachedVersion { version, mark, since });
     }
 
     /// Invalidates the secret of a row that is written as of the moment `from`. Call it before that moment is
@@ -94,8 +94,8 @@ impl ActiveVersions {
         }
     }
 
-    fn part(&self, hash: &PlaceHash) -> MutexGuard<'_, HashMap<PlaceHash, Active>> {
-        let part = &self.parts[usize::from(hash[0]) % PARTS];
+    fn part(&self, hash: &PlaceHash) -> MutexGuard<'_, HashMap<PlaceHash, CachedVersion>> {
+        let part = &self.parts[usize::from(hash[0]) % SHARDS];
         part.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -170,11 +170,11 @@ mod tests {
     #[test]
     fn so_many_places_are_remembered_and_no_more() {
         let active = ActiveVersions::default();
-        for number in 0..2 * u32::try_from(PARTS * PLACES_PER_PART).unwrap() {
+        for number in 0..2 * u32::try_from(SHARDS * PLACES_PER_SHARD).unwrap() {
             active.note(&place(number), &SECRET, version(1), moment(1));
         }
         let capacity = |part: &Mutex<HashMap<_, _>>| part.lock().unwrap().capacity();
-        assert!(active.parts.iter().all(|part| capacity(part) == PLACES_PER_PART));
+        assert!(active.parts.iter().all(|part| capacity(part) == PLACES_PER_SHARD));
         active.forget();
         assert_eq!(active.get(&place(0), moment(1)), None);
     }

@@ -6,9 +6,9 @@ use rocksdb::WriteBatch;
 use std::{io, path::Path};
 
 /// A state database under construction. It must not be read before [`Self::finish`].
-pub struct Filling(Database);
+pub struct StateBuilder(Database);
 
-impl Filling {
+impl StateBuilder {
     /// Creates the database in a directory that has no state.
     pub fn begin(root: &Path) -> io::Result<Self> {
         Database::open(&generation::current(root)?).map(Self)

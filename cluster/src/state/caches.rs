@@ -2,25 +2,25 @@
 //! diverged.
 
 use super::{
-    database::Database, deferred_delete_index::RecentLingering, row_cache::RecentRows,
-    window_index::RecentWindow,
+    database::Database, deferred_delete_index::DeferredDeleteIndex, row_cache::RowCache,
+    window_index::WindowIndex,
 };
 use std::{io, sync::Arc};
 
 /// The caches. They match the database, plus the writes of the run in progress.
-pub struct Recent {
-    pub rows: Arc<RecentRows>,
-    pub window: RecentWindow,
-    pub lingering: RecentLingering,
+pub struct ApplyCaches {
+    pub rows: Arc<RowCache>,
+    pub window: WindowIndex,
+    pub lingering: DeferredDeleteIndex,
 }
 
-impl Recent {
+impl ApplyCaches {
     /// Loads the caches from the database. `rows` is shared with readers.
-    pub fn of(database: &Database, rows: Arc<RecentRows>) -> io::Result<Self> {
+    pub fn of(database: &Database, rows: Arc<RowCache>) -> io::Result<Self> {
         Ok(Self {
             rows,
-            window: RecentWindow::of(database)?,
-            lingering: RecentLingering::of(database)?,
+            window: WindowIndex::of(database)?,
+            lingering: DeferredDeleteIndex::of(database)?,
         })
     }
 }

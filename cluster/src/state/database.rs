@@ -57,14 +57,14 @@ const WRITE_BUFFERS: i32 = 5;
 /// Number of level 0 files that triggers a compaction. All column families flush together, and twice more per
 /// snapshot, so a low number would rewrite every table several times a minute, on all nodes at once. Each six
 /// files add about 2 µs to a row's read.
-const NEW_FILES: i32 = 12;
+const LEVEL_0_FILES: i32 = 12;
 /// The same for [`Table::ChangedPlace`]. It is small, most of its rows are soon deleted, and with many
 /// secrets in use every entry seeks in all of its files.
-const NEW_FILES_OF_CHANGED_PLACES: i32 = 3;
+const LEVEL_0_FILES_OF_CHANGED_PLACES: i32 = 3;
 /// Tables in which apply looks up many rows that were not written recently. Their memtables have a Bloom
 /// filter. RocksDB charges 1 MiB per filter to [`WRITE_BUFFERS_BYTES`], even if it is empty, so a filter on
 /// every table would cause endless flushes.
-const LOOKED_UP: [Table; 7] = [
+const FILTERED_TABLES: [Table; 7] = [
     Table::Place,
     Table::Secret,
     Table::Version,
@@ -203,7 +203,7 @@ impl Database {
             let found = self.rocks.property_int_value_cf(self.family(table), name);
             found.ok().flatten().unwrap_or(0)
         };
-        let filter_bytes = if LOOKED_UP.contains(&table) {
+        let filter_bytes = if FILTERED_TABLES.contains(&table) {
             MEMTABLE_FILTER_BYTES
         } else {
             0
@@ -399,16 +399,16 @@ fn table_options(table: Option<Table>, cache: &Cache) -> Options {
     options.set_compression_type(DBCompressionType::None);
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
-    if table.is_some_and(|table| LOOKED_UP.contains(&table)) {
+    if table.is_some_and(|table| FILTERED_TABLES.contains(&table)) {
         options.set_memtable_whole_key_filtering(true);
         options.set_memtable_prefix_bloom_ratio(f64::from(MEMTABLE_FILTER_BYTES) / WRITE_BUFFER_BYTES as f64);
     }
     options.set_level_zero_file_num_compaction_trigger(match table {
-        Some(Table::ChangedPlace) => NEW_FILES_OF_CHANGED_PLACES,
-        _ => NEW_FILES,
+        Some(Table::ChangedPlace) => LEVEL_0_FILES_OF_CHANGED_PLACES,
+        _ => LEVEL_0_FILES,
     });
-    options.set_level_zero_slowdown_writes_trigger(4 * NEW_FILES);
-    options.set_level_zero_stop_writes_trigger(8 * NEW_FILES);
+    options.set_level_zero_slowdown_writes_trigger(4 * LEVEL_0_FILES);
+    options.set_level_zero_stop_writes_trigger(8 * LEVEL_0_FILES);
     options
 }
 

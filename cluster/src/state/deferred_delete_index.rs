@@ -9,14 +9,14 @@ use rocksdb::ReadOptions;
 use std::{collections::VecDeque, io};
 
 /// Mirrors the keys of the `lingering` and `lingering_values` tables.
-pub struct RecentLingering {
+pub struct DeferredDeleteIndex {
     /// Whether any value may have its own row, as before state machine version 7.
     pub has_single: bool,
     /// The keys of the rows that list several values, oldest first.
     pub rows: VecDeque<Vec<u8>>,
 }
 
-impl RecentLingering {
+impl DeferredDeleteIndex {
     /// Loads the index from the database.
     pub fn of(database: &Database) -> io::Result<Self> {
         let (all, order) = (KeyRange::default(), Direction::Ascending);

@@ -22,16 +22,16 @@ pub struct Digest([u64; 4]);
 
 /// One stored pair's summand in the digest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Term([u64; 4]);
+pub struct DigestTerm([u64; 4]);
 
 impl Digest {
     /// Adds a stored pair.
     pub fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
-        self.add_term(Term::of(table, key, value));
+        self.add_term(DigestTerm::of(table, key, value));
     }
 
     /// Adds a pair's term.
-    pub fn add_term(&mut self, term: Term) {
+    pub fn add_term(&mut self, term: DigestTerm) {
         let mut carry = 0;
         for (limb, term) in self.0.iter_mut().zip(term.0) {
             let sum = u128::from(*limb) + u128::from(term) + carry;
@@ -41,7 +41,7 @@ impl Digest {
     }
 
     /// Subtracts a pair's term.
-    pub fn remove_term(&mut self, term: Term) {
+    pub fn remove_term(&mut self, term: DigestTerm) {
         let mut borrow = false;
         for (limb, term) in self.0.iter_mut().zip(term.0) {
             let (difference, under) = limb.overflowing_sub(term);
@@ -69,7 +69,7 @@ impl fmt::Debug for Digest {
     }
 }
 
-impl Term {
+impl DigestTerm {
     /// Hashes a pair.
     pub fn of(table: Table, key: &[u8], value: &[u8]) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -108,7 +108,7 @@ mod tests {
             prop_assert_eq!(forwards, backwards);
             forwards.add(Table::Place, &extra.0, &extra.1);
             prop_assert_ne!(forwards, backwards);
-            forwards.remove_term(Term::of(Table::Place, &extra.0, &extra.1));
+            forwards.remove_term(DigestTerm::of(Table::Place, &extra.0, &extra.1));
             prop_assert_eq!(forwards, backwards);
         }
     }

@@ -3,7 +3,7 @@
 //! other.
 //!
 //! The row is a [`PlaceRecord`], then the keys of the name key's latest audit entries that are not indexed
-//! yet, then a [`Resident`] if the secret has one. The secret's own row is rewritten only when another field
+//! yet, then a [`InlineSecret`] if the secret has one. The secret's own row is rewritten only when another field
 //! changes, so its copies of the inline fields can be stale.
 
 use super::{
@@ -20,21 +20,21 @@ use std::{io, mem};
 
 /// Maximum size of the inline fields, because each audit entry of the name key rewrites them. Changing it
 /// needs a new state machine version.
-pub const RESIDENT_BYTES_MAX: usize = 512;
+pub const INLINE_SECRET_BYTES_MAX: usize = 512;
 
 /// Number of audit entries per row of the index by name key. Changing it needs a new state machine version.
-pub const RECORDS_TOGETHER: usize = 8;
+pub const AUDIT_KEYS_PER_ROW: usize = 8;
 
 /// Both limits, lowered in tests.
-const BYTES_MAX_AND_TOGETHER: (usize, usize) = if cfg!(test) {
+const EFFECTIVE_LIMITS: (usize, usize) = if cfg!(test) {
     (112, 3)
 } else {
-    (RESIDENT_BYTES_MAX, RECORDS_TOGETHER)
+    (INLINE_SECRET_BYTES_MAX, AUDIT_KEYS_PER_ROW)
 };
 
 /// The inline fields of a secret: those that a put changes, and those that the next put or read needs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Resident {
+pub struct InlineSecret {
     /// [`SecretRecord::changed_ms`].
     pub changed_ms: u64,
     /// [`SecretRecord::active`].
@@ -51,7 +51,7 @@ pub struct Resident {
     pub versions: Vec<(Version, VersionRecord)>,
 }
 
-impl Resident {
+impl InlineSecret {
     /// The secret's current record: its own row, overridden by the inline fields.
     pub fn complete(&self, stored: SecretRecord) -> SecretRecord {
         SecretRecord {
@@ -98,7 +98,7 @@ pub struct PlaceRow {
     pub record: PlaceRecord,
     /// Concatenated keys of the latest audit entries.
     records: Vec<u8>,
-    /// The encoded [`Resident`]; empty if there is none.
+    /// The encoded [`InlineSecret`]; empty if there is none.
     resident: Vec<u8>,
 }
 
@@ -137,12 +137,12 @@ impl PlaceRow {
     /// Appends an audit entry's key. Once there are enough for an index row, removes and returns them.
     pub fn add_record(&mut self, key: AuditKey) -> Option<Vec<u8>> {
         self.records.extend_from_slice(&key.to_key());
-        let is_enough = self.records.len() >= BYTES_MAX_AND_TOGETHER.1 * AuditKey::BYTES;
+        let is_enough = self.records.len() >= EFFECTIVE_LIMITS.1 * AuditKey::BYTES;
         is_enough.then(|| mem::take(&mut self.records))
     }
 
     /// The inline fields, if the name key points to `secret` and has them.
-    pub fn resident_of<R: Rows>(&self, rows: &R, secret: SecretId) -> io::Result<Option<Resident>> {
+    pub fn inline_secret_of<R: Rows>(&self, rows: &R, secret: SecretId) -> io::Result<Option<InlineSecret>> {
         if self.record.secret == Some(secret) {
             self.resident(rows)
         } else {
@@ -151,7 +151,7 @@ impl PlaceRow {
     }
 
     /// The inline fields of the name key's current secret, if any.
-    pub fn resident<R: Rows>(&self, rows: &R) -> io::Result<Option<Resident>> {
+    pub fn resident<R: Rows>(&self, rows: &R) -> io::Result<Option<InlineSecret>> {
         if self.resident.is_empty() {
             return Ok(None);
         }
@@ -162,13 +162,13 @@ impl PlaceRow {
 
     /// Replaces the inline fields, dropping the copies of versions if they are too large. Returns whether
     /// they fit.
-    pub fn set_resident(&mut self, resident: &mut Resident) -> bool {
-        self.encode_resident(resident);
-        if self.resident.len() > BYTES_MAX_AND_TOGETHER.0 {
+    pub fn set_inline_secret(&mut self, resident: &mut InlineSecret) -> bool {
+        self.encode_inline_secret(resident);
+        if self.resident.len() > EFFECTIVE_LIMITS.0 {
             resident.versions.clear();
-            self.encode_resident(resident);
+            self.encode_inline_secret(resident);
         }
-        let fits = self.resident.len() <= BYTES_MAX_AND_TOGETHER.0;
+        let fits = self.resident.len() <= EFFECTIVE_LIMITS.0;
         if !fits {
             self.resident.clear();
         }
@@ -176,7 +176,7 @@ impl PlaceRow {
     }
 
     /// Removes the inline fields.
-    pub fn clear_resident(&mut self) {
+    pub fn clear_inline_secret(&mut self) {
         self.resident.clear();
     }
 
@@ -189,7 +189,7 @@ impl PlaceRow {
         }
     }
 
-    fn encode_resident(&mut self, resident: &Resident) {
+    fn encode_inline_secret(&mut self, resident: &InlineSecret) {
         self.resident.clear();
         codec::encode_into(resident, &mut self.resident);
     }
@@ -204,7 +204,7 @@ pub fn place_of_row<R: Rows>(rows: &R, row: &[u8]) -> io::Result<PlaceRecord> {
 
 /// The name key whose row may hold a secret's inline fields. `None` in the system namespace, where every put
 /// must write the secret's own row to trigger a change notification.
-pub fn residence(secret: &SecretRecord) -> Option<Place> {
+pub fn inline_location(secret: &SecretRecord) -> Option<Place> {
     secret
         .place
         .filter(|place| place.namespace != Token::SYSTEM_NAMESPACE)

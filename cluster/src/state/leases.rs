@@ -34,7 +34,7 @@ impl StateView {
             return Ok(None);
         };
         let now_ms = now_ms.max(self.time_ms());
-        let is_living = record.stands(now_ms) && all_above(self, &record, |above| above.stands(now_ms))?;
+        let is_living = record.stands(now_ms) && all_ancestors(self, &record, |above| above.stands(now_ms))?;
         Ok(Some(record.view(lease, content, is_living)))
     }
 
@@ -121,14 +121,14 @@ impl StateView {
 pub fn living_lease(rows: &impl Rows, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseRecord>> {
     let record: Option<LeaseRecord> = rows.get(Table::Lease, &lease.0)?;
     match record.filter(|record| record.stands(now_ms)) {
-        Some(record) if all_above(rows, &record, |above| above.stands(now_ms))? => Ok(Some(record)),
+        Some(record) if all_ancestors(rows, &record, |above| above.stands(now_ms))? => Ok(Some(record)),
         _ => Ok(None),
     }
 }
 
 /// Whether all ancestors of a lease satisfy `lives`. The chain stops at a released lease, whose row stays
 /// while it has children. So a missing ancestor has ended.
-pub fn all_above(
+pub fn all_ancestors(
     rows: &impl Rows,
     record: &LeaseRecord,
     lives: impl Fn(&LeaseRecord) -> bool,

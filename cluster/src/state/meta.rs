@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub const META_KEY: &[u8] = b"meta";
 /// The key of the membership (position and bytes, as Raft gave them).
 pub const MEMBERSHIP_KEY: &[u8] = b"membership";
-/// The key of [`Joined`].
+/// The key of [`JoinTimes`].
 pub const JOINED_KEY: &[u8] = b"joined";
 
 /// The key of [`AuditTreeMeta`]; absent before the tree starts.
@@ -71,7 +71,7 @@ impl Default for LeaseMeta {
 
 /// Each member's join time: Raft ID → the state time of the first membership that named it (0 for the
 /// founders).
-pub type Joined = BTreeMap<u64, u64>;
+pub type JoinTimes = BTreeMap<u64, u64>;
 
 /// The audit limit of a new cluster, until [`crate::command::Operation::SetAuditRetention`].
 pub const DEFAULT_AUDIT_LIMIT_BYTES: u64 = 4 * 1024 * 1024 * 1024;

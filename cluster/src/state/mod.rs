@@ -50,24 +50,24 @@ pub use outlines::Outline;
 pub use store::Store;
 pub use view::StateView;
 
-pub(crate) use builder::Filling;
+pub(crate) use builder::StateBuilder;
 pub(crate) use database::Cursor;
 #[cfg(test)]
 pub(crate) use database::ROWS_READ_BY_THREAD;
 pub(crate) use digest::Digest;
 #[cfg(test)]
-pub(crate) use digest::Term;
+pub(crate) use digest::DigestTerm;
 pub(crate) use generation::copy;
-pub(crate) use inline_secret::{PlaceRow, Resident, residence};
 #[cfg(test)]
-pub(crate) use inline_secret::{RECORDS_TOGETHER, RESIDENT_BYTES_MAX};
+pub(crate) use inline_secret::{AUDIT_KEYS_PER_ROW, INLINE_SECRET_BYTES_MAX};
+pub(crate) use inline_secret::{InlineSecret, PlaceRow, inline_location};
 pub(crate) use key_range::{Direction, KeyRange};
-pub(crate) use leases::{all_above, living_lease};
+pub(crate) use leases::{all_ancestors, living_lease};
 pub(crate) use meta::{
-    AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditTreeMeta, FOUNDINGS_KEY, JOINED_KEY, Joined, LEASES_KEY,
+    AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditTreeMeta, FOUNDINGS_KEY, JOINED_KEY, JoinTimes, LEASES_KEY,
     LeaseMeta, MEMBERSHIP_KEY, META_KEY,
 };
-pub(crate) use rows::{LingeringValue, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
+pub(crate) use rows::{DeferredDelete, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
 pub(crate) use table::Table;
 pub(crate) use transaction::Transaction;
 pub(crate) use view::applied;

@@ -48,8 +48,8 @@ impl StateView {
             return Ok(Vec::new());
         };
         let range = KeyRange::from(first.0.to_vec());
-        let mut records = Passing::new(self.cursor(Table::Secret, &range, Direction::Ascending));
-        let mut versions = Passing::new(self.cursor(Table::Version, &range, Direction::Ascending));
+        let mut records = ForwardCursor::new(self.cursor(Table::Secret, &range, Direction::Ascending));
+        let mut versions = ForwardCursor::new(self.cursor(Table::Version, &range, Direction::Ascending));
         let mut outlines = Vec::with_capacity(secrets.len());
         for secret in secrets {
             let record = match records.at_or_after(&secret.0)? {
@@ -102,13 +102,13 @@ impl Outline {
 }
 
 /// A cursor that only goes forward.
-struct Passing<'v> {
+struct ForwardCursor<'v> {
     cursor: Cursor<'v>,
     /// Whether the cursor is positioned on a row.
     stands: bool,
 }
 
-impl<'v> Passing<'v> {
+impl<'v> ForwardCursor<'v> {
     fn new(cursor: Cursor<'v>) -> Self {
         Self {
             cursor,

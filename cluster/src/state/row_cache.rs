@@ -5,7 +5,7 @@
 //! different moments, so each cached row has the moment from which it is valid. A write is cached before it
 //! becomes visible, and a read is cached only if no later write has begun.
 
-use super::{active_versions::ActiveVersions, digest::Term, moment::Moment, rows::Row, table::Table};
+use super::{active_versions::ActiveVersions, digest::DigestTerm, moment::Moment, rows::Row, table::Table};
 use crate::model::SecretId;
 use arrayvec::ArrayVec;
 use lru::{DefaultHasher, LruCache};
@@ -20,7 +20,7 @@ use std::{
 /// Cache size per table, enough for 20,000 name keys.
 const TABLE_BYTES: usize = 12 * 1024 * 1024;
 /// Number of shards, each with its own lock.
-const PARTS: usize = 16;
+const SHARDS: usize = 16;
 /// Larger rows are not cached, because a few would evict many.
 const ROW_BYTES_MAX: usize = 4 * 1024;
 /// Memory per row in addition to its key and value: its digest term, the map's and list's links, and an
@@ -28,7 +28,7 @@ const ROW_BYTES_MAX: usize = 4 * 1024;
 const ROW_OVERHEAD_BYTES: usize = 168;
 /// The cached tables. Successive writes touch the same rows, most reads are of the same few values, and a
 /// lease is read on every request that presents it.
-const REMEMBERED: [Table; 11] = [
+const CACHED_TABLES: [Table; 11] = [
     Table::Meta,
     Table::Place,
     Table::Secret,
@@ -43,7 +43,7 @@ const REMEMBERED: [Table; 11] = [
 ];
 
 /// The row cache. It also caches the absence of a key.
-pub struct RecentRows {
+pub struct RowCache {
     /// The cache for polls, which this one invalidates.
     pub active_versions: ActiveVersions,
     /// The moment of the database when it was opened.
@@ -51,10 +51,10 @@ pub struct RecentRows {
     /// The moment of the latest write that is cached or being cached.
     written: AtomicU64,
     hasher: DefaultHasher,
-    parts: [Mutex<[Part; REMEMBERED.len()]>; PARTS],
+    parts: [Mutex<[Shard; CACHED_TABLES.len()]>; SHARDS],
 }
 
-impl RecentRows {
+impl RowCache {
     /// An empty cache for a database at this moment.
     pub fn new(now: Moment) -> Self {
         Self {
@@ -79,7 +79,12 @@ impl RecentRows {
     }
 
     /// Like [`Self::get`], with the row's digest term if that is cached.
-    pub fn get_with_term(&self, table: Table, key: &[u8], at: Moment) -> Option<Option<(Row, Option<Term>)>> {
+    pub fn get_with_term(
+        &self,
+        table: Table,
+        key: &[u8],
+        at: Moment,
+    ) -> Option<Option<(Row, Option<DigestTerm>)>> {
         let position = remembered(table)?;
         let part = self.part(key);
         // A hit does not update the LRU order, because that would touch two other rows.
@@ -109,7 +114,13 @@ impl RecentRows {
     }
 
     /// Caches a written row and its digest term.
-    pub fn note_written(&self, table: Table, key: &[u8], value: Option<(&Row, Option<Term>)>, from: Moment) {
+    pub fn note_written(
+        &self,
+        table: Table,
+        key: &[u8],
+        value: Option<(&Row, Option<DigestTerm>)>,
+        from: Moment,
+    ) {
         self.active_versions.note_written(table, key, from);
         let Some(position) = remembered(table) else { return };
         let part = &mut self.part(key)[position];
@@ -129,38 +140,38 @@ impl RecentRows {
         }
     }
 
-    fn part(&self, key: &[u8]) -> MutexGuard<'_, [Part; REMEMBERED.len()]> {
-        let part = &self.parts[self.hasher.hash_one(key) as usize % PARTS];
+    fn part(&self, key: &[u8]) -> MutexGuard<'_, [Shard; CACHED_TABLES.len()]> {
+        let part = &self.parts[self.hasher.hash_one(key) as usize % SHARDS];
         part.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A table's index in [`REMEMBERED`].
+/// A table's index in [`CACHED_TABLES`].
 fn remembered(table: Table) -> Option<usize> {
-    REMEMBERED.iter().position(|remembered| *remembered == table)
+    CACHED_TABLES.iter().position(|remembered| *remembered == table)
 }
 
 /// An inline row key. The longest is a name key.
 type Key = ArrayVec<u8, 48>;
 
-struct Part {
-    rows: LruCache<Key, Remembered>,
+struct Shard {
+    rows: LruCache<Key, CachedRow>,
     bytes: usize,
 }
 
-struct Remembered {
+struct CachedRow {
     since: Moment,
-    value: Option<(Row, Option<Term>)>,
+    value: Option<(Row, Option<DigestTerm>)>,
 }
 
-impl Remembered {
+impl CachedRow {
     fn size_bytes(&self, key: &[u8]) -> usize {
         let value_bytes = self.value.as_ref().map_or(0, |(row, _)| row.len());
         key.len() + value_bytes + ROW_OVERHEAD_BYTES
     }
 }
 
-impl Default for Part {
+impl Default for Shard {
     fn default() -> Self {
         Self {
             rows: LruCache::unbounded(),
@@ -169,9 +180,9 @@ impl Default for Part {
     }
 }
 
-impl Part {
-    fn note(&mut self, key: &[u8], value: Option<(Row, Option<Term>)>, since: Moment) {
-        let row = Remembered { since, value };
+impl Shard {
+    fn note(&mut self, key: &[u8], value: Option<(Row, Option<DigestTerm>)>, since: Moment) {
+        let row = CachedRow { since, value };
         let size_bytes = row.size_bytes(key);
         let own_key = Key::try_from(key).ok().filter(|_| size_bytes <= ROW_BYTES_MAX);
         let Some(own_key) = own_key else {
@@ -187,7 +198,7 @@ impl Part {
         } else {
             self.rows.put(own_key, row);
         }
-        while self.bytes > TABLE_BYTES / PARTS
+        while self.bytes > TABLE_BYTES / SHARDS
             && let Some((key, row)) = self.rows.pop_lru()
         {
             self.bytes -= row.size_bytes(&key);
@@ -201,11 +212,11 @@ mod tests {
 
     const KEY: &[u8] = b"key";
 
-    fn found(rows: &RecentRows, table: Table, at: u64) -> Option<Option<Row>> {
+    fn found(rows: &RowCache, table: Table, at: u64) -> Option<Option<Row>> {
         rows.get(table, KEY, Moment(at))
     }
 
-    fn write(rows: &RecentRows, value: Option<&[u8]>, from: u64) {
+    fn write(rows: &RowCache, value: Option<&[u8]>, from: u64) {
         rows.begin_writing(Moment(from));
         let row = value.map(Row::from);
         rows.note_written(
@@ -216,13 +227,13 @@ mod tests {
         );
     }
 
-    fn read(rows: &RecentRows, value: &[u8], at: u64) {
+    fn read(rows: &RowCache, value: &[u8], at: u64) {
         rows.note_read(Table::Place, KEY, Some(&value.into()), Moment(at));
     }
 
     #[test]
     fn the_last_value_is_remembered_and_also_that_there_is_none() {
-        let rows = RecentRows::new(Moment(0));
+        let rows = RowCache::new(Moment(0));
         assert_eq!(found(&rows, Table::Place, 0), None);
         write(&rows, Some(b"a"), 1);
         write(&rows, Some(b"b"), 2);
@@ -234,7 +245,7 @@ mod tests {
 
     #[test]
     fn an_earlier_reader_does_not_find_what_was_written_later() {
-        let rows = RecentRows::new(Moment(1));
+        let rows = RowCache::new(Moment(1));
         read(&rows, b"a", 1);
         write(&rows, Some(b"b"), 2);
         assert_eq!(found(&rows, Table::Place, 1), None);
@@ -243,7 +254,7 @@ mod tests {
 
     #[test]
     fn what_an_earlier_reader_found_is_not_remembered_over_what_is_written() {
-        let rows = RecentRows::new(Moment(1));
+        let rows = RowCache::new(Moment(1));
         rows.begin_writing(Moment(2));
         read(&rows, b"a", 1);
         assert_eq!(found(&rows, Table::Place, 2), None);
@@ -258,7 +269,7 @@ mod tests {
     fn readers_beside_a_writer_find_only_what_held_at_their_moment() {
         // Each row's value is its moment, so a reader at a published moment must find exactly that value or
         // miss.
-        let (rows, published) = (RecentRows::new(Moment(0)), AtomicU64::new(0));
+        let (rows, published) = (RowCache::new(Moment(0)), AtomicU64::new(0));
         std::thread::scope(|scope| {
             for _ in 0..3 {
                 scope.spawn(|| {
@@ -283,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_row_that_became_large_is_not_remembered_as_it_was() {
-        let rows = RecentRows::new(Moment(0));
+        let rows = RowCache::new(Moment(0));
         write(&rows, Some(b"small"), 1);
         write(&rows, Some(&[0; ROW_BYTES_MAX]), 2);
         assert_eq!(found(&rows, Table::Place, 2), None);
@@ -291,12 +302,12 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_the_oldest_goes_first() {
-        let mut part = Part::default();
+        let mut part = Shard::default();
         let value: Row = [0; 1024].into();
-        let rows = u32::try_from(TABLE_BYTES / PARTS / 1024 * 2).unwrap();
+        let rows = u32::try_from(TABLE_BYTES / SHARDS / 1024 * 2).unwrap();
         for number in 0..rows {
             part.note(&number.to_be_bytes(), Some((value.clone(), None)), Moment(0));
-            assert!(part.bytes <= TABLE_BYTES / PARTS);
+            assert!(part.bytes <= TABLE_BYTES / SHARDS);
         }
         assert!(part.rows.peek(&0_u32.to_be_bytes()[..]).is_none());
         assert!(part.rows.peek(&(rows - 1).to_be_bytes()[..]).is_some());

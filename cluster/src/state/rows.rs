@@ -3,7 +3,7 @@
 //! Keys are fixed-width and big-endian, so that they sort numerically.
 
 use super::{
-    digest::Term,
+    digest::DigestTerm,
     key_range::{Direction, KeyRange},
     table::Table,
 };
@@ -76,11 +76,11 @@ pub struct VersionCount {
 
 /// A value whose deletion is deferred.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LingeringValue {
+pub struct DeferredDelete {
     pub secret: SecretId,
     pub version: Version,
     /// The value's term in the state digest, so that deleting it needs no read.
-    pub term: Term,
+    pub term: DigestTerm,
 }
 
 /// A row of the retry window: the outcomes of one Raft entry, or as many of them as fit.

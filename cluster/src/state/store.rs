@@ -5,7 +5,7 @@
 //! readers never wait for it. Otherwise the whole node would stall, and a leader would lose its leadership.
 
 use super::{
-    caches::Recent,
+    caches::ApplyCaches,
     database::Database,
     digest::Digest,
     generation,
@@ -14,13 +14,13 @@ use super::{
         RENAMED_LOGS_KEY, RenamedLog,
     },
     moment::Moment,
-    row_cache::RecentRows,
+    row_cache::RowCache,
     rows::Rows,
     table::Table,
     transaction::{RUNNING_DIGEST_KEY, Transaction},
     view::{StateView, stored_meta},
 };
-use crate::{agreement::looking_twice, apply, model::LeaseRecord, node::Change};
+use crate::{agreement::retry_on_corruption, apply, model::LeaseRecord, node::Change};
 use bytes::Bytes;
 use conclave_raft::{
     identity::ClusterId,
@@ -48,9 +48,9 @@ const READERS_PAUSE: Duration = Duration::from_millis(100);
 /// The stored state of one node.
 pub struct Store {
     root: PathBuf,
-    current: RwLock<Current>,
+    current: RwLock<CurrentState>,
     /// The writer's lock, which guards the caches of apply; `None` if they must be reloaded.
-    writing: Mutex<Option<Recent>>,
+    writing: Mutex<Option<ApplyCaches>>,
     changes: broadcast::Sender<Change>,
     /// Snapshots taken after the last entries that saved the audit log's roots.
     views_of_roots: Mutex<VecDeque<Arc<StateView>>>,
@@ -59,11 +59,11 @@ pub struct Store {
 }
 
 /// The database in use, and the view that readers get.
-struct Current {
+struct CurrentState {
     database: Arc<Database>,
     digest: Digest,
     /// The row cache, shared by apply and views.
-    recent_rows: Arc<RecentRows>,
+    recent_rows: Arc<RowCache>,
     /// Taken after each run, before the next write.
     view: Arc<StateView>,
 }
@@ -74,8 +74,8 @@ impl Store {
     /// # Errors
     /// The state is corrupt. The error names the directory, column family or file.
     pub fn open(root: &Path) -> io::Result<Self> {
-        let current = Current::of(Database::open(&generation::current(root)?)?)?;
-        let recent = Recent::of(&current.database, current.recent_rows.clone())?;
+        let current = CurrentState::of(Database::open(&generation::current(root)?)?)?;
+        let recent = ApplyCaches::of(&current.database, current.recent_rows.clone())?;
         Ok(Self {
             root: root.to_owned(),
             current: RwLock::new(current),
@@ -106,15 +106,15 @@ impl Store {
         self.roots_kept.subscribe()
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Current> {
+    fn read(&self) -> RwLockReadGuard<'_, CurrentState> {
         self.current.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Current> {
+    fn write(&self) -> RwLockWriteGuard<'_, CurrentState> {
         self.current.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn begin_writing(&self) -> MutexGuard<'_, Option<Recent>> {
+    fn begin_writing(&self) -> MutexGuard<'_, Option<ApplyCaches>> {
         self.writing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -123,7 +123,7 @@ impl Store {
         let mut responses = Vec::with_capacity(entries.len());
         while responses.len() < entries.len() {
             let left = &entries[responses.len()..];
-            responses.extend(looking_twice(|| self.apply_run(left, order))?);
+            responses.extend(retry_on_corruption(|| self.apply_run(left, order))?);
         }
         Ok(responses)
     }
@@ -142,12 +142,12 @@ impl Store {
             None => {
                 // A failed run may have cached rows that it did not write.
                 rows.forget();
-                Recent::of(&database, rows)?
+                ApplyCaches::of(&database, rows)?
             }
         };
         let before = Moment::after(meta.applied);
         let mut transaction = Transaction::new(&database, before, digest, &mut recent);
-        let mut answers = apply::RunAnswers::new();
+        let mut answers = apply::RunBudget::new();
         let mut responses = Vec::with_capacity(entries.len());
         for entry in entries {
             let response = apply::apply_entry(&mut transaction, &mut meta, &mut answers, entry, order)?;
@@ -175,7 +175,7 @@ impl Store {
     /// Records a restore or recovery as `cluster`, at a Unix time in microseconds. It bypasses the Raft log:
     /// no other process has the state open, and all other nodes get it from this one.
     pub(crate) fn note_founding(&self, cluster: ClusterId, time_us: u64) -> io::Result<()> {
-        self.write_at_rest(|transaction| {
+        self.write_outside_log(|transaction| {
             let tree: AuditTreeMeta = transaction.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default();
             let foundings: Option<Vec<FoundedOn>> = transaction.get(Table::Meta, FOUNDINGS_KEY)?;
             let mut foundings = foundings.unwrap_or_default();
@@ -207,8 +207,9 @@ impl Store {
         for table in [Table::EndedLease, Table::Lease] {
             let mut after: Option<Vec<u8>> = None;
             loop {
-                let (last, survivors) = self
-                    .write_at_rest(|rows| apply::remove_unselected(rows, table, after.as_deref(), selects))?;
+                let (last, survivors) = self.write_outside_log(|rows| {
+                    apply::remove_unselected(rows, table, after.as_deref(), selects)
+                })?;
                 living += survivors;
                 after = last;
                 if after.is_none() {
@@ -216,7 +217,7 @@ impl Store {
                 }
             }
         }
-        self.write_at_rest(|rows| {
+        self.write_outside_log(|rows| {
             // The next expiry is a lower bound, so it stays valid for the survivors.
             if let Some(before) = rows.get::<LeaseMeta>(Table::Meta, LEASES_KEY)? {
                 let due = LeaseMeta {
@@ -231,7 +232,10 @@ impl Store {
     }
 
     /// Writes to the state outside the Raft log.
-    fn write_at_rest<T>(&self, change: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>) -> io::Result<T> {
+    fn write_outside_log<T>(
+        &self,
+        change: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut writing = self.begin_writing();
         let (database, meta, digest) = {
             let current = self.read();
@@ -243,7 +247,7 @@ impl Store {
         );
         let mut recent = match writing.take() {
             Some(recent) => recent,
-            None => Recent::of(&database, self.read().recent_rows.clone())?,
+            None => ApplyCaches::of(&database, self.read().recent_rows.clone())?,
         };
         let mut transaction = Transaction::new(&database, now, digest, &mut recent);
         let result = change(&mut transaction)?;
@@ -311,10 +315,10 @@ impl Store {
             (current.database.clone(), *current.view.meta(), current.digest)
         };
         let before = Moment::after(meta.applied);
-        let mut recent = Recent::of(&database, Arc::new(RecentRows::new(before)))?;
+        let mut recent = ApplyCaches::of(&database, Arc::new(RowCache::new(before)))?;
         Ok(move |entry: &CommittedEntry| {
             let mut transaction = Transaction::new(&database, before, digest, &mut recent);
-            let mut answers = apply::RunAnswers::new();
+            let mut answers = apply::RunBudget::new();
             let order = apply::Order::AsProposed;
             let response = apply::apply_entry(&mut transaction, &mut meta, &mut answers, entry, order)?;
             let finished = transaction.finish(Moment::after(meta.applied));
@@ -442,7 +446,7 @@ impl StateMachine for Store {
         *writing = None;
         let old = self.database();
         let directory = generation::replace(&self.root, old.directory(), &checkpoint.directory)?;
-        let next = Current::of(Database::open(&directory)?)?;
+        let next = CurrentState::of(Database::open(&directory)?)?;
         let before = mem::replace(&mut *self.write(), next);
         // Freeing the row cache takes time, so do it outside the lock.
         drop(before);
@@ -451,7 +455,7 @@ impl StateMachine for Store {
             .unwrap_or_else(PoisonError::into_inner)
             .clear();
         old.retire();
-        close_once_unread(old);
+        close_when_unused(old);
         // Fails only if there is no subscriber.
         let _ = self.changes.send(Change::Replaced);
         self.roots_kept.send_replace(());
@@ -459,7 +463,7 @@ impl StateMachine for Store {
     }
 }
 
-impl Current {
+impl CurrentState {
     fn of(database: Database) -> io::Result<Self> {
         let meta = stored_meta(&database)?;
         let digest = match database.get(Table::Digest, RUNNING_DIGEST_KEY)? {
@@ -469,7 +473,7 @@ impl Current {
         };
         apply::check_rules(&meta)?;
         let database = Arc::new(database);
-        let recent_rows = Arc::new(RecentRows::new(Moment::after(meta.applied)));
+        let recent_rows = Arc::new(RowCache::new(Moment::after(meta.applied)));
         Ok(Self {
             view: Arc::new(StateView::new(database.clone(), meta, recent_rows.clone())),
             database,
@@ -481,7 +485,7 @@ impl Current {
 
 /// Closes a replaced state and deletes its files once it has no readers. That is slow, so it gets its own
 /// thread.
-fn close_once_unread(database: Arc<Database>) {
+fn close_when_unused(database: Arc<Database>) {
     let close = move || {
         while Arc::strong_count(&database) > 1 {
             thread::sleep(READERS_PAUSE);

@@ -66,7 +66,7 @@ pub enum Table {
     LeaseBelow = 25,
     /// Secret ID (16) → nothing. Marks a secret that has rows only for the versions that it retains.
     Trimmed = 26,
-    /// Index (8), sequence number (4) → [`super::rows::LingeringValue`]s. Replaces [`Self::Lingering`] from
+    /// Index (8), sequence number (4) → [`super::rows::DeferredDelete`]s. Replaces [`Self::Lingering`] from
     /// state machine version 7.
     LingeringValues = 27,
 }

@@ -6,15 +6,15 @@
 //! into runs.
 
 use super::{
-    caches::Recent,
+    caches::ApplyCaches,
     database::Database,
-    deferred_delete_index::RecentLingering,
-    digest::{DIGEST_INTERVAL, DIGESTS_KEPT, Digest, Term},
+    deferred_delete_index::DeferredDeleteIndex,
+    digest::{DIGEST_INTERVAL, DIGESTS_KEPT, Digest, DigestTerm},
     key_range::{Direction, KeyRange},
     moment::Moment,
     rows::{Row, Rows, WindowRow, window_key},
     table::Table,
-    window_index::RememberedRow,
+    window_index::WindowRowSummary,
 };
 use crate::model::{Place, ProposalId, Sealed, SecretId, SecretSettings, Token};
 use conclave_raft::codec;
@@ -36,7 +36,7 @@ const WRITE_OVERHEAD_BYTES: usize = 16;
 /// A run of entries that is being applied.
 pub struct Transaction<'d> {
     database: &'d Database,
-    recent: &'d mut Recent,
+    recent: &'d mut ApplyCaches,
     /// The state's moment before the run.
     before: Moment,
     /// The writes of the run's finished entries.
@@ -67,13 +67,13 @@ struct Write {
     /// The key did not exist before this entry, so there is no old row to subtract from the digest.
     is_new: bool,
     /// The pair's term in the digest, once its entry has ended.
-    term: Option<Term>,
+    term: Option<DigestTerm>,
     /// The attempt that made the write and has the old value in the undo log; 0 outside any attempt.
     attempt: u64,
 }
 
 /// The result of a run of entries.
-pub struct Finished {
+pub struct FinishedRun {
     /// Everything to write, the digests included.
     pub batch: WriteBatch,
     /// The digest after the run.
@@ -85,7 +85,7 @@ pub struct Finished {
 impl<'d> Transaction<'d> {
     /// Begins a run on a state with this moment and digest. `recent` must match that state, and runs ahead of
     /// it from here on: if the batch is not written, the caller must discard `recent`.
-    pub fn new(database: &'d Database, before: Moment, digest: Digest, recent: &'d mut Recent) -> Self {
+    pub fn new(database: &'d Database, before: Moment, digest: Digest, recent: &'d mut ApplyCaches) -> Self {
         Self {
             database,
             recent,
@@ -167,21 +167,21 @@ impl<'d> Transaction<'d> {
 
     /// A pair's term in the digest, if the key exists. The row is not cached, because the caller is about to
     /// delete it.
-    pub fn term(&self, table: Table, key: &[u8]) -> io::Result<Option<Term>> {
+    pub fn term(&self, table: Table, key: &[u8]) -> io::Result<Option<DigestTerm>> {
         if let Some(write) = self.entry.0[table.position()].get(key) {
             let row = write.value.as_ref();
-            return Ok(row.map(|row| Term::of(table, key, row)));
+            return Ok(row.map(|row| DigestTerm::of(table, key, row)));
         }
         let stored = match self.recent_before_entry(table, key) {
             Some(stored) => stored,
             None => self.database.get(table, key)?.map(|row| (row, None)),
         };
-        Ok(stored.map(|(row, term)| term.unwrap_or_else(|| Term::of(table, key, &row))))
+        Ok(stored.map(|(row, term)| term.unwrap_or_else(|| DigestTerm::of(table, key, &row))))
     }
 
     /// Deletes a key whose digest term is known, without reading it. No attempt may be open, and the current
     /// entry must not have written the key.
-    pub fn delete_known(&mut self, table: Table, key: Vec<u8>, term: Term) {
+    pub fn delete_known(&mut self, table: Table, key: Vec<u8>, term: DigestTerm) {
         debug_assert!(self.attempts.is_empty() && !self.entry.0[table.position()].contains_key(&key));
         self.digest.remove_term(term);
         self.run.0[table.position()].insert(key, Write::of(None));
@@ -191,13 +191,13 @@ impl<'d> Transaction<'d> {
     pub fn take(&mut self, table: Table, key: Vec<u8>) -> io::Result<Row> {
         let row = self.read(table, &key)?;
         let row = row.ok_or_else(|| self.damage(table, "a row is missing"))?;
-        let term = Term::of(table, &key, &row);
+        let term = DigestTerm::of(table, &key, &row);
         self.delete_known(table, key, term);
         Ok(row)
     }
 
     /// The index of deferred deletions. Code that writes their tables must update it.
-    pub fn lingering(&mut self) -> &mut RecentLingering {
+    pub fn lingering(&mut self) -> &mut DeferredDeleteIndex {
         &mut self.recent.lingering
     }
 
@@ -220,7 +220,7 @@ impl<'d> Transaction<'d> {
     }
 
     /// The retry window's oldest row.
-    pub fn oldest_outcomes(&self) -> Option<&RememberedRow> {
+    pub fn oldest_outcomes(&self) -> Option<&WindowRowSummary> {
         self.recent.window.oldest_row()
     }
 
@@ -249,16 +249,16 @@ impl<'d> Transaction<'d> {
                     continue;
                 }
                 if table == Table::Secret
-                    && self.concerns_edges(row, value)?
+                    && self.affects_api_caches(row, value)?
                     && let Ok(secret) = key.as_slice().try_into()
                 {
                     self.changed.insert((index, SecretId(secret)));
                 }
                 if let Some((row, term)) = before {
-                    let term = term.unwrap_or_else(|| Term::of(table, &key, &row));
+                    let term = term.unwrap_or_else(|| DigestTerm::of(table, &key, &row));
                     self.digest.remove_term(term);
                 }
-                let term = value.map(|value| Term::of(table, &key, value));
+                let term = value.map(|value| DigestTerm::of(table, &key, value));
                 if let Some(term) = term {
                     self.digest.add_term(term);
                 }
@@ -294,7 +294,7 @@ impl<'d> Transaction<'d> {
     }
 
     /// Ends the run, which brings the state to the moment `after`.
-    pub fn finish(mut self, after: Moment) -> Finished {
+    pub fn finish(mut self, after: Moment) -> FinishedRun {
         self.run.0[Table::Digest.position()].insert(
             RUNNING_DIGEST_KEY.to_vec(),
             Write::of(Some(codec::encode(&self.digest))),
@@ -315,7 +315,7 @@ impl<'d> Transaction<'d> {
                 }
             }
         }
-        Finished {
+        FinishedRun {
             batch,
             digest: self.digest,
             changed: self.changed,
@@ -376,7 +376,7 @@ impl<'d> Transaction<'d> {
     }
 
     /// A key's row before the current entry, with its digest term if that is known.
-    fn before_entry(&self, table: Table, key: &[u8]) -> io::Result<Option<(Row, Option<Term>)>> {
+    fn before_entry(&self, table: Table, key: &[u8]) -> io::Result<Option<(Row, Option<DigestTerm>)>> {
         if let Some(stored) = self.recent_before_entry(table, key) {
             return Ok(stored);
         }
@@ -387,7 +387,7 @@ impl<'d> Transaction<'d> {
     }
 
     /// Like [`Self::before_entry`], but `None` if it would need a RocksDB lookup.
-    fn recent_before_entry(&self, table: Table, key: &[u8]) -> Option<Option<(Row, Option<Term>)>> {
+    fn recent_before_entry(&self, table: Table, key: &[u8]) -> Option<Option<(Row, Option<DigestTerm>)>> {
         if let Some(write) = self.run.0[table.position()].get(key) {
             return Some(write.value.clone().map(|row| (row, write.term)));
         }
@@ -395,7 +395,7 @@ impl<'d> Transaction<'d> {
     }
 
     /// Whether a write to a secret's row changes what the API layer caches.
-    fn concerns_edges(&self, before: Option<&[u8]>, after: Option<&[u8]>) -> io::Result<bool> {
+    fn affects_api_caches(&self, before: Option<&[u8]>, after: Option<&[u8]>) -> io::Result<bool> {
         let (Some(before), Some(after)) = (before, after) else {
             return Ok(true);
         };
@@ -527,7 +527,7 @@ impl Write {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::row_cache::RecentRows;
+    use crate::state::row_cache::RowCache;
     use std::sync::Arc;
 
     /// A command may write the same large row thousands of times.
@@ -536,7 +536,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let database = Database::open(folder.path()).unwrap();
         let now = Moment::after(None);
-        let mut recent = Recent::of(&database, Arc::new(RecentRows::new(now))).unwrap();
+        let mut recent = ApplyCaches::of(&database, Arc::new(RowCache::new(now))).unwrap();
         let mut rows = Transaction::new(&database, now, Digest::default(), &mut recent);
         rows.put(Table::Place, b"old", &0_u64);
         rows.begin();

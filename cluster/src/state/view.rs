@@ -8,11 +8,11 @@ use super::{
     key_range::{Direction, KeyRange},
     meta::{
         AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditKeeping, AuditTreeMeta, FOUNDINGS_KEY, FoundedOn, JOINED_KEY,
-        Joined, MEMBERSHIP_KEY, META_KEY, Meta, RENAMED_LOGS_KEY, RenamedLog,
+        JoinTimes, MEMBERSHIP_KEY, META_KEY, Meta, RENAMED_LOGS_KEY, RenamedLog,
     },
     moment::Moment,
     next_expiry,
-    row_cache::RecentRows,
+    row_cache::RowCache,
     rows::{self, Row, Rows, StoredValue},
     table::Table,
     transaction::RUNNING_DIGEST_KEY,
@@ -48,13 +48,13 @@ self_cell!(
 pub struct StateView {
     pinned: PinnedSnapshot,
     meta: Meta,
-    recent_rows: Arc<RecentRows>,
+    recent_rows: Arc<RowCache>,
 }
 
 impl StateView {
     /// Takes a snapshot. `meta` must be the stored one, and `recent_rows` the cache that the database's
     /// writer updates.
-    pub(super) fn new(database: Arc<Database>, meta: Meta, recent_rows: Arc<RecentRows>) -> Self {
+    pub(super) fn new(database: Arc<Database>, meta: Meta, recent_rows: Arc<RowCache>) -> Self {
         Self {
             pinned: PinnedSnapshot::new(database, |database| database.rocks().snapshot()),
             meta,
@@ -65,7 +65,7 @@ impl StateView {
     /// Takes a snapshot of a database that has no writer.
     pub(super) fn of(database: Arc<Database>) -> io::Result<Self> {
         let meta = stored_meta(&database)?;
-        let recent_rows = Arc::new(RecentRows::new(Moment::after(meta.applied)));
+        let recent_rows = Arc::new(RowCache::new(Moment::after(meta.applied)));
         Ok(Self::new(database, meta, recent_rows))
     }
 
@@ -90,7 +90,7 @@ impl StateView {
     }
 
     /// The join time of each member of the last applied membership.
-    pub(crate) fn joined(&self) -> io::Result<Joined> {
+    pub(crate) fn joined(&self) -> io::Result<JoinTimes> {
         Ok(self.get(Table::Meta, JOINED_KEY)?.unwrap_or_default())
     }
 
@@ -143,8 +143,8 @@ impl StateView {
         let Some(stored) = self.get(Table::Secret, &secret.0)? else {
             return Ok(None);
         };
-        let resident = match inline_secret::residence(&stored) {
-            Some(place) => PlaceRow::of(self, place)?.resident_of(self, *secret)?,
+        let resident = match inline_secret::inline_location(&stored) {
+            Some(place) => PlaceRow::of(self, place)?.inline_secret_of(self, *secret)?,
             None => None,
         };
         Ok(Some(match resident {
@@ -376,7 +376,7 @@ impl StateView {
         go_on: impl Fn(u64) -> bool,
     ) -> io::Result<Option<ScannedDigest>> {
         let mut digest = Digest::default();
-        let mut pace = Pace::new(bytes_per_s);
+        let mut pace = ScanThrottle::new(bytes_per_s);
         for table in self.digested_tables() {
             let mut cursor = self.cursor_on_disk(table, &KeyRange::default());
             while let Some((key, value)) = cursor.next()? {
@@ -427,7 +427,7 @@ impl StateView {
         Table::ALL.into_iter().filter(counts)
     }
 
-    pub(super) fn recent_rows(&self) -> &RecentRows {
+    pub(super) fn recent_rows(&self) -> &RowCache {
         &self.recent_rows
     }
 
@@ -493,14 +493,14 @@ pub(super) fn stored_meta(database: &Database) -> io::Result<Meta> {
 }
 
 /// Rate limiter of a scan.
-struct Pace {
+struct ScanThrottle {
     bytes_per_s: Option<u64>,
     started: Instant,
     bytes: u64,
     since_pause: usize,
 }
 
-impl Pace {
+impl ScanThrottle {
     /// Bytes read between two checks of the clock.
     const STRIDE_BYTES: usize = 64 * 1024;
     /// The longest single pause, so that a scan can be stopped.

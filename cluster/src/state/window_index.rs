@@ -3,7 +3,7 @@
 
 use super::{
     database::Database,
-    digest::Term,
+    digest::DigestTerm,
     key_range::{Direction, KeyRange},
     rows::{WindowRow, index_at_start},
     table::Table,
@@ -18,15 +18,15 @@ use std::{
 
 /// Mirrors the `window` table, without the outcomes.
 #[derive(Default)]
-pub struct RecentWindow {
+pub struct WindowIndex {
     /// The log index of each proposal in the window. It is never iterated, so its order cannot affect apply.
     proposals: HashMap<ProposalId, u64, DefaultHasher>,
     /// The window's rows, oldest first.
-    rows: VecDeque<RememberedRow>,
+    rows: VecDeque<WindowRowSummary>,
 }
 
 /// What apply needs in order to delete a row of the window without reading it.
-pub struct RememberedRow {
+pub struct WindowRowSummary {
     /// The Raft entry's index.
     pub index: u64,
     /// The Raft entry's state time.
@@ -37,10 +37,10 @@ pub struct RememberedRow {
     pub proposals: Box<[ProposalId]>,
     pub(super) key: Vec<u8>,
     /// The row's term in the state digest.
-    pub(super) term: Term,
+    pub(super) term: DigestTerm,
 }
 
-impl RecentWindow {
+impl WindowIndex {
     /// Loads the index from the database.
     pub fn of(database: &Database) -> io::Result<Self> {
         let mut window = Self::default();
@@ -74,8 +74,8 @@ impl RecentWindow {
 
     /// Appends a row.
     pub fn add_row(&mut self, index: u64, key: Vec<u8>, row: &WindowRow, encoded: &[u8]) {
-        let term = Term::of(Table::Window, &key, encoded);
-        self.rows.push_back(RememberedRow {
+        let term = DigestTerm::of(Table::Window, &key, encoded);
+        self.rows.push_back(WindowRowSummary {
             index,
             time_ms: row.time_ms,
             size_bytes: encoded.len() as u64,
@@ -86,12 +86,12 @@ impl RecentWindow {
     }
 
     /// The row that expires next.
-    pub fn oldest_row(&self) -> Option<&RememberedRow> {
+    pub fn oldest_row(&self) -> Option<&WindowRowSummary> {
         self.rows.front()
     }
 
     /// Removes and returns the oldest row.
-    pub fn forget_oldest_row(&mut self) -> Option<RememberedRow> {
+    pub fn forget_oldest_row(&mut self) -> Option<WindowRowSummary> {
         let row = self.rows.pop_front()?;
         for proposal in &row.proposals {
             self.proposals.remove(proposal);

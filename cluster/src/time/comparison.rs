@@ -2,7 +2,7 @@
 
 /// The offset of a voter's wall clock from this node's, in milliseconds; positive if the voter is ahead. This
 /// node's own is 0.
-pub(crate) type Distance = i64;
+pub(crate) type ClockOffset = i64;
 
 /// The result of a comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -10,7 +10,7 @@ pub(crate) enum Agreement {
     /// A quorum of the voters is within the bound of the median.
     Agreed {
         /// The median's offset from this node's clock.
-        median_ms: Distance,
+        median_ms: ClockOffset,
         /// Whether this node's clock is within the bound of the median.
         within_bound: bool,
     },
@@ -20,7 +20,7 @@ pub(crate) enum Agreement {
 
 /// Compares the clocks of the voters that responded, including this node's if it votes. `voters` is their
 /// total number.
-pub(crate) fn compare(distances: &[Distance], voters: usize, bound_ms: i64) -> Agreement {
+pub(crate) fn compare(distances: &[ClockOffset], voters: usize, bound_ms: i64) -> Agreement {
     let majority = voters / 2 + 1;
     let mut sorted = distances.to_vec();
     sorted.sort_unstable();

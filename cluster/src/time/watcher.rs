@@ -4,7 +4,7 @@
 
 use super::{
     clocks::{Clocks, whole_ms},
-    comparison::{Agreement, Distance, compare},
+    comparison::{Agreement, ClockOffset, compare},
     leader::LeaderClock,
 };
 use crate::{
@@ -41,7 +41,7 @@ const ANSWER_ROUND_TRIPS: u32 = 8;
 const FOUNDERS_PAUSE: Duration = Duration::from_millis(20);
 
 /// Timeout of a leadership transfer, after which it is retried.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of the last comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -51,9 +51,9 @@ pub(crate) struct ClockReport {
     /// Whether clock skew keeps this node from being the leader.
     pub(crate) refuses_lead: bool,
     /// The highest state machine version that every member supports; `None` until all have responded.
-    pub(crate) rules_known_by_all: Option<u32>,
+    pub(crate) min_supported_version: Option<u32>,
     /// A quorum of the voters known here reports that this node is not a member.
-    pub(crate) others_miss_us: bool,
+    pub(crate) removed_per_quorum: bool,
 }
 
 /// The background task that compares clocks.
@@ -71,7 +71,7 @@ pub(crate) struct ClockWatcher {
 /// The responses of one round.
 #[derive(Default)]
 struct Readings {
-    distances: Vec<Distance>,
+    distances: Vec<ClockOffset>,
     rules_known: BTreeMap<RaftId, u32>,
     /// How many voters do not have this node in their membership.
     missing_us: usize,
@@ -80,7 +80,7 @@ struct Readings {
 impl Readings {
     /// The highest state machine version that all members support. `None` if one has not responded, or the
     /// membership is not known yet.
-    fn rules_known_by_all<'m>(&self, members: impl Iterator<Item = &'m RaftId>) -> Option<u32> {
+    fn min_supported_version<'m>(&self, members: impl Iterator<Item = &'m RaftId>) -> Option<u32> {
         // `None` is less than any version.
         let known = members.map(|member| self.rules_known.get(member).copied());
         known.min().flatten()
@@ -89,7 +89,7 @@ impl Readings {
 
 /// One member's response.
 struct Reading {
-    distance: Distance,
+    distance: ClockOffset,
     rules_known: u32,
     member: bool,
 }
@@ -100,11 +100,11 @@ impl ClockWatcher {
         let mut leadership = self.leadership.clone();
         loop {
             let seen = leadership.borrow_and_update().clone();
-            if self.clock.agreed(seen.term).is_none() || !seen.leads_here() {
+            if self.clock.agreed(seen.term).is_none() || !seen.is_leader() {
                 // An earlier term's clock is invalid, and a follower stamps nothing.
                 self.clock.unset();
             }
-            let was_waited_for = self.is_waited_for(&seen);
+            let was_waited_for = self.awaits_clock(&seen);
             let compared_in_time = tokio::select! {
                 biased;
                 () = self.compare_once(&seen) => true,
@@ -119,10 +119,10 @@ impl ClockWatcher {
             // repeat it now. A cluster restored from old data is already serving, and its Merkle tree can
             // adopt only a limited number of earlier audit entries.
             let may_raise_rules = self.store.view().meta().rules_version < self.rules_known;
-            if was_waited_for && !self.is_waited_for(&seen) && may_raise_rules {
+            if was_waited_for && !self.awaits_clock(&seen) && may_raise_rules {
                 continue;
             }
-            let urgent = seen.leads_here() || self.report.borrow().refuses_lead;
+            let urgent = seen.is_leader() || self.report.borrow().refuses_lead;
             let pause = if urgent { COMPARE_EVERY } else { COMPARE_EVERY * 2 };
             tokio::select! {
                 biased;
@@ -133,26 +133,26 @@ impl ClockWatcher {
     }
 
     /// Whether proposals are waiting for this term's clock to be set.
-    fn is_waited_for(&self, seen: &Leadership) -> bool {
-        seen.leads_here() && self.clock.agreed(seen.term).is_none()
+    fn awaits_clock(&self, seen: &Leadership) -> bool {
+        seen.is_leader() && self.clock.agreed(seen.term).is_none()
     }
 
     async fn compare_once(&self, seen: &Leadership) {
         let founders_deadline = Instant::now() + bootstrap::FOUNDERS_TIMEOUT;
-        let (voters, readings, agreement, rules_known_by_all) = loop {
+        let (voters, readings, agreement, min_supported_version) = loop {
             let status = self.raft.status().borrow().clone();
             let Some(me) = status.raft_id else { return };
             let voters = status.members.values().filter(|member| member.voter).count();
-            let stops_at_quorum = self.is_waited_for(seen) && !self.bootstraps(seen);
+            let stops_at_quorum = self.awaits_clock(seen) && !self.bootstraps(seen);
             let (readings, agreement) = self.ask_voters(me, &status, voters, stops_at_quorum).await;
-            let known = readings.rules_known_by_all(status.members.keys());
+            let known = readings.min_supported_version(status.members.keys());
             if known.is_some() || !self.bootstraps(seen) || Instant::now() >= founders_deadline {
                 break (voters, readings, agreement, known);
             }
             tokio::time::sleep(FOUNDERS_PAUSE).await;
         };
         if self.bootstraps(seen) {
-            self.bootstrap(seen.term, agreement, rules_known_by_all).await;
+            self.bootstrap(seen.term, agreement, min_supported_version).await;
         }
         let (skew_ms, refuses_lead) = match agreement {
             Agreement::Agreed {
@@ -162,25 +162,25 @@ impl ClockWatcher {
             // Without a quorum's time, nothing shows that this node's clock is wrong.
             Agreement::NoMajority => (self.report.borrow().skew_ms, false),
         };
-        let others_miss_us = readings.missing_us > voters / 2;
+        let removed_per_quorum = readings.missing_us > voters / 2;
         self.publish(ClockReport {
             skew_ms,
             refuses_lead,
-            rules_known_by_all,
-            others_miss_us,
+            min_supported_version,
+            removed_per_quorum,
         });
-        if seen.leads_here() {
-            self.set_or_hand_over(seen.term, agreement).await;
+        if seen.is_leader() {
+            self.set_clock_or_transfer(seen.term, agreement).await;
         }
     }
 
     /// Whether this node leads a new cluster whose commands still wait for a first stamp.
     fn bootstraps(&self, seen: &Leadership) -> bool {
-        self.is_waited_for(seen) && bootstrap::is_pending(self.store.view().meta(), self.rules_known)
+        self.awaits_clock(seen) && bootstrap::is_pending(self.store.view().meta(), self.rules_known)
     }
 
-    async fn bootstrap(&self, term: u64, agreement: Agreement, rules_known_by_all: Option<u32>) {
-        let Some(newest) = rules_known_by_all else {
+    async fn bootstrap(&self, term: u64, agreement: Agreement, min_supported_version: Option<u32>) {
+        let Some(newest) = min_supported_version else {
             return tracing::warn!(
                 "a member of this new cluster does not answer; features that need a newer state machine version \
                  are unavailable until it does"
@@ -268,7 +268,7 @@ impl ClockWatcher {
         })
     }
 
-    async fn set_or_hand_over(&self, term: u64, agreement: Agreement) {
+    async fn set_clock_or_transfer(&self, term: u64, agreement: Agreement) {
         let state_time_ms = self.store.view().time_ms();
         match agreement {
             Agreement::Agreed {
@@ -290,7 +290,7 @@ impl ClockWatcher {
                     bound_ms = whole_ms(self.bound),
                     "this node's wall clock contradicts a majority of the voters; handing leadership over",
                 );
-                let deadline = Instant::now() + HAND_OVER_TIMEOUT;
+                let deadline = Instant::now() + TRANSFER_TIMEOUT;
                 if let Err(error) = self.raft.transfer_leadership(None, deadline).await {
                     tracing::warn!(%error, "leadership could not be handed over; trying again");
                 }
@@ -338,15 +338,15 @@ mod tests {
         let members = [RaftId(1), RaftId(2), RaftId(3)];
         let mut readings = Readings::default();
         readings.rules_known.extend([(RaftId(1), 3), (RaftId(2), 2)]);
-        assert_eq!(readings.rules_known_by_all(members.iter()), None);
+        assert_eq!(readings.min_supported_version(members.iter()), None);
         readings.rules_known.insert(RaftId(3), 4);
-        assert_eq!(readings.rules_known_by_all(members.iter()), Some(2));
+        assert_eq!(readings.min_supported_version(members.iter()), Some(2));
     }
 
     #[test]
     fn who_knows_no_members_yet_does_not_speak_for_them() {
         let mut readings = Readings::default();
         readings.rules_known.insert(RaftId(1), 3);
-        assert_eq!(readings.rules_known_by_all([].iter()), None);
+        assert_eq!(readings.min_supported_version([].iter()), None);
     }
 }

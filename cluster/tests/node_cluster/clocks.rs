@@ -3,7 +3,7 @@
 
 use crate::{
     commands::{place, put},
-    test_cluster::{PATIENCE, TestCluster, soon},
+    test_cluster::{TEST_TIMEOUT, TestCluster, soon},
 };
 use conclave_cluster::{node::OperateError, time::Clocks};
 use futures::future::join_all;
@@ -52,7 +52,7 @@ async fn a_leader_whose_clock_jumps_hands_over_and_time_goes_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn clocks_are_compared_before_the_first_stamp() {
     let cluster = TestCluster::start(3).await;
-    let deadline = Instant::now() + 4 * PATIENCE;
+    let deadline = Instant::now() + 4 * TEST_TIMEOUT;
     loop {
         let wrong = cluster.follower().await;
         let id = cluster.node(wrong).status().borrow().raft.raft_id;

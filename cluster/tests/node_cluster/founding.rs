@@ -2,7 +2,7 @@
 
 use crate::{
     commands::{disclose, disclosed, place, put},
-    test_cluster::{PATIENCE, TestCluster, soon},
+    test_cluster::{TEST_TIMEOUT, TestCluster, soon},
 };
 use conclave_cluster::founding::{Founder, Survivor};
 use conclave_raft::identity::RaftId;
@@ -57,7 +57,7 @@ async fn find(cluster: &TestCluster, number: usize) -> Survivor {
         node_name: options.node_name.clone(),
         address: options.advertise.clone(),
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         match Survivor::find(founder.clone()) {
             Ok(survivor) => return survivor,

@@ -25,10 +25,10 @@ use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
 /// Far longer than anything here takes; reaching it fails the test.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn soon() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + TEST_TIMEOUT
 }
 
 /// A wall clock that a test sets.
@@ -251,7 +251,7 @@ impl TestCluster {
     /// Waits until a node's status satisfies `wanted`.
     pub async fn status(&self, number: usize, wanted: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
         let mut status = self.node(number).status();
-        match timeout(PATIENCE, status.wait_for(|status| wanted(status))).await {
+        match timeout(TEST_TIMEOUT, status.wait_for(|status| wanted(status))).await {
             Ok(status) => status.expect("the node runs").clone(),
             Err(_) => panic!(
                 "node {number} never came to that: {:#?}",

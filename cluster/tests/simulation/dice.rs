@@ -3,9 +3,9 @@
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 /// A seeded random number generator.
-pub struct Dice(SmallRng);
+pub struct SeededRng(SmallRng);
 
-impl Dice {
+impl SeededRng {
     pub fn new(seed: u64) -> Self {
         Self(SmallRng::seed_from_u64(seed))
     }

@@ -2,9 +2,9 @@
 //! a rollback to an older copy.
 
 use super::{
-    dice::Dice,
+    dice::SeededRng,
     history::{Directory, Event, History, Weight},
-    seeds::Plant,
+    seeds::PlantedBug,
 };
 use bytes::Bytes;
 use conclave_cluster::command;
@@ -71,7 +71,7 @@ pub struct WatchedDisk {
 struct Shared {
     disk: SimulatedDisk,
     history: History,
-    plant: Plant,
+    plant: PlantedBug,
     known: Mutex<Known>,
 }
 
@@ -98,7 +98,7 @@ struct Known {
 pub const MUCH_SPACE_BYTES: u64 = 1 << 40;
 
 impl WatchedDisk {
-    pub fn new(node: usize, history: &History, plant: Plant) -> Self {
+    pub fn new(node: usize, history: &History, plant: PlantedBug) -> Self {
         let known = Known {
             directory: Directory { node, wiped: 0 },
             raft_id: None,
@@ -147,7 +147,7 @@ impl WatchedDisk {
     }
 
     /// Flips one bit of one record, on the disk.
-    pub fn damage(&self, dice: &mut Dice) {
+    pub fn damage(&self, dice: &mut SeededRng) {
         let engine = self.shared.disk.engine();
         let pairs = pairs(&engine);
         if pairs.is_empty() {
@@ -157,7 +157,7 @@ impl WatchedDisk {
         let mut damaged = value.to_vec();
         let byte = dice.index(damaged.len());
         let bit = 1 << dice.index(8);
-        if self.shared.plant != Plant::DamageUnseen {
+        if self.shared.plant != PlantedBug::DamageUnseen {
             damaged[byte] ^= bit;
         }
         let damaged = Bytes::from(damaged);
@@ -253,7 +253,7 @@ impl WatchedDisk {
 
 impl SpaceProbe for WatchedDisk {
     fn free_bytes(&self) -> io::Result<u64> {
-        if self.shared.plant == Plant::SpaceUnwatched {
+        if self.shared.plant == PlantedBug::SpaceUnwatched {
             return Ok(MUCH_SPACE_BYTES);
         }
         Ok(self.shared.lock().free_bytes)
@@ -407,8 +407,8 @@ impl LogEngine for WatchedEngine {
         let changes = batch.changes().to_vec();
         let full = {
             let mut known = self.shared.lock();
-            let full = known.free_bytes == 0 && self.shared.plant != Plant::SpaceUnwatched;
-            if full && self.shared.plant == Plant::FailedWriteAcknowledged {
+            let full = known.free_bytes == 0 && self.shared.plant != PlantedBug::SpaceUnwatched;
+            if full && self.shared.plant == PlantedBug::FailedWriteAcknowledged {
                 return Ok(());
             }
             known.failed |= full;

@@ -6,12 +6,12 @@
 mod disks;
 
 use super::{
-    dice::Dice,
+    dice::SeededRng,
     machine::{Distance, Machine, World},
     network::{Losses, Rates, name},
-    seeds::Plant,
+    seeds::PlantedBug,
 };
-use disks::{Planned, Watch};
+use disks::{PlannedRevert, Watch};
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
@@ -21,7 +21,7 @@ use turmoil::Sim;
 
 /// Faults of one simulation.
 pub struct Faults {
-    dice: Dice,
+    dice: SeededRng,
     machines: Vec<Arc<Machine>>,
     losses: Losses,
     rates: Rates,
@@ -36,10 +36,10 @@ pub struct Faults {
     /// Machines whose disk is full, or nearly so, and until when.
     full: BTreeMap<usize, u64>,
     /// A planned disk rollback.
-    planned: Option<Planned>,
+    planned: Option<PlannedRevert>,
     /// A disk rollback that must be detected.
     watch: Option<Watch>,
-    plant: Plant,
+    plant: PlantedBug,
     next_ms: u64,
     next_copy_ms: u64,
     /// The longest pause between two faults, in milliseconds.
@@ -86,7 +86,7 @@ enum Down {
 pub const LATENCY_MS: u64 = 8;
 
 impl Faults {
-    pub fn new(mut dice: Dice, machines: &[Arc<Machine>], world: &World) -> Self {
+    pub fn new(mut dice: SeededRng, machines: &[Arc<Machine>], world: &World) -> Self {
         Self {
             pause_ms: dice.between(300, 3_000),
             dice,

@@ -83,7 +83,7 @@ pub enum Event {
     Lease {
         lease: u64,
         operation: Operation,
-        deed: Deed,
+        deed: LeaseAction,
     },
     /// A node reported whether a lease is valid, after a read barrier or a poll barrier.
     LeaseSeen {
@@ -107,7 +107,7 @@ pub enum Event {
 
 /// A lease operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Deed {
+pub enum LeaseAction {
     Granted {
         parent: Option<u64>,
         uses: Option<u32>,

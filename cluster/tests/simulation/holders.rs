@@ -2,10 +2,10 @@
 //! children, and sometimes a grant is delivered again, late.
 
 use super::{
-    dice::Dice,
-    history::{Deed, Event, now},
+    dice::SeededRng,
+    history::{Event, LeaseAction, now},
     machine::World,
-    seeds::Plant,
+    seeds::PlantedBug,
     workload::{answered, numbered, place, sealed},
 };
 use bytes::Bytes;
@@ -35,7 +35,7 @@ pub struct Holder {
     pub number: usize,
     pub node: Cluster,
     pub world: World,
-    pub dice: Dice,
+    pub dice: SeededRng,
 }
 
 impl Holder {
@@ -87,7 +87,7 @@ impl Holder {
 
     /// Sends a grant again, like a delayed duplicate.
     async fn grant_again(&mut self, mut grant: Grant, deadline: Instant) {
-        if self.world.settings.plant == Plant::GrantSealedAnew {
+        if self.world.settings.plant == PlantedBug::GrantSealedAnew {
             grant.sealed_at_index = self.applied_index();
         }
         self.granted(&grant, deadline).await;
@@ -100,7 +100,7 @@ impl Holder {
         if !is_done(&answer) {
             return false;
         }
-        let deed = Deed::Granted {
+        let deed = LeaseAction::Granted {
             parent: grant.parent.map(number_of),
             uses: grant.uses,
         };
@@ -124,7 +124,7 @@ impl Holder {
     /// Presents the lease, spending a use if they are limited.
     async fn ask(&mut self, lease: &Grant, mut preconditions: Vec<Precondition>, deadline: Instant) {
         let plant = self.world.settings.plant;
-        if plant == Plant::LifeNotAsked && lease.uses.is_none() {
+        if plant == PlantedBug::LifeNotAsked && lease.uses.is_none() {
             preconditions.clear();
         }
         let ask = match lease.uses {
@@ -139,10 +139,10 @@ impl Holder {
         };
         let (operation, mut command) = numbered(&self.world.history, ask);
         command.steps[0].preconditions = preconditions;
-        if plant == Plant::UseSpentFirst && lease.uses.is_some() {
+        if plant == PlantedBug::UseSpentFirst && lease.uses.is_some() {
             command = spent_first(&self.world, command);
         }
-        self.note(lease, operation, Deed::UseAsked);
+        self.note(lease, operation, LeaseAction::UseAsked);
         // Sometimes sent several times, like a network that duplicates messages.
         let copies = if self.dice.percent(20) { 3 } else { 1 };
         for answer in self.node.propose_copies(command, copies, deadline).await {
@@ -155,7 +155,7 @@ impl Holder {
 
     fn note_use(&self, lease: &Grant, operation: u64, answer: Answer) {
         let deed = match answer.outcome {
-            Outcome::Done(answers) => Deed::Used {
+            Outcome::Done(answers) => LeaseAction::Used {
                 uses_left: match answers.first() {
                     Some(Done::Redeemed { uses_left }) => *uses_left,
                     _ => None,
@@ -166,7 +166,7 @@ impl Holder {
                 refusal: Refusal::TooLate,
                 ..
             } => return,
-            Outcome::Refused { .. } => Deed::UseRefused,
+            Outcome::Refused { .. } => LeaseAction::UseRefused,
         };
         self.note(lease, operation, deed);
     }
@@ -177,7 +177,11 @@ impl Holder {
             lease: lease.lease,
             release,
         };
-        let deed = if release { Deed::Released } else { Deed::Revoked };
+        let deed = if release {
+            LeaseAction::Released
+        } else {
+            LeaseAction::Revoked
+        };
         self.change(lease, (ask, Action::Revoke), deed, deadline).await;
     }
 
@@ -186,11 +190,11 @@ impl Holder {
             lease: lease.lease,
             lifetime_ms: self.dice.between(200, LIFETIME_MS),
         };
-        self.change(lease, (ask, Action::Renew), Deed::Renewed, deadline)
+        self.change(lease, (ask, Action::Renew), LeaseAction::Renewed, deadline)
             .await;
     }
 
-    async fn change(&self, lease: &Grant, ask: (Ask, Action), deed: Deed, deadline: Instant) {
+    async fn change(&self, lease: &Grant, ask: (Ask, Action), deed: LeaseAction, deadline: Instant) {
         let (operation, command) = numbered(&self.world.history, ask);
         let answer = self.node.propose(command, deadline).await;
         answered(&self.world.history, operation, 0, answer.clone());
@@ -255,7 +259,7 @@ impl Holder {
         self.node.view().applied_index().unwrap_or(0)
     }
 
-    fn note(&self, grant: &Grant, operation: u64, deed: Deed) {
+    fn note(&self, grant: &Grant, operation: u64, deed: LeaseAction) {
         self.world.history.note(Event::Lease {
             lease: number_of(grant.lease),
             operation,

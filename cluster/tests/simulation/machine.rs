@@ -7,11 +7,11 @@
 //! previous process cannot touch its files.
 
 use super::{
-    dice::Dice,
+    dice::SeededRng,
     disk::{LogCopy, WatchedDisk},
     history::{Event, History},
     network::{self, Losses, PORT, Rates},
-    seeds::Plant,
+    seeds::PlantedBug,
     workload::{self, Workload},
 };
 use conclave_cluster::{
@@ -79,7 +79,7 @@ pub enum Distance {
 impl Distance {
     /// Some seeds have all nodes far apart, and some have one distant node.
     pub fn of(seed: u64) -> Self {
-        let mut dice = Dice::new(!seed);
+        let mut dice = SeededRng::new(!seed);
         let latency_ms = dice.between(15, 75);
         match seed % 8 {
             3 => Self::AllFar { latency_ms },
@@ -110,7 +110,7 @@ pub struct Settings {
     pub distance: Distance,
     pub snapshot_log_bytes: u64,
     pub snapshot_keep_log_bytes: u64,
-    pub plant: Plant,
+    pub plant: PlantedBug,
 }
 
 pub struct Machine {
@@ -121,11 +121,11 @@ pub struct Machine {
     /// Asks the node to stop as SIGTERM would.
     pub stop: Notify,
     pub world: World,
-    changing: Mutex<Changing>,
+    changing: Mutex<MachineState>,
 }
 
-struct Changing {
-    dice: Dice,
+struct MachineState {
+    dice: SeededRng,
     boot: u32,
     running: Option<Running>,
     copies: Vec<StateCopy>,
@@ -157,14 +157,14 @@ pub struct OldDisk {
 }
 
 impl Machine {
-    pub fn new(number: usize, dice: Dice, world: &World) -> Self {
+    pub fn new(number: usize, dice: SeededRng, world: &World) -> Self {
         Self {
             number,
             disk: WatchedDisk::new(number, &world.history, world.settings.plant),
             clock_offset_ms: Arc::default(),
             stop: Notify::new(),
             world: world.clone(),
-            changing: Mutex::new(Changing {
+            changing: Mutex::new(MachineState {
                 dice,
                 boot: 0,
                 running: None,
@@ -367,7 +367,7 @@ impl Machine {
         forget_copies(&mut changing);
     }
 
-    fn next_boot(&self, changing: &mut Changing) -> (PathBuf, PathBuf) {
+    fn next_boot(&self, changing: &mut MachineState) -> (PathBuf, PathBuf) {
         let before = self.folder_of(changing.boot);
         changing.boot += 1;
         changing.refused = false;
@@ -416,7 +416,7 @@ impl Machine {
             snapshot_keep_log_bytes: settings.snapshot_keep_log_bytes,
             reserve_bytes: RESERVES.ordinary_bytes,
             last_reserve_bytes: RESERVES.relieving_bytes,
-            sync: settings.plant != Plant::LogNotSynced,
+            sync: settings.plant != PlantedBug::LogNotSynced,
             audit_retention: AuditRetention {
                 limit_bytes: 1 << 30,
                 at_limit: AtAuditLimit::PruneOldest,
@@ -427,7 +427,7 @@ impl Machine {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Changing> {
+    fn lock(&self) -> MutexGuard<'_, MachineState> {
         self.changing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -445,7 +445,7 @@ fn applied_in(state: &Path) -> Option<u64> {
     store.view().applied_index()
 }
 
-fn forget_copies(changing: &mut Changing) {
+fn forget_copies(changing: &mut MachineState) {
     for copy in changing.copies.drain(..) {
         let _ = fs::remove_dir_all(copy.folder);
     }
@@ -509,7 +509,7 @@ impl Clocks for SimulatedClocks {
 
     fn since_boot(&self) -> Duration {
         let elapsed = turmoil::sim_elapsed().expect("a node runs on a simulated machine");
-        if self.world.settings.plant == Plant::IdleClocksStand && self.world.workload.quiet.is_set() {
+        if self.world.settings.plant == PlantedBug::IdleClocksStand && self.world.workload.quiet.is_set() {
             return *self.stopped_at.get_or_init(|| elapsed);
         }
         elapsed

@@ -34,7 +34,7 @@ mod trace;
 mod workload;
 
 use machine::Distance;
-use seeds::{Batch, Plant, run_many, run_one};
+use seeds::{Batch, PlantedBug, run_many, run_one};
 use simulation::Report;
 use std::{env, time::Duration};
 
@@ -46,7 +46,7 @@ fn dozens_of_seeds_hold() {
     let batch = Batch {
         first: 1,
         seeds: SEEDS_OF_A_TEST_RUN,
-        plant: Plant::Nothing,
+        plant: PlantedBug::Nothing,
     };
     let summary = run_many(&batch);
     println!("{summary}");
@@ -59,7 +59,7 @@ fn dozens_of_seeds_hold() {
 #[test]
 fn the_times_of_nodes_follow_their_distance() {
     for seed in [3, 4, 6] {
-        let report = run_one(seed, Plant::Nothing).expect("the seed holds");
+        let report = run_one(seed, PlantedBug::Nothing).expect("the seed holds");
         let is_far = Distance::of(seed) != Distance::Near;
         assert_eq!(report.election_timeout_ms > 150, is_far, "{report}");
     }
@@ -68,66 +68,69 @@ fn the_times_of_nodes_follow_their_distance() {
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     // Without snapshots: `simulation` says why.
-    let first = run_one(1000, Plant::Nothing).expect("the seed holds");
-    assert_eq!(first, run_one(1000, Plant::Nothing).expect("the seed holds"));
-    let other = run_one(1002, Plant::Nothing).expect("the seed holds");
+    let first = run_one(1000, PlantedBug::Nothing).expect("the seed holds");
+    assert_eq!(first, run_one(1000, PlantedBug::Nothing).expect("the seed holds"));
+    let other = run_one(1002, PlantedBug::Nothing).expect("the seed holds");
     assert_ne!(first.trace, other.trace);
 }
 
 #[test]
 fn a_log_that_is_not_synced_is_caught() {
-    caught(Plant::LogNotSynced, "");
+    caught(PlantedBug::LogNotSynced, "");
 }
 
 #[test]
 fn damage_that_is_not_seen_is_caught() {
-    caught(Plant::DamageUnseen, "started on a damaged log");
+    caught(PlantedBug::DamageUnseen, "started on a damaged log");
 }
 
 #[test]
 fn a_disk_that_was_put_back_and_takes_part_is_caught() {
-    caught(Plant::RevertUnseen, "put back to what it was");
+    caught(PlantedBug::RevertUnseen, "put back to what it was");
 }
 
 #[test]
 fn a_node_that_does_not_see_its_disk_fill_is_caught() {
-    caught(Plant::SpaceUnwatched, "full disks does not hold");
+    caught(PlantedBug::SpaceUnwatched, "full disks does not hold");
 }
 
 #[test]
 fn a_failed_write_that_is_acknowledged_is_caught() {
-    caught(Plant::FailedWriteAcknowledged, "");
+    caught(PlantedBug::FailedWriteAcknowledged, "");
 }
 
 #[test]
 fn a_revocation_that_one_node_does_not_heed_is_caught() {
-    caught(Plant::LifeNotAsked, "revocations hold does not hold");
+    caught(PlantedBug::LifeNotAsked, "revocations hold does not hold");
 }
 
 #[test]
 fn a_use_that_is_spent_for_a_refused_step_is_caught() {
-    caught(Plant::UseSpentFirst, "uses spent once does not hold");
+    caught(PlantedBug::UseSpentFirst, "uses spent once does not hold");
 }
 
 #[test]
 fn a_lease_that_comes_back_by_a_late_grant_is_caught() {
-    caught_at_rest(Plant::GrantSealedAnew, "never granted twice does not hold");
+    caught_at_rest(PlantedBug::GrantSealedAnew, "never granted twice does not hold");
 }
 
 #[test]
 fn a_lease_that_ended_and_leaves_rows_is_caught() {
-    caught_at_rest(Plant::IdleClocksStand, "ended leases leave no row does not hold");
+    caught_at_rest(
+        PlantedBug::IdleClocksStand,
+        "ended leases leave no row does not hold",
+    );
 }
 
 /// Like [`caught`], for bugs that only a seed with a long idle phase shows.
-fn caught_at_rest(plant: Plant, says: &str) {
+fn caught_at_rest(plant: PlantedBug, says: &str) {
     let found = run_one(4, plant).expect_err("what is planted is found");
     assert!(found.contains(says), "{found}");
     println!("caught: {found}");
 }
 
 /// Checks that one of the first seeds catches the planted bug, with a failure that contains `says`.
-fn caught(plant: Plant, says: &str) {
+fn caught(plant: PlantedBug, says: &str) {
     let found = (1..=40).find_map(|seed| run_one(seed, plant).err());
     let found = found.expect("what is planted is found by one of the first seeds");
     assert!(found.contains(says), "{found}");
@@ -145,7 +148,7 @@ fn many_seeds_hold() {
     let batch = Batch {
         first: number("SIMULATE_FIRST", 1),
         seeds: number("SIMULATE_SEEDS", 1),
-        plant: Plant::named(&env::var("SIMULATE_PLANT").unwrap_or_default()),
+        plant: PlantedBug::named(&env::var("SIMULATE_PLANT").unwrap_or_default()),
     };
     let summary = run_many(&batch);
     println!("{summary}");
@@ -164,4 +167,4 @@ fn one_seed() {
 }
 
 /// Real-time limit of one seed, on a slow and busy host.
-const PATIENCE: Duration = Duration::from_secs(300);
+const SEED_TIMEOUT: Duration = Duration::from_secs(300);

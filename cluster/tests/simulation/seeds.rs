@@ -4,7 +4,7 @@
 //! next. `preload/getrandom.c` describes the preloaded library.
 
 use super::{
-    PATIENCE,
+    SEED_TIMEOUT,
     simulation::{Report, simulate, watch_panics},
 };
 use std::{
@@ -22,7 +22,7 @@ use std::{
 
 /// A bug that is planted to show that the simulation finds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Plant {
+pub enum PlantedBug {
     Nothing,
     /// The log is written and never synced.
     LogNotSynced,
@@ -45,20 +45,20 @@ pub enum Plant {
 }
 
 /// All planted bugs, by name.
-const PLANTS: [(&str, Plant); 10] = [
-    ("", Plant::Nothing),
-    ("LogNotSynced", Plant::LogNotSynced),
-    ("DamageUnseen", Plant::DamageUnseen),
-    ("RevertUnseen", Plant::RevertUnseen),
-    ("SpaceUnwatched", Plant::SpaceUnwatched),
-    ("FailedWriteAcknowledged", Plant::FailedWriteAcknowledged),
-    ("LifeNotAsked", Plant::LifeNotAsked),
-    ("UseSpentFirst", Plant::UseSpentFirst),
-    ("GrantSealedAnew", Plant::GrantSealedAnew),
-    ("IdleClocksStand", Plant::IdleClocksStand),
+const PLANTS: [(&str, PlantedBug); 10] = [
+    ("", PlantedBug::Nothing),
+    ("LogNotSynced", PlantedBug::LogNotSynced),
+    ("DamageUnseen", PlantedBug::DamageUnseen),
+    ("RevertUnseen", PlantedBug::RevertUnseen),
+    ("SpaceUnwatched", PlantedBug::SpaceUnwatched),
+    ("FailedWriteAcknowledged", PlantedBug::FailedWriteAcknowledged),
+    ("LifeNotAsked", PlantedBug::LifeNotAsked),
+    ("UseSpentFirst", PlantedBug::UseSpentFirst),
+    ("GrantSealedAnew", PlantedBug::GrantSealedAnew),
+    ("IdleClocksStand", PlantedBug::IdleClocksStand),
 ];
 
-impl Plant {
+impl PlantedBug {
     /// Parses the value of `SIMULATE_PLANT`.
     pub fn named(name: &str) -> Self {
         let known = PLANTS.iter().find(|(known, _)| *known == name);
@@ -84,7 +84,7 @@ impl Plant {
 pub struct Batch {
     pub first: u64,
     pub seeds: u64,
-    pub plant: Plant,
+    pub plant: PlantedBug,
 }
 
 /// The results of a batch of seeds.
@@ -178,7 +178,7 @@ pub fn run_many(batch: &Batch) -> Summary {
 ///
 /// # Errors
 /// The violated invariant, with the command that reproduces it.
-pub fn run_one(seed: u64, plant: Plant) -> Result<Report, String> {
+pub fn run_one(seed: u64, plant: PlantedBug) -> Result<Report, String> {
     let folder = tempfile::tempdir().expect("a folder");
     let said = folder.path().join("said");
     let program = env::current_exe().expect("this program lies somewhere");
@@ -193,7 +193,7 @@ pub fn run_one(seed: u64, plant: Plant) -> Result<Report, String> {
         .stderr(fs::File::create(folder.path().join("errors")).expect("a file"))
         .spawn()
         .expect("a process");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + SEED_TIMEOUT;
     let ended = loop {
         match child.try_wait().expect("a child that was not waited for") {
             Some(status) => break Some(status),
@@ -217,7 +217,7 @@ pub fn run_one(seed: u64, plant: Plant) -> Result<Report, String> {
     let failure = heard.split_once(FAILURE).map(|(_, failure)| failure.trim());
     let failure = failure.map_or_else(
         || match ended {
-            None => format!("it did not end within {PATIENCE:?}"),
+            None => format!("it did not end within {SEED_TIMEOUT:?}"),
             Some(status) => format!(
                 "it ended with {status}: {}",
                 last_lines(&folder.path().join("errors"))
@@ -238,7 +238,7 @@ const FAILURE: &str = "does not hold: ";
 pub fn be_the_child() {
     let variable = |name: &str| env::var(name).unwrap_or_else(|_| panic!("{name} is set"));
     let seed = variable("SIMULATE_SEED").parse().expect("a number");
-    let plant = Plant::named(&variable("SIMULATE_PLANT"));
+    let plant = PlantedBug::named(&variable("SIMULATE_PLANT"));
     watch_panics();
     match simulate(
         seed,

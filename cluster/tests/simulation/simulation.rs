@@ -2,14 +2,14 @@
 //! and serve.
 
 use super::{
-    dice::Dice,
+    dice::SeededRng,
     faults::{Faults, LATENCY_MS, set_distance},
     history::{Event, History, Moment, Operation},
     holders::{self, Leases},
     invariants::Invariants,
     machine::{Distance, EPOCH_MS, Machine, Mark, Running, STALENESS_BOUND, Settings, World},
     network::{Losses, Rates, name},
-    seeds::Plant,
+    seeds::PlantedBug,
     trace::Trace,
     workload::{Workload, number_of, operation_of},
 };
@@ -30,7 +30,7 @@ use turmoil::Sim;
 /// A step of simulated time.
 const TICK: Duration = Duration::from_millis(1);
 /// The operation number of audit entries that no client caused.
-const NOBODYS: Operation = 0;
+const NO_OPERATION: Operation = 0;
 /// Timeout for the cluster to bootstrap.
 const FORMING: Duration = Duration::from_secs(30);
 /// Timeout for the cluster to serve again after the last fault. A wiped disk may have to catch up.
@@ -101,8 +101,8 @@ impl fmt::Display for Report {
 ///
 /// # Errors
 /// The violated invariant.
-pub fn simulate(seed: u64, plant: Plant, root: &Path) -> Result<Report, String> {
-    let mut dice = Dice::new(seed);
+pub fn simulate(seed: u64, plant: PlantedBug, root: &Path) -> Result<Report, String> {
+    let mut dice = SeededRng::new(seed);
     let mut simulation = Simulation::new(seed, &mut dice, plant, root);
     simulation.run_until("the cluster did not form", FORMING, Simulation::serves_everywhere)?;
     simulation.counts.election_timeout_ms = simulation.election_timeout_ms();
@@ -115,7 +115,7 @@ pub fn simulate(seed: u64, plant: Plant, root: &Path) -> Result<Report, String> 
     let faults_end = simulation.sim.elapsed();
     simulation.faults.expose_damage(&mut simulation.sim);
     simulation.faults.end_all(&mut simulation.sim);
-    simulation.served = Served::default();
+    simulation.served = ServedRequests::default();
     simulation.run_until("the cluster did not heal", HEALING, |simulation| {
         if !simulation.faults.all_run() {
             simulation.faults.end_all(&mut simulation.sim);
@@ -142,7 +142,7 @@ fn rests(seed: u64) -> bool {
 
 /// The requests served since the last reset.
 #[derive(Debug, Default)]
-struct Served {
+struct ServedRequests {
     commands: u64,
     /// The nodes that served polls, and reads.
     polls: BTreeSet<usize>,
@@ -158,12 +158,12 @@ struct Simulation<'s> {
     trace: Trace,
     /// The log index up to which audit entries were collected.
     recorded: Option<u64>,
-    served: Served,
+    served: ServedRequests,
     counts: Report,
 }
 
 impl Simulation<'_> {
-    fn new(seed: u64, dice: &mut Dice, plant: Plant, root: &Path) -> Self {
+    fn new(seed: u64, dice: &mut SeededRng, plant: PlantedBug, root: &Path) -> Self {
         let nodes = if dice.percent(75) { 3 } else { 5 };
         let distance = Distance::of(seed);
         let election_timeout = Duration::from_millis(dice.between(100, 400));
@@ -227,7 +227,7 @@ impl Simulation<'_> {
             invariants: Invariants::new(STALENESS_BOUND),
             trace: Trace::new(),
             recorded: None,
-            served: Served::default(),
+            served: ServedRequests::default(),
             counts: Report::default(),
         }
     }
@@ -360,7 +360,7 @@ impl Simulation<'_> {
                 let page = page.map_err(damaged)?;
                 for (key, record) in page.records {
                     let operation = operation_of(&record.commitment);
-                    if operation == NOBODYS {
+                    if operation == NO_OPERATION {
                         continue;
                     }
                     note(Event::Recorded {

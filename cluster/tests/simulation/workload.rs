@@ -2,7 +2,7 @@
 //! numbered commands, and record the responses.
 
 use super::{
-    dice::Dice,
+    dice::SeededRng,
     history::{Answer, Event, History, Operation, now},
     holders::{Holder, Leases},
     machine::{Mark, World},
@@ -55,7 +55,7 @@ pub fn serve(number: usize, node: &Cluster, world: &World) -> Clients {
             number,
             node: node.clone(),
             world: world.clone(),
-            dice: Dice::new(Runtime::thread_rng().next_u64()),
+            dice: SeededRng::new(Runtime::thread_rng().next_u64()),
         };
         clients.spawn(Runtime::inherited(async move { client.work().await }));
     }
@@ -63,7 +63,7 @@ pub fn serve(number: usize, node: &Cluster, world: &World) -> Clients {
         number,
         node: node.clone(),
         world: world.clone(),
-        dice: Dice::new(Runtime::thread_rng().next_u64()),
+        dice: SeededRng::new(Runtime::thread_rng().next_u64()),
     };
     clients.spawn(Runtime::inherited(async move { holder.hold().await }));
     Clients(clients)
@@ -73,7 +73,7 @@ struct Client {
     number: usize,
     node: Cluster,
     world: World,
-    dice: Dice,
+    dice: SeededRng,
 }
 
 impl Client {

@@ -10,7 +10,7 @@ use crate::{
         Action, AuditStub, LeaseId, NumberRanges, Place, ProposalId, Sealed, SecretId, SecretRecord,
         SecretSettings, Token, ValueDigest, ValueId, Version, VersionRecord, VersionState,
     },
-    state::{PlaceRow, Resident, Rows, Store, Table, VersionCount, keys},
+    state::{InlineSecret, PlaceRow, Rows, Store, Table, VersionCount, keys},
 };
 use bytes::Bytes;
 use conclave_raft::{
@@ -225,7 +225,7 @@ impl Bench {
             let record = view.secret(&id).unwrap().unwrap();
             assert_eq!((record.place, record.active), (Some(place), resident.active));
             let stored: SecretRecord = view.get(Table::Secret, &id.0).unwrap().unwrap();
-            assert!(Resident::completes(&stored, &record));
+            assert!(InlineSecret::completes(&stored, &record));
             for (number, copy) in &resident.versions {
                 assert_eq!(view.version(&id, *number).unwrap().as_ref(), Some(copy));
             }

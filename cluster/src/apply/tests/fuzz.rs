@@ -11,7 +11,7 @@ use crate::{
     model::{
         AuditKey, AuditRecord, LeaseRecord, PlaceRecord, ProposalId, SecretRecord, Version, VersionRecord,
     },
-    state::{Joined, LeaseMeta, Meta, PlaceRow, Resident, StoredValue, WindowRow, keys},
+    state::{InlineSecret, JoinTimes, LeaseMeta, Meta, PlaceRow, StoredValue, WindowRow, keys},
 };
 use conclave_fuzz::{explore, golden, in_bounded_memory};
 use conclave_raft::{codec, identity::RaftId, state_machine::CommittedPayload};
@@ -23,9 +23,9 @@ use std::panic::AssertUnwindSafe;
 fn rows() {
     explore!("rows", golden(include_str!("golden.txt")), |input: &[u8]| {
         read::<Meta>(input);
-        read::<Joined>(input);
+        read::<JoinTimes>(input);
         read::<PlaceRecord>(input);
-        read::<Resident>(input);
+        read::<InlineSecret>(input);
         if let Ok(place) = PlaceRow::decode(input) {
             let mut again = Vec::new();
             place.encode_into(&mut again);

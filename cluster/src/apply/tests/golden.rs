@@ -2,7 +2,7 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::version_count::COUNTED_EACH_TIME,
+    apply::version_count::UNCOUNTED_VERSIONS_MAX,
     audit::{KeptRoots, PREIMAGE_BYTES, PrunedRecord},
     command::{
         Command, Done, Fetched, FetchedValue, Grant, Operation, Outcome, Precondition, Refusal,
@@ -13,9 +13,9 @@ use crate::{
         PlaceRecord, SecretRecord, SecretSettings, Tombstone, VersionRecord, VersionState,
     },
     state::{
-        AuditKeeping, AuditTreeMeta, FoundedOn, LeaseMeta, LingeringValue, Meta, PlaceRow, RECORDS_TOGETHER,
-        RESIDENT_BYTES_MAX, RenamedLog, Resident, StoredValue, Table, Term, VersionCount, WindowOutcome,
-        WindowRow,
+        AUDIT_KEYS_PER_ROW, AuditKeeping, AuditTreeMeta, DeferredDelete, DigestTerm, FoundedOn,
+        INLINE_SECRET_BYTES_MAX, InlineSecret, LeaseMeta, Meta, PlaceRow, RenamedLog, StoredValue, Table,
+        VersionCount, WindowOutcome, WindowRow,
     },
 };
 use conclave_raft::{
@@ -28,7 +28,11 @@ use std::fmt::Debug;
 /// Nodes with different limits would store different rows.
 #[test]
 fn limits_that_are_rules() {
-    let limits = (RESIDENT_BYTES_MAX, RECORDS_TOGETHER, COUNTED_EACH_TIME);
+    let limits = (
+        INLINE_SECRET_BYTES_MAX,
+        AUDIT_KEYS_PER_ROW,
+        UNCOUNTED_VERSIONS_MAX,
+    );
     assert_eq!(limits, (512, 8, 64));
 }
 
@@ -189,10 +193,10 @@ fn golden_records() {
     );
     golden.record(
         "lingering_values",
-        &vec![LingeringValue {
+        &vec![DeferredDelete {
             secret: id(1),
             version: version(300),
-            term: Term::of(Table::Value, b"key", b"value"),
+            term: DigestTerm::of(Table::Value, b"key", b"value"),
         }],
     );
     golden.record(
@@ -350,7 +354,7 @@ fn golden_residents(golden: &mut Golden) {
         sealed_revision: 1,
         digest: Some(digest(6)),
     };
-    let mut resident = Resident {
+    let mut resident = InlineSecret {
         changed_ms: secret.changed_ms,
         active: secret.active,
         used: secret.used,
@@ -371,7 +375,7 @@ fn golden_residents(golden: &mut Golden) {
         }),
         None
     );
-    assert!(place.set_resident(&mut resident));
+    assert!(place.set_inline_secret(&mut resident));
     let mut row = Vec::new();
     place.encode_into(&mut row);
     golden.bytes("place_of_resident", &row);

@@ -554,7 +554,7 @@ impl Model {
         change: VersionChange,
         mut one: impl FnMut(&mut Self, Version) -> Result<bool, Refusal>,
     ) -> Result<Answer, Refusal> {
-        let takes_away = matches!(change, VersionChange::Delete { .. } | VersionChange::Destroy);
+        let deletes_or_destroys = matches!(change, VersionChange::Delete { .. } | VersionChange::Destroy);
         let is_protected = self.rules >= FETCH && self.secrets[&id].settings.protected;
         let best_before = self.best_version_rank(id);
         let mut any = false;
@@ -564,7 +564,7 @@ impl Model {
         if any {
             self.touch(id);
         }
-        if is_protected && takes_away && self.best_version_rank(id) < best_before {
+        if is_protected && deletes_or_destroys && self.best_version_rank(id) < best_before {
             return Err(Refusal::Protected);
         }
         Ok(Answer::Done)
@@ -1166,7 +1166,7 @@ fn holdings() -> impl Strategy<Value = Operation> {
     ]
 }
 
-fn whereabouts() -> impl Strategy<Value = Expected> {
+fn targets() -> impl Strategy<Value = Expected> {
     prop_oneof![3 => (1..=PLACES).prop_map(at), 1 => (1..=SECRETS).prop_map(|byte| Expected::Id(id(byte)))]
 }
 
@@ -1277,30 +1277,30 @@ fn operations() -> impl Strategy<Value = Operation> {
             place: place(at), secret: id(secret), create: create(settings),
         }),
         8 => puts().prop_map(Operation::Put),
-        2 => (whereabouts(), numbers()).prop_map(|(at, version)| Operation::Activate { at, version }),
-        4 => (whereabouts(), prop::collection::vec(numbers(), 0..3), changes(), any::<bool>(), any::<bool>())
+        2 => (targets(), numbers()).prop_map(|(at, version)| Operation::Activate { at, version }),
+        4 => (targets(), prop::collection::vec(numbers(), 0..3), changes(), any::<bool>(), any::<bool>())
             .prop_map(|(at, versions, change, spare_active, refuse_destroyed)| Operation::ChangeVersions {
                 at, versions, change, spare_active, refuse_destroyed,
             }),
-        2 => (whereabouts(), prop::option::weighted(0.7, 0_u64..90))
+        2 => (targets(), prop::option::weighted(0.7, 0_u64..90))
             .prop_map(|(at, recoverable_ms)| Operation::Delete { at, recoverable_ms }),
         2 => (1..=SECRETS, 1..=PLACES).prop_map(|(secret, at)| Operation::Restore { secret: id(secret), place: place(at) }),
-        2 => (whereabouts(), 1..=PLACES).prop_map(|(at, to)| Operation::Move { at, to: place(to), name: sealed(5) }),
-        1 => (whereabouts(), prop::option::of(settings())).prop_map(|(at, settings)| Operation::Configure {
+        2 => (targets(), 1..=PLACES).prop_map(|(at, to)| Operation::Move { at, to: place(to), name: sealed(5) }),
+        1 => (targets(), prop::option::of(settings())).prop_map(|(at, settings)| Operation::Configure {
             at, metadata: None, settings,
         }),
-        1 => (whereabouts(), numbers(), prop::option::of(prop::option::of(0_u64..90)), prop::option::of(prop::option::of(0_u32..3)), prop::option::of(ends()))
+        1 => (targets(), numbers(), prop::option::of(prop::option::of(0_u64..90)), prop::option::of(prop::option::of(0_u32..3)), prop::option::of(ends()))
             .prop_map(|(at, version, lifetime_ms, disclosures_left, on_end)| Operation::ConfigureVersion {
                 at, version, metadata: None, lifetime_ms, disclosures_left, on_end,
             }),
-        6 => (whereabouts(), which(), prop::option::weighted(0.2, numbers()))
+        6 => (targets(), which(), prop::option::weighted(0.2, numbers()))
             .prop_map(|(at, which, unless_active_is)| Operation::Disclose { at, which, unless_active_is }),
-        1 => whereabouts().prop_map(|at| Operation::Look(Look::Secret(at))),
-        4 => (whereabouts(), which()).prop_map(|(at, which)| Operation::Fetch { at, which }),
-        2 => (whereabouts(), which(), 1_000_u64..3_000).prop_map(|(at, which, expires_ms)| Operation::SetExpiry {
+        1 => targets().prop_map(|at| Operation::Look(Look::Secret(at))),
+        4 => (targets(), which()).prop_map(|(at, which)| Operation::Fetch { at, which }),
+        2 => (targets(), which(), 1_000_u64..3_000).prop_map(|(at, which, expires_ms)| Operation::SetExpiry {
             at, which, expires_ms,
         }),
-        4 => (whereabouts(), prop::collection::vec(numbers(), 0..4), changes())
+        4 => (targets(), prop::collection::vec(numbers(), 0..4), changes())
             .prop_map(|(at, versions, change)| Operation::ChangeKnownVersions { at, versions, change }),
         16 => holdings(),
     ]

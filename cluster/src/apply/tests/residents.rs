@@ -3,7 +3,7 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::rules::RESIDENTS,
+    apply::rules::INLINE_SECRETS,
     command::{Activation, NumberChoice, Operation, Put, SecretView, Which},
     model::SecretId,
     state::{PlaceRow, Table},
@@ -43,7 +43,7 @@ fn a_put_leaves_the_secrets_own_row_as_it_is() {
 #[test]
 fn what_earlier_rules_wrote_goes_over_with_the_next_put() {
     let mut bench = Bench::new();
-    bench.raise_rules_to(RESIDENTS - 1);
+    bench.raise_rules_to(INLINE_SECRETS - 1);
     for value in 10..18 {
         bench.put(put(1, value));
         bench.put(put(2, value));

@@ -12,7 +12,7 @@ use crate::{
     history::Event,
     machine::{Machine, OldDisk, RESERVES},
     network::name,
-    seeds::Plant,
+    seeds::PlantedBug,
 };
 use turmoil::Sim;
 
@@ -23,7 +23,7 @@ const FOUND_OUT_WITHIN_MS: u64 = 10_000;
 const PLANNED_FOR_MS: u64 = 12_000;
 
 /// A planned rollback of a disk to its state at planning time.
-pub(super) struct Planned {
+pub(super) struct PlannedRevert {
     node: usize,
     old: OldDisk,
     until_ms: u64,
@@ -188,7 +188,7 @@ impl Faults {
         if self.leader().is_none_or(|leader| leader == node) || !self.may_lose_its_disk(node) {
             return;
         }
-        self.planned = self.machines[node].copy_disk().map(|old| Planned {
+        self.planned = self.machines[node].copy_disk().map(|old| PlannedRevert {
             node,
             old,
             until_ms: now_ms + PLANNED_FOR_MS,
@@ -230,7 +230,7 @@ impl Faults {
             term: self.machines[leader].disk.look(|log| log.term),
             runs_since_ms: None,
         });
-        if self.plant == Plant::RevertUnseen {
+        if self.plant == PlantedBug::RevertUnseen {
             for other in 0..self.machines.len() {
                 self.crash_node(sim, now_ms, Down::Killed, other);
             }
@@ -271,7 +271,7 @@ impl Faults {
         let node = watch.node;
         let disk = &self.machines[node].disk;
         let mut machines = self.machines.iter();
-        if self.plant != Plant::RevertUnseen
+        if self.plant != PlantedBug::RevertUnseen
             && machines.any(|machine| machine.disk.look(|log| log.term > watch.term))
         {
             // A new leader need not know what the node acknowledged.

@@ -2,7 +2,7 @@
 //! (rule 16 of docs/architecture.md).
 
 use super::Invariant;
-use crate::history::{Deed, Event, Moment, Operation};
+use crate::history::{Event, LeaseAction, Moment, Operation};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -15,7 +15,7 @@ impl Invariant for NeverGrantedTwice {
         let Event::Lease {
             lease,
             operation,
-            deed: Deed::Granted { .. },
+            deed: LeaseAction::Granted { .. },
             ..
         } = event
         else {
@@ -38,7 +38,7 @@ mod tests {
     #[test]
     fn once_and_not_twice() {
         let granted = |operation| {
-            let deed = Deed::Granted {
+            let deed = LeaseAction::Granted {
                 parent: None,
                 uses: None,
             };

@@ -3,20 +3,20 @@
 //! (rules 6 and 16 of docs/architecture.md).
 
 use super::{Invariant, UNORDERED_US};
-use crate::history::{Deed, Event, Moment, Operation};
+use crate::history::{Event, LeaseAction, Moment, Operation};
 use std::{collections::BTreeMap, time::Duration};
 
 pub struct RevocationsHold {
     bound_us: u64,
-    leases: BTreeMap<u64, Held>,
+    leases: BTreeMap<u64, LeaseHistory>,
     /// The entry that applied each operation. A repeated response names a later one.
     entries: BTreeMap<Operation, u64>,
     /// Operations acknowledged in this step.
-    answered: Vec<(Moment, u64, Operation, Deed)>,
+    answered: Vec<(Moment, u64, Operation, LeaseAction)>,
 }
 
 #[derive(Default)]
-struct Held {
+struct LeaseHistory {
     parent: Option<u64>,
     revoked: Option<Revoked>,
     /// The index of the last entry that accepted the lease.
@@ -71,7 +71,7 @@ impl Invariant for RevocationsHold {
                 self.entries.entry(*operation).or_insert(key.index);
             }
             Event::Lease {
-                deed: Deed::UseAsked | Deed::UseRefused,
+                deed: LeaseAction::UseAsked | LeaseAction::UseRefused,
                 ..
             } => {}
             Event::Lease {
@@ -110,12 +110,12 @@ impl Invariant for RevocationsHold {
             // Another invariant checks that acknowledged operations were applied.
             let index = self.entries.get(&operation).copied().unwrap_or_default();
             match deed {
-                Deed::Granted { parent, .. } => held.parent = parent,
-                Deed::Revoked | Deed::Released => {
+                LeaseAction::Granted { parent, .. } => held.parent = parent,
+                LeaseAction::Revoked | LeaseAction::Released => {
                     held.revoked.get_or_insert(Revoked {
                         index,
                         answered: at,
-                        is_released: deed == Deed::Released,
+                        is_released: deed == LeaseAction::Released,
                     });
                 }
                 _ => held.last_used = held.last_used.max(index),
@@ -141,7 +141,7 @@ mod tests {
     use conclave_cluster::model::{Action, AuditKey};
 
     /// The audit entry at this index, and the acknowledgement `index` seconds into the run.
-    fn did(lease: u64, index: u64, deed: Deed) -> [(Moment, Event); 2] {
+    fn did(lease: u64, index: u64, deed: LeaseAction) -> [(Moment, Event); 2] {
         let recorded = Event::Recorded {
             key: AuditKey {
                 index,
@@ -164,11 +164,11 @@ mod tests {
     }
 
     fn granted(lease: u64, parent: Option<u64>) -> [(Moment, Event); 2] {
-        did(lease, lease, Deed::Granted { parent, uses: None })
+        did(lease, lease, LeaseAction::Granted { parent, uses: None })
     }
 
     fn used(lease: u64, index: u64) -> [(Moment, Event); 2] {
-        did(lease, index, Deed::Used { uses_left: None })
+        did(lease, index, LeaseAction::Used { uses_left: None })
     }
 
     fn check(events: &[(Moment, Event)]) -> Result<(), String> {
@@ -179,12 +179,19 @@ mod tests {
     fn nobody_is_let_through_for_a_revoked_one_nor_for_what_hangs_on_it() {
         let tree = [granted(1, None), granted(2, Some(1)), granted(3, Some(2))].concat();
         let with = |more: &[[(Moment, Event); 2]]| check(&[tree.clone(), more.concat()].concat());
-        assert!(with(&[used(3, 4), did(1, 5, Deed::Revoked)]).is_ok());
-        assert!(with(&[did(1, 5, Deed::Revoked), used(3, 6)]).is_err());
+        assert!(with(&[used(3, 4), did(1, 5, LeaseAction::Revoked)]).is_ok());
+        assert!(with(&[did(1, 5, LeaseAction::Revoked), used(3, 6)]).is_err());
         // The revocation is acknowledged after the use.
-        assert!(with(&[used(1, 6), did(1, 5, Deed::Revoked)]).is_err());
-        assert!(with(&[did(2, 5, Deed::Released), did(1, 6, Deed::Revoked), used(3, 7)]).is_ok());
-        assert!(with(&[did(2, 5, Deed::Released), used(2, 7)]).is_err());
+        assert!(with(&[used(1, 6), did(1, 5, LeaseAction::Revoked)]).is_err());
+        assert!(
+            with(&[
+                did(2, 5, LeaseAction::Released),
+                did(1, 6, LeaseAction::Revoked),
+                used(3, 7)
+            ])
+            .is_ok()
+        );
+        assert!(with(&[did(2, 5, LeaseAction::Released), used(2, 7)]).is_err());
     }
 
     #[test]
@@ -199,7 +206,7 @@ mod tests {
             };
             (asked_ms * 1_000, event)
         };
-        let revoked = [granted(1, None), did(1, 5, Deed::Revoked)].concat();
+        let revoked = [granted(1, None), did(1, 5, LeaseAction::Revoked)].concat();
         let with = |last| check(&[&revoked[..], &[last]].concat());
         assert!(with(seen(5_001, false)).is_ok());
         assert!(with(seen(5_100, false)).is_err());

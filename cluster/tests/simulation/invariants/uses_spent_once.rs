@@ -2,18 +2,18 @@
 //! docs/architecture.md).
 
 use super::Invariant;
-use crate::history::{Deed, Event, Moment, Operation};
+use crate::history::{Event, LeaseAction, Moment, Operation};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub struct UsesSpentOnce {
-    leases: BTreeMap<u64, Counted>,
+    leases: BTreeMap<u64, UseCounts>,
     /// Leases to check at the end of this step.
     changed: BTreeSet<u64>,
 }
 
 #[derive(Default)]
-struct Counted {
+struct UseCounts {
     uses: Option<u32>,
     /// Operations that requested a use and may have spent one.
     asked: BTreeSet<Operation>,
@@ -34,14 +34,14 @@ impl Invariant for UsesSpentOnce {
         };
         let counted = self.leases.entry(*lease).or_default();
         match deed {
-            Deed::Granted { uses, .. } => counted.uses = *uses,
-            Deed::UseAsked => {
+            LeaseAction::Granted { uses, .. } => counted.uses = *uses,
+            LeaseAction::UseAsked => {
                 counted.asked.insert(*operation);
             }
-            Deed::UseRefused => {
+            LeaseAction::UseRefused => {
                 counted.asked.remove(operation);
             }
-            Deed::Used {
+            LeaseAction::Used {
                 uses_left: Some(left),
             } => {
                 let first = *counted.told.entry(*left).or_insert(*operation);
@@ -78,7 +78,7 @@ impl Invariant for UsesSpentOnce {
 mod tests {
     use super::{super::made_up::holds, *};
 
-    fn did(operation: Operation, deed: Deed) -> (Moment, Event) {
+    fn did(operation: Operation, deed: LeaseAction) -> (Moment, Event) {
         let event = Event::Lease {
             lease: 1,
             operation,
@@ -89,19 +89,19 @@ mod tests {
 
     fn used(operation: Operation, left: u32) -> (Moment, Event) {
         let uses_left = Some(left);
-        did(operation, Deed::Used { uses_left })
+        did(operation, LeaseAction::Used { uses_left })
     }
 
     #[test]
     fn each_once_and_none_for_what_was_refused() {
         let granted = did(
             1,
-            Deed::Granted {
+            LeaseAction::Granted {
                 parent: None,
                 uses: Some(3),
             },
         );
-        let asked = |operation| did(operation, Deed::UseAsked);
+        let asked = |operation| did(operation, LeaseAction::UseAsked);
         let right = [
             granted.clone(),
             asked(2),
@@ -113,7 +113,7 @@ mod tests {
         assert!(holds(UsesSpentOnce::default(), &right).is_ok());
         let same = [granted.clone(), asked(2), used(2, 2), asked(3), used(3, 2)];
         assert!(holds(UsesSpentOnce::default(), &same).is_err());
-        let refused = did(2, Deed::UseRefused);
+        let refused = did(2, LeaseAction::UseRefused);
         let in_vain = [granted, asked(2), refused, asked(3), used(3, 1)];
         assert!(holds(UsesSpentOnce::default(), &in_vain).is_err());
     }
