@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_gone_at_a_second_look_is_no_damage() {
+    fn a_read_that_succeeds_on_retry_is_not_corruption() {
         let of = |kinds: &[Option<io::ErrorKind>]| {
             let mut looks = kinds.iter();
             let looked =
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn only_bytes_that_changed_are_damage() {
+    fn only_invalid_data_is_corruption() {
         let of = |kind| Fault::of_reading("it", &io::Error::new(kind, "why"));
         let reason = "it cannot be read: why".to_owned();
         assert_eq!(of(io::ErrorKind::InvalidData), Fault::Corrupt(reason.clone()));

@@ -228,7 +228,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     #[test]
-    fn a_verification_shows_how_far_it_is_until_it_ends() {
+    fn a_verification_reports_progress_while_it_runs() {
         let shown = Arc::default();
         let running = ProgressGuard::begin(&shown, 100);
         let tell = running.progress_callback();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_what_is_bad_twice_is_damage() {
+    async fn only_a_repeated_scan_failure_is_corruption() {
         let whole = ScannedDigest {
             index: 9,
             scanned: [1; 32],
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_scans_by_itself_and_halts_when_a_stored_pair_changed() {
+    async fn the_background_scrub_halts_on_a_changed_pair() {
         let mut bench = Bench::new();
         bench.put(put(1, 10));
         let Bench { store, directory, .. } = bench;

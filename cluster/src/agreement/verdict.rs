@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_that_differs_knows_it_and_the_others_go_on() {
+    fn only_the_diverged_node_is_flagged() {
         let (good, bad) = (kept(&[(256, 1), (512, 2)]), kept(&[(256, 1), (512, 9)]));
         let of_bad = compare_digests(&bad, &[good.clone(), good.clone()], 3, true);
         assert_eq!(of_bad.alone_at, Some(512));
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_nobody_is_guilty() {
+    fn without_a_quorum_no_node_is_flagged() {
         let verdict = compare_digests(&kept(&[(256, 1)]), &[kept(&[(256, 2)])], 3, true);
         assert_eq!(
             verdict,
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_is_judged_by_the_voters() {
+    fn a_learner_is_compared_with_the_voters() {
         let verdict = compare_digests(
             &kept(&[(256, 1)]),
             &[kept(&[(256, 2)]), kept(&[(256, 2)])],

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_comes_back_only_while_its_numbers_are_its_own() {
+    fn a_secret_returns_only_if_its_numbers_do_not_overlap() {
         let mut place = PlaceRecord::default();
         arrive(&mut place, id(1));
         leave(&mut place, id(1), &secret_using(&[1, 2]));

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_answered_up_to_its_bound_or_one_larger_command() {
+    fn an_entry_admits_up_to_its_limit_or_one_larger_response() {
         let mut run = RunBudget::new();
         let mut entry = run.of_entry(true);
         assert!(entry.admit(outcome(ENTRY_ANSWER_BYTES_MAX / 2)).is_some());
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_answered_up_to_its_bound() {
+    fn a_run_admits_responses_up_to_its_limit() {
         let mut run = RunBudget::new();
         let answered = (0..10)
             .filter(|_| {
@@ -123,13 +123,13 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits() {
+    fn no_response_is_built_without_a_waiting_proposer() {
         let mut run = RunBudget::new();
         assert!(run.of_entry(false).admit(outcome(1)).is_none());
     }
 
     #[test]
-    fn a_commands_answers_are_bounded_except_for_a_single_one() {
+    fn only_a_single_result_may_exceed_the_command_limit() {
         let mut answers = StepResults::default();
         assert!(answers.push(Done::Recorded).is_ok());
         assert!(answers.push(answer(COMMAND_ANSWER_BYTES_MAX + 1)).is_ok());

@@ -43,7 +43,7 @@ fn verified(bytes: &[u8]) -> Result<Contents, String> {
 }
 
 #[test]
-fn a_backup_is_of_one_moment_and_says_of_which() {
+fn a_backup_is_a_snapshot_that_names_its_position() {
     let mut bench = filled();
     let digest_before = bench.scanned_digest();
     let parts = backup_of(&mut bench);
@@ -71,7 +71,7 @@ fn a_backup_is_of_one_moment_and_says_of_which() {
 }
 
 #[test]
-fn what_was_cut_off_is_told_from_what_is_damaged() {
+fn truncation_is_distinguished_from_corruption() {
     let parts = backup_of(&mut filled());
     let whole = parts.concat();
     for length in [20, parts[0].len(), whole.len() / 2, whole.len() - 1] {
@@ -92,7 +92,7 @@ fn what_was_cut_off_is_told_from_what_is_damaged() {
 
 /// All checksums are valid in these cases.
 #[test]
-fn parts_that_are_no_whole_state_are_refused() {
+fn valid_parts_of_an_incomplete_state_are_rejected() {
     let mut bench = filled();
     let parts = backup_of(&mut bench);
     let refused = |parts: &[&Bytes]| {

@@ -94,7 +94,7 @@ fn check_founded(data_dir: &Path, founded: &Founded, last: LogPosition) -> Store
 }
 
 #[test]
-fn a_restored_state_is_the_one_that_was_backed_up_and_goes_on() {
+fn a_restored_state_equals_the_backup_and_accepts_writes() {
     let (mut bench, directory) = (filled(), tempfile::tempdir().unwrap());
     let last = bench.store.applied().unwrap().position.unwrap();
     let founded = restore(&directory, &backup_of(&bench)).unwrap();
@@ -124,7 +124,7 @@ fn a_restored_state_is_the_one_that_was_backed_up_and_goes_on() {
 
 /// Other leases may have been revoked or used up since the backup.
 #[test]
-fn of_leases_only_those_live_again_that_have_neither_an_end_nor_counted_uses() {
+fn by_default_only_leases_without_expiry_or_use_limit_survive() {
     let (mut bench, directory) = (filled(), tempfile::tempdir().unwrap());
     let last = |bench: &Bench| bench.store.applied().unwrap().position.unwrap();
     let mortal = |byte| Grant {
@@ -273,7 +273,7 @@ fn a_directory_that_belongs_to_a_cluster_is_not_restored_into() {
 }
 
 #[test]
-fn a_backup_that_is_not_whole_or_not_accepted_leaves_nothing() {
+fn a_corrupt_or_rejected_backup_leaves_nothing() {
     let (bench, directory) = (filled(), tempfile::tempdir().unwrap());
     let backup = backup_of(&bench);
     assert!(restore(&directory, &backup[..backup.len() - 1]).is_err());

@@ -159,7 +159,7 @@ mod tests {
     const REMOVE: MemberOperation = MemberOperation::Remove { raft_id: RaftId(4) };
 
     #[test]
-    fn a_record_serves_one_change_which_may_be_asked_again() {
+    fn an_audit_entry_authorizes_one_change_and_its_retries() {
         let records = ChangeAuthorizations::default();
         let claim =
             |key, operation: &MemberOperation| records.claim(key, &record(), NODE, operation, TIME_MS + 1);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_its_proposers_of_an_operation_that_went_on_and_fresh() {
+    fn an_audit_entry_must_be_a_recent_operator_action_of_the_requester() {
         let claim = |record: &AuditRecord, asker, now_ms| {
             ChangeAuthorizations::default().claim(key(7), record, asker, &PROMOTE, now_ms)
         };

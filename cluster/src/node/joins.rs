@@ -283,7 +283,7 @@ mod tests {
 
     /// The limit also holds on a node that just started, because join times are in the state.
     #[test]
-    fn a_name_joins_by_itself_once_in_ten_minutes() {
+    fn a_name_rejoins_automatically_once_in_ten_minutes() {
         let joins = Joins::default();
         let founders = cluster(&[(1, "a", true, None, 0), (2, "b", true, None, 0)]);
         assert!(founders.may_join(&joins, "b", NOW_MS).is_ok());
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_grant_is_given_again_sooner() {
+    fn a_lost_join_response_can_be_retried_sooner() {
         let joins = Joins::default();
         let granted = cluster(&[(2, "b", true, Some(4), 0), (3, "b", false, None, NOW_MS)]);
         assert!(
@@ -315,7 +315,7 @@ mod tests {
 
     /// A new leader has nothing in memory and decides from the state.
     #[test]
-    fn a_lost_grant_is_given_again_by_whoever_leads_then() {
+    fn a_lost_join_response_can_be_retried_at_a_new_leader() {
         let granted = cluster(&[(2, "b", true, None, 0), (3, "b", false, None, NOW_MS)]);
         let soon_ms = NOW_MS + LOST_GRANT_AFTER_MS;
         assert!(granted.may_join(&Joins::default(), "b", soon_ms - 1).is_err());
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_came_into_no_membership_counts() {
+    fn an_allocated_id_delays_the_next_join_even_if_unused() {
         let joins = Joins::default();
         let founders = cluster(&[(1, "a", true, None, 0), (2, "b", true, None, 0)]);
         joins.record_allocation("b");
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_wait_for_an_operator() {
+    fn unknown_names_wait_for_an_operator() {
         let joins = Joins::default();
         let members = cluster(&[(1, "a", true, None, 0)]);
         assert!(members.may_join(&joins, "d", NOW_MS).is_err());

@@ -255,7 +255,7 @@ mod tests {
     use conclave_raft::{identity::NodeRecord, node::Member};
 
     #[test]
-    fn rules_are_raised_by_one_once_every_member_knows_the_next() {
+    fn versions_are_raised_once_every_member_supports_them() {
         let raised = |known_by_all, in_force| -> Vec<Operation> {
             let raised = rules_to_raise(known_by_all, in_force);
             raised.collect()
@@ -268,14 +268,14 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_limit_waits_until_what_it_prunes_can_be_accounted_for() {
+    fn a_configured_limit_waits_until_pruning_is_provable() {
         let limit = Operation::SetAuditRetention(Meta::default().retention);
         assert!(!may_be_set(&limit, LAST_PRUNED - 1));
         assert!(may_be_set(&limit, LAST_PRUNED));
     }
 
     #[test]
-    fn only_a_learner_of_the_same_name_that_answers_succeeds() {
+    fn only_a_responsive_learner_of_the_same_name_is_a_successor() {
         let member = |name: &str, voter, matched_index| Member {
             record: NodeRecord {
                 name: name.into(),

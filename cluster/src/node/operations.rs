@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_differs_from_most_at_the_same_index_is_named() {
+    fn the_minority_at_the_same_index_is_flagged() {
         let node = |raft_id: u64, index, digest: u8| NodeVerification {
             raft_id: RaftId(raft_id),
             name: format!("n{raft_id}"),

@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_follow_the_size_of_answers_down_and_up() {
+    fn batch_sizes_adapt_to_response_sizes() {
         let sizes = ResponseSizes::default();
         assert_eq!(sizes.commands_limit(), BATCH_COMMANDS);
         sizes.observe(64 * 1024 * 1024, 64);

@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clusters_own_operations_are_told_apart() {
+    fn internal_commands_are_recognized() {
         for own in [
             Operation::AllocateRaftId,
             Operation::RaiseRules { version: u32::MAX },

@@ -212,7 +212,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_batch_waits_beside_another_until_it_is_larger_or_that_one_has_ended() {
+    async fn a_second_batch_waits_until_it_is_larger_or_the_first_ends() {
         let lane = Lane::default();
         let mut claims = Vec::new();
         let mut arrive = |tickets: usize| {

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn only_entries_that_free_space_relieve() {
+    fn only_entries_that_free_space_are_exempt() {
         let at = Expected::Id(SecretId([1; 16]));
         let destroy = Operation::Delete {
             at,
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_revoked_and_who_wants_it_is_recorded() {
+    fn a_certificate_revocation_and_its_audit_entry_are_exempt() {
         let passes = |operation, audit| {
             let steps = vec![Step {
                 preconditions: vec![],

@@ -274,7 +274,7 @@ mod tests {
 
     /// Apply tells a late duplicate from a new proposal by `made_at_index`.
     #[tokio::test]
-    async fn a_proposal_is_the_same_over_all_its_tries() {
+    async fn a_proposal_is_identical_across_attempts() {
         let applied = |index| RaftStatus {
             raft_id: Some(RaftId(1)),
             applied_index: Some(index),

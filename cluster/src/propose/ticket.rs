@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lane_that_dies_leaves_the_truth() {
+    async fn a_dropped_lane_reports_whether_the_ticket_was_taken() {
         let (ticket, mut claim) = issue(proposal_of(3), Admission::free());
         drop(ticket);
         assert!(matches!(claim.tried().await, AttemptResult::NotEntered));

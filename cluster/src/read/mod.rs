@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_has_time_for_every_distance_and_no_more_where_nodes_are_near() {
+    fn the_round_timeout_grows_with_the_round_trip_time() {
         let timeout_ms = |farthest_ms| round_timeout(Duration::from_millis(farthest_ms)).as_millis();
         assert_eq!(timeout_ms(0), 1000);
         assert_eq!(timeout_ms(150), 1000);

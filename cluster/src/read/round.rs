@@ -79,7 +79,7 @@ mod tests {
     use tokio::sync::Semaphore;
 
     #[tokio::test]
-    async fn a_question_is_never_answered_by_a_round_that_began_before_it() {
+    async fn a_request_never_gets_a_round_that_began_before_it() {
         let (begun, gate) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)));
         let rounds = {
             let (begun, gate) = (begun.clone(), gate.clone());

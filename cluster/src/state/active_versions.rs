@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_holds_until_its_secret_or_one_of_its_versions_is_written() {
+    fn a_write_to_a_secret_or_version_invalidates_the_cache() {
         let version_key = [&SECRET.0[..], &1_u32.to_be_bytes()].concat();
         for (table, key) in [(Table::Secret, &SECRET.0[..]), (Table::Version, &version_key)] {
             let active = ActiveVersions::default();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_reader_found_is_not_taken_for_what_is_written() {
+    fn a_stale_read_does_not_hide_a_later_write() {
         let active = ActiveVersions::default();
         active.note_written(Table::Secret, &SECRET.0, moment(6));
         active.note(&place(1), &SECRET, version(3), moment(5));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_places_are_remembered_and_no_more() {
+    fn the_cache_size_is_bounded() {
         let active = ActiveVersions::default();
         for number in 0..2 * u32::try_from(SHARDS * PLACES_PER_SHARD).unwrap() {
             active.note(&place(number), &SECRET, version(1), moment(1));

@@ -432,7 +432,7 @@ mod tests {
     use std::thread;
 
     #[test]
-    fn a_file_that_a_merge_replaces_during_the_check_is_not_lost() {
+    fn a_file_compacted_during_the_check_is_not_reported_lost() {
         let folder = tempfile::tempdir().unwrap();
         let mut options = Options::default();
         options.create_if_missing(true);

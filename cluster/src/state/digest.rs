@@ -100,7 +100,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn order_does_not_count_and_removal_undoes(pairs in prop::collection::vec(pair(), 0..40), extra in pair()) {
+        fn the_digest_is_commutative_and_invertible(pairs in prop::collection::vec(pair(), 0..40), extra in pair()) {
             let mut forwards = Digest::default();
             let mut backwards = Digest::default();
             pairs.iter().for_each(|(key, value)| forwards.add(Table::Value, key, value));

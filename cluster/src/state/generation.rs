@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replaces_and_forgets_the_old_one() {
+    fn replacing_removes_the_old_generation() {
         let root = tempfile::tempdir().unwrap();
         let first = current(root.path()).unwrap();
         assert_eq!(current(root.path()).unwrap(), first);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_pointer_or_generation_is_damage() {
+    fn a_lost_pointer_or_generation_is_corruption() {
         let root = tempfile::tempdir().unwrap();
         let first = current(root.path()).unwrap();
         fs::remove_dir(&first).unwrap();

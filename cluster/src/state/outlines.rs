@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_wrote_needs_no_second_look() {
+    fn an_unwritten_secret_needs_no_reload() {
         let mut bench = Bench::new();
         bench.put(put(1, 10));
         bench.put(put(2, 10));
@@ -211,7 +211,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(8))]
 
         #[test]
-        fn they_are_what_a_look_shows_and_hold_for_as_long_as_they_say(
+        fn outlines_match_metadata_reads_until_they_expire(
             chosen in prop::collection::vec((0_u8..10, SECRETS, 1_u32..5), 1..60)
         ) {
             let mut bench = Bench::with_newest_rules();

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_value_is_remembered_and_also_that_there_is_none() {
+    fn the_last_value_and_absence_are_cached() {
         let rows = RowCache::new(Moment(0));
         assert_eq!(found(&rows, Table::Place, 0), None);
         write(&rows, Some(b"a"), 1);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_reader_found_is_not_remembered_over_what_is_written() {
+    fn a_stale_read_does_not_overwrite_a_cached_write() {
         let rows = RowCache::new(Moment(1));
         rows.begin_writing(Moment(2));
         read(&rows, b"a", 1);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_beside_a_writer_find_only_what_held_at_their_moment() {
+    fn concurrent_readers_see_only_their_own_moment() {
         // Each row's value is its moment, so a reader at a published moment must find exactly that value or
         // miss.
         let (rows, published) = (RowCache::new(Moment(0)), AtomicU64::new(0));
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_became_large_is_not_remembered_as_it_was() {
+    fn a_row_that_grows_too_large_is_evicted() {
         let rows = RowCache::new(Moment(0));
         write(&rows, Some(b"small"), 1);
         write(&rows, Some(&[0; ROW_BYTES_MAX]), 2);

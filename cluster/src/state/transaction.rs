@@ -532,7 +532,7 @@ mod tests {
 
     /// A command may write the same large row thousands of times.
     #[test]
-    fn an_attempt_keeps_what_a_key_held_once() {
+    fn an_attempt_logs_each_old_value_once() {
         let folder = tempfile::tempdir().unwrap();
         let database = Database::open(folder.path()).unwrap();
         let now = Moment::after(None);

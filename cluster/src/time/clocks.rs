@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_clock_slept_through_counts() {
+    fn time_that_one_clock_missed_is_counted() {
         struct Set(Duration, u64);
         impl Clocks for Set {
             fn wall_ms(&self) -> u64 {

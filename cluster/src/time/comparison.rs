@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn two_that_differ_are_no_majority_of_three() {
+    fn two_differing_clocks_are_no_quorum_of_three() {
         assert_eq!(compare(&[0, HOUR_MS], 3, BOUND_MS), Agreement::NoMajority);
         assert_eq!(
             compare(&[0, HOUR_MS, -HOUR_MS], 3, BOUND_MS),
@@ -101,7 +101,7 @@ mod tests {
         /// While a quorum's clocks agree, a wrong minority cannot make a correct node transfer leadership, or
         /// move the median outside the quorum's spread.
         #[test]
-        fn a_minority_cannot_depose_a_right_clock(
+        fn a_minority_cannot_depose_a_correct_clock(
             right in prop::collection::vec(-1_000_i64..1_000, 2..4),
             wrong in prop::collection::vec(prop_oneof![Just(HOUR_MS), Just(-HOUR_MS)], 0..2),
         ) {

@@ -334,7 +334,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_known_by_all_once_the_last_member_said_so() {
+    fn the_common_version_needs_every_members_response() {
         let members = [RaftId(1), RaftId(2), RaftId(3)];
         let mut readings = Readings::default();
         readings.rules_known.extend([(RaftId(1), 3), (RaftId(2), 2)]);
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn who_knows_no_members_yet_does_not_speak_for_them() {
+    fn there_is_no_common_version_without_a_membership() {
         let mut readings = Readings::default();
         readings.rules_known.insert(RaftId(1), 3);
         assert_eq!(readings.min_supported_version([].iter()), None);

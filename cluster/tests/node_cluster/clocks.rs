@@ -13,7 +13,7 @@ use tokio::time::Instant;
 const HOUR_MS: i64 = 3_600_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_clock_jumps_hands_over_and_time_goes_on() {
+async fn a_leader_whose_clock_jumps_transfers_leadership() {
     let cluster = TestCluster::start(3).await;
     let wrong = cluster.leader().await;
     let before = cluster
@@ -90,7 +90,7 @@ async fn clocks_are_compared_before_the_first_stamp() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_agreement_on_the_time_writes_go_on_from_the_state() {
+async fn without_clock_agreement_writes_continue_from_the_state_time() {
     let cluster = TestCluster::prepare(3, |_| {});
     let mut cluster = cluster;
     cluster.walls[0].shift(HOUR_MS);

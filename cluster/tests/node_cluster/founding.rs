@@ -9,7 +9,7 @@ use conclave_raft::identity::RaftId;
 use tokio::time::{Instant, sleep};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_node_goes_on_with_the_state_that_it_had() {
+async fn the_last_node_recovers_with_its_state() {
     let mut cluster = TestCluster::start(3).await;
     let last = cluster.follower().await;
     let mut index = 0;

@@ -96,7 +96,7 @@ async fn a_wiped_node_gets_a_snapshot_when_the_log_no_longer_reaches_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn by_hand_a_wiped_node_waits_for_the_operator() {
+async fn with_manual_rejoin_a_wiped_node_waits_for_the_operator() {
     let mut cluster = TestCluster::start_with(3, |options| options.rejoin = Rejoin::Manual).await;
     let wiped = cluster.follower().await;
     let old_id = cluster.node(wiped).status().borrow().raft.raft_id.unwrap();
@@ -172,7 +172,7 @@ async fn a_node_is_added_promoted_and_removed_from_any_node() {
 
 /// The leader verifies the audit entry of every change, including its own node's.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_changed_without_a_record_of_its_own() {
+async fn every_change_needs_its_own_audit_entry() {
     let cluster = TestCluster::start(3).await;
     let (leader, asked) = (cluster.leader().await, cluster.follower().await);
     let id = |number: usize| cluster.node(number).status().borrow().raft.raft_id.unwrap();
@@ -322,7 +322,7 @@ async fn a_removed_node_has_no_powers() {
 
 /// A disk that keeps failing cannot fill the membership, even if all nodes restart.
 #[tokio::test(flavor = "multi_thread")]
-async fn how_often_a_name_joins_by_itself_survives_a_restart_of_all() {
+async fn the_rejoin_limit_survives_a_restart_of_all_nodes() {
     let mut cluster = TestCluster::start(3).await;
     let wiped = cluster.follower().await;
     let old_id = cluster.node(wiped).status().borrow().raft.raft_id.unwrap();

@@ -59,7 +59,7 @@ impl Network for LastIsFar {
 }
 
 #[test]
-fn a_cluster_over_given_parts_forms_and_replicates() {
+fn a_cluster_with_injected_dependencies_forms_and_replicates() {
     // No I/O driver, so opening a socket panics.
     let runtime = Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(Runtime::seeded(7, form_and_replicate()));

@@ -14,7 +14,7 @@ use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_proposes_and_discloses() {
+async fn every_node_writes_and_reads() {
     let cluster = TestCluster::start(3).await;
     for (number, node) in cluster.running() {
         let value = format!("value of node {number}");
@@ -57,7 +57,7 @@ async fn records_name_the_node_that_proposed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idle_leader_ends_the_window_of_outcomes() {
+async fn an_idle_leader_expires_the_retry_window() {
     let cluster = TestCluster::start(1).await;
     let node = cluster.node(0);
     let answer = node.propose(put(place(1), b"value"), soon()).await.unwrap();
@@ -85,7 +85,7 @@ async fn an_idle_leader_ends_the_window_of_outcomes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_keeps_the_audits_roots_when_there_were_records_for_long_enough() {
+async fn a_leader_saves_audit_roots_at_the_checkpoint_interval() {
     let cluster = TestCluster::start(1).await;
     let node = cluster.node(0);
     let records = || node.view().audit_tree().unwrap().size();
@@ -116,7 +116,7 @@ async fn a_leader_keeps_the_audits_roots_when_there_were_records_for_long_enough
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_too_large_for_one_answer_is_answered_in_turns() {
+async fn oversized_responses_are_split_across_retries() {
     let cluster = TestCluster::start(3).await;
     let value = vec![7; 512 * 1024];
     cluster
@@ -135,7 +135,7 @@ async fn what_is_too_large_for_one_answer_is_answered_in_turns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_clusters_own_operations_are_refused_from_other_nodes() {
+async fn internal_commands_are_rejected_from_other_nodes() {
     let cluster = TestCluster::start(3).await;
     let own = Command {
         guards: vec![],
@@ -240,7 +240,7 @@ async fn a_killed_leader_is_replaced_and_each_proposal_is_applied_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_of_a_proposal_are_applied_once_and_answered_alike() {
+async fn duplicates_apply_once_and_get_the_same_response() {
     let cluster = TestCluster::start(3).await;
     for number in [cluster.leader().await, cluster.follower().await] {
         let node = cluster.node(number);
@@ -271,7 +271,7 @@ async fn copies_of_a_proposal_are_applied_once_and_answered_alike() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_nothing_is_promised() {
+async fn without_a_quorum_nothing_is_acknowledged() {
     let mut cluster = TestCluster::start(3).await;
     let leader = cluster.leader().await;
     let followers: Vec<_> = cluster

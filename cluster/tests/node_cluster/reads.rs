@@ -75,7 +75,7 @@ async fn one_confirmation_serves_every_poll_within_the_bound() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_leader_and_its_follower_cut_off_answer_no_more_polls() {
+async fn a_partitioned_leader_and_follower_stop_serving_polls() {
     let bound = Duration::from_millis(1_000);
     let mut cluster = TestCluster::start_with(5, |options| options.staleness_bound = bound).await;
     let leader = cluster.leader().await;

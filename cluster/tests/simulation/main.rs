@@ -80,12 +80,12 @@ fn a_log_that_is_not_synced_is_caught() {
 }
 
 #[test]
-fn damage_that_is_not_seen_is_caught() {
+fn undetected_corruption_is_caught() {
     caught(PlantedBug::DamageUnseen, "started on a damaged log");
 }
 
 #[test]
-fn a_disk_that_was_put_back_and_takes_part_is_caught() {
+fn an_undetected_disk_rollback_is_caught() {
     caught(PlantedBug::RevertUnseen, "put back to what it was");
 }
 
@@ -100,7 +100,7 @@ fn a_failed_write_that_is_acknowledged_is_caught() {
 }
 
 #[test]
-fn a_revocation_that_one_node_does_not_heed_is_caught() {
+fn a_revocation_that_one_node_ignores_is_caught() {
     caught(PlantedBug::LifeNotAsked, "revocations hold does not hold");
 }
 

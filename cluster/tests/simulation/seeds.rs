@@ -310,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_is_read_as_it_was_said() {
+    fn a_report_survives_printing_and_parsing() {
         let report = Report {
             seed: 7,
             nodes: 3,

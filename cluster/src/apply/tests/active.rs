@@ -38,7 +38,7 @@ fn put_as_setec(bench: &mut Bench, value: u8) -> (u32, bool, bool) {
 }
 
 #[test]
-fn after_the_active_version_was_deleted_or_ended_the_next_put_is_active() {
+fn a_put_activates_after_the_active_version_is_deleted_or_expired() {
     let delete = VersionChange::Delete { recoverable_ms: None };
     let (expire, destroy) = (
         Operation::SetExpiry {
@@ -68,7 +68,7 @@ fn after_the_active_version_was_deleted_or_ended_the_next_put_is_active() {
 }
 
 #[test]
-fn numbers_that_are_not_there_are_left_out() {
+fn unknown_version_numbers_are_skipped() {
     let mut bench = Bench::with_newest_rules();
     for value in 1..=4 {
         bench.put(put(1, value));
@@ -152,7 +152,7 @@ fn a_put_follows_the_active_version() {
 
 /// Every node rejects a command that an older node cannot decode, whichever part of it is new.
 #[test]
-fn before_its_rules_all_that_is_new_is_unknown() {
+fn new_features_are_rejected_before_their_version() {
     let mut precondition = steps(vec![Operation::Put(put(1, 10))]);
     precondition.steps[0].preconditions = vec![Precondition::ActiveIs {
         place: place(1),

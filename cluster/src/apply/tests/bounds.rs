@@ -42,7 +42,7 @@ fn apply(bench: &mut Bench, proposals: Vec<Proposal>, answered: bool) -> Vec<u8>
 }
 
 #[test]
-fn many_small_disclosures_have_a_bounded_answer_and_the_rest_asks_again() {
+fn reads_beyond_the_response_limit_are_served_on_retry() {
     let (mut leader, mut follower) = (Bench::new(), Bench::new());
     large(&mut leader);
     large(&mut follower);
@@ -70,7 +70,7 @@ fn many_small_disclosures_have_a_bounded_answer_and_the_rest_asks_again() {
 }
 
 #[test]
-fn a_command_whose_answer_is_too_large_is_refused_everywhere() {
+fn an_oversized_response_is_rejected_on_every_node() {
     let (mut leader, mut follower) = (Bench::new(), Bench::new());
     large(&mut leader);
     large(&mut follower);
@@ -115,7 +115,7 @@ fn names_and_metadata_are_bounded() {
 
 /// Destroying versions frees a full disk, so it must write little.
 #[test]
-fn what_is_left_of_destroyed_versions_is_small() {
+fn rows_of_destroyed_versions_are_small() {
     let mut bench = Bench::new();
     for value in 0..20 {
         let mut metadata = sealed(1);
@@ -137,7 +137,7 @@ fn what_is_left_of_destroyed_versions_is_small() {
 }
 
 #[test]
-fn a_look_is_remembered_without_its_versions_and_told_again_with_them() {
+fn a_repeated_metadata_read_reloads_its_versions() {
     let mut bench = Bench::new();
     for value in 0..200 {
         bench.put(put(1, value));
@@ -155,7 +155,7 @@ fn a_look_is_remembered_without_its_versions_and_told_again_with_them() {
 }
 
 #[test]
-fn a_fetch_is_remembered_without_metadata_and_told_again_with_it() {
+fn a_repeated_fetch_reloads_its_metadata() {
     let mut bench = Bench::with_newest_rules();
     let mut metadata = sealed(1);
     metadata.ciphertext = vec![1; DESCRIPTION_BYTES_MAX].into();
@@ -184,7 +184,7 @@ fn a_fetch_is_remembered_without_metadata_and_told_again_with_it() {
 /// Regression test (`jepsen/` seeds 8002 and 9002): a repeated metadata read showed an active version but no
 /// versions.
 #[test]
-fn a_look_that_is_told_again_does_not_mix_what_was_with_what_is() {
+fn a_repeated_metadata_read_does_not_mix_old_and_new_state() {
     for recoverable_ms in [None, Some(60_000)] {
         let mut bench = Bench::new();
         bench.put(put(1, 1));
@@ -257,7 +257,7 @@ fn bound_versions(mut bench: Bench) {
 }
 
 #[test]
-fn rows_of_destroyed_versions_go_when_they_are_many() {
+fn excess_rows_of_destroyed_versions_are_deleted() {
     let rows = |mut bench: Bench| {
         let puts = (0..1030).map(|_| bench.proposal(&steps(vec![Operation::Put(put(1, 10))])));
         let puts = puts.collect();

@@ -21,7 +21,7 @@ const LOGS: [(u32, &[u8]); 2] = [
 ];
 
 #[test]
-fn a_log_of_earlier_rules_gives_the_same_state() {
+fn a_log_of_older_versions_gives_the_same_state() {
     for (rules, log) in LOGS {
         let log: Vec<(Vec<u8>, [u8; 32])> = codec::decode(log).unwrap();
         let mut bench = Bench::new();

@@ -49,7 +49,7 @@ fn state(bench: &mut Bench) -> VersionState {
 }
 
 #[test]
-fn a_new_lifetime_revives_nothing_and_an_undelete_takes_one() {
+fn reversing_an_expiry_needs_an_undelete_with_a_ttl() {
     let recoverable_ms = 1_000;
     for on_end in [
         EndAction::Delete,
@@ -81,7 +81,7 @@ fn a_new_lifetime_revives_nothing_and_an_undelete_takes_one() {
 }
 
 #[test]
-fn an_undelete_calls_off_an_end_and_its_own_can_be_undone() {
+fn an_undelete_replaces_the_expiry_with_a_reversible_one() {
     let mut bench = ended(EndAction::Disable);
     let undelete = |lifetime_ms| change(1, VersionChange::UndeleteFor { lifetime_ms });
     for _ in 0..2 {
@@ -111,7 +111,7 @@ fn an_undelete_calls_off_an_end_and_its_own_can_be_undone() {
 }
 
 #[test]
-fn what_is_enabled_again_needs_a_new_end_first() {
+fn enabling_an_expired_version_needs_new_limits_first() {
     let mut bench = ended(EndAction::Disable);
     let refused = Refusal::NotAvailable {
         version: version(1),
@@ -150,7 +150,7 @@ fn a_disabled_version_comes_back_disabled() {
 }
 
 #[test]
-fn a_lifetime_ends_at_the_moment_that_was_named() {
+fn a_version_expires_at_the_requested_time() {
     let mut bench = Bench::with_newest_rules();
     let expires_ms = bench.time_ms + 500;
     let until = |which, expires_ms| Operation::SetExpiry {
@@ -187,7 +187,7 @@ fn a_lifetime_ends_at_the_moment_that_was_named() {
 }
 
 #[test]
-fn of_many_who_race_for_the_only_disclosure_one_has_it() {
+fn only_one_racing_caller_gets_a_single_read_value() {
     for on_end in [EndAction::Disable, EndAction::Delete, EndAction::Destroy] {
         let mut bench = Bench::with_newest_rules();
         bench.put(Put {

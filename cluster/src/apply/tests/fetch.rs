@@ -28,7 +28,7 @@ fn last_outcome(bench: &Bench) -> OutcomeKind {
 }
 
 #[test]
-fn a_version_is_answered_in_any_state_and_its_record_tells_whether_a_value_left() {
+fn a_fetch_works_in_any_state_and_audits_whether_it_read_a_value() {
     let mut bench = Bench::with_newest_rules();
     let settings = SecretSettings {
         keep_versions: Some(9),
@@ -96,7 +96,7 @@ fn a_version_is_answered_in_any_state_and_its_record_tells_whether_a_value_left(
 }
 
 #[test]
-fn it_counts_as_a_disclosure_and_is_answered_again_alike() {
+fn a_fetch_counts_as_a_read_and_is_idempotent() {
     let mut bench = Bench::with_newest_rules();
     bench.put(Put {
         disclosures: Some(1),
@@ -127,7 +127,7 @@ fn it_counts_as_a_disclosure_and_is_answered_again_alike() {
 }
 
 #[test]
-fn a_full_audit_keeps_values_and_not_what_is_said_of_them() {
+fn a_full_audit_log_blocks_values_but_not_metadata() {
     let mut bench = Bench::with_newest_rules();
     bench.put(put(1, 10));
     bench.put(put(1, 11));

@@ -27,7 +27,7 @@ use std::fmt::Debug;
 
 /// Nodes with different limits would store different rows.
 #[test]
-fn limits_that_are_rules() {
+fn limits_that_decide_the_stored_rows_are_fixed() {
     let limits = (
         INLINE_SECRET_BYTES_MAX,
         AUDIT_KEYS_PER_ROW,

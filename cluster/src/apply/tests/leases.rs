@@ -165,7 +165,7 @@ fn only_a_lease_with_an_unaudited_id_changes_without_audit_entries() {
 }
 
 #[test]
-fn one_lives_until_its_end_and_as_far_as_that_can_be_moved() {
+fn a_lease_expires_and_renews_up_to_its_maximum_ttl() {
     let mut edge = Edge::new();
     edge.grant(Grant {
         last_ms: Some(1_500),
@@ -194,7 +194,7 @@ fn one_lives_until_its_end_and_as_far_as_that_can_be_moved() {
 }
 
 #[test]
-fn the_last_use_ends_it_and_its_answer_can_be_given_again() {
+fn the_last_use_ends_a_lease_and_can_be_retried() {
     let mut edge = Edge::new();
     edge.grant(Grant {
         uses: Some(2),
@@ -226,7 +226,7 @@ fn the_last_use_ends_it_and_its_answer_can_be_given_again() {
 }
 
 #[test]
-fn revoking_one_ends_all_that_hangs_on_it() {
+fn revoking_a_lease_ends_its_descendants() {
     let mut edge = Edge::new();
     edge.grant(grant(1));
     for byte in 2..6 {
@@ -247,7 +247,7 @@ fn revoking_one_ends_all_that_hangs_on_it() {
 }
 
 #[test]
-fn what_has_no_end_goes_with_what_it_hangs_on() {
+fn a_child_without_an_expiry_ends_with_its_parent() {
     let mut edge = Edge::new();
     let endless = |byte, parent| Grant {
         lifetime_ms: None,
@@ -293,7 +293,7 @@ fn a_handle_is_free_once_its_lease_ended() {
 }
 
 #[test]
-fn what_hung_on_a_released_one_lives_on_until_its_own_end() {
+fn children_of_a_released_lease_stay_valid_until_they_expire() {
     let mut edge = Edge::new();
     edge.grant(grant(1));
     edge.grant(below(2, 1));
@@ -319,7 +319,7 @@ fn what_hung_on_a_released_one_lives_on_until_its_own_end() {
 }
 
 #[test]
-fn a_revoked_one_never_comes_back_by_a_late_copy_of_its_grant() {
+fn a_late_duplicate_does_not_recreate_a_revoked_lease() {
     let mut edge = Edge::new();
     let granted = sealed_at(edge.0.index - 1, &steps(vec![Operation::Grant(grant(1))]));
     edge.0.command(&granted);
@@ -349,7 +349,7 @@ fn a_revoked_one_never_comes_back_by_a_late_copy_of_its_grant() {
 
 /// An attacker with a node certificate can grant a lease, though not with content that decrypts.
 #[test]
-fn nothing_is_revived_by_granting_what_it_hung_on_anew() {
+fn recreating_a_parent_does_not_revive_its_children() {
     let mut edge = Edge::new();
     edge.grant(grant(1));
     edge.grant(below(2, 1));
@@ -360,7 +360,7 @@ fn nothing_is_revived_by_granting_what_it_hung_on_anew() {
 }
 
 #[test]
-fn no_use_is_spent_for_a_step_that_is_refused() {
+fn a_rejected_step_spends_no_use() {
     let mut edge = Edge::new();
     edge.0.put(put(1, 10));
     edge.grant(Grant {
@@ -413,7 +413,7 @@ fn no_use_is_spent_for_a_step_that_is_refused() {
 }
 
 #[test]
-fn an_auditor_finds_everything_about_one() {
+fn every_lease_operation_is_audited_and_indexed() {
     let mut edge = Edge::new();
     for byte in [1, 2] {
         edge.grant(mortal(byte, 1_000));
@@ -478,7 +478,7 @@ fn an_auditor_finds_everything_about_one() {
 }
 
 #[test]
-fn what_cannot_be_granted() {
+fn invalid_grants_are_rejected() {
     let mut edge = Edge::new();
     edge.grant(grant(0));
     let deepest = LeaseRecord::DEPTH_MAX;
@@ -516,7 +516,7 @@ fn what_cannot_be_granted() {
 }
 
 #[test]
-fn one_is_found_by_its_handle_and_a_store_is_listed_in_pages() {
+fn leases_are_found_by_handle_and_listed_in_pages() {
     let mut edge = Edge::new();
     for byte in 1..6 {
         edge.grant(grant(byte));
@@ -548,7 +548,7 @@ fn one_is_found_by_its_handle_and_a_store_is_listed_in_pages() {
 }
 
 #[test]
-fn an_end_wakes_an_idle_cluster() {
+fn an_expiry_wakes_an_idle_cluster() {
     let mut edge = Edge::new();
     edge.grant(mortal(1, 10 * WINDOW_MS));
     edge.idle(WINDOW_MS);
@@ -562,7 +562,7 @@ fn an_end_wakes_an_idle_cluster() {
 
 /// Logins can be as frequent as reads. However leases end, no row remains and each entry's work is bounded.
 #[test]
-fn thousands_that_ended_leave_no_row() {
+fn thousands_of_ended_leases_leave_no_row() {
     let took = all_end(20_000);
     println!("{took}");
 }
@@ -577,8 +577,8 @@ fn a_million_that_ended_leave_no_row() {
 
 /// This happens when an auth method is disabled or a namespace is deleted.
 #[test]
-fn thousands_that_hang_on_one_end_with_it() {
-    let (_, told) = all_end_with_their_anchor(5_000);
+fn thousands_of_children_end_with_their_parent() {
+    let (_, told) = revoke_parent_of(5_000);
     println!("{told}");
 }
 
@@ -586,7 +586,7 @@ fn thousands_that_hang_on_one_end_with_it() {
 #[test]
 #[ignore = "some seconds: a hundred thousand leases"]
 fn a_hundred_thousand_that_hang_on_one_end_with_it_within_ten_milliseconds() {
-    let (revoked_in, told) = all_end_with_their_anchor(100_000);
+    let (revoked_in, told) = revoke_parent_of(100_000);
     println!("{told}");
     assert!(
         revoked_in < std::time::Duration::from_millis(10),
@@ -596,7 +596,7 @@ fn a_hundred_thousand_that_hang_on_one_end_with_it_within_ten_milliseconds() {
 
 /// Grants this many children of one lease, half without an expiry, and revokes the parent. Returns how long
 /// the revocation took.
-fn all_end_with_their_anchor(leases: u32) -> (std::time::Duration, String) {
+fn revoke_parent_of(leases: u32) -> (std::time::Duration, String) {
     let mut edge = Edge::new();
     edge.grant(grant(1));
     let id = |number: u32| {

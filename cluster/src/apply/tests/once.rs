@@ -14,7 +14,7 @@ const TOO_LATE: Outcome = Outcome::Refused {
 };
 
 #[test]
-fn a_copy_gets_the_same_outcome_and_changes_nothing() {
+fn a_duplicate_gets_the_same_outcome_and_changes_nothing() {
     let mut bench = Bench::new();
     let proposal = bench.proposal(&steps(vec![Operation::Put(put(1, 10))]));
     // Twice in one entry, and again in later ones.
@@ -28,7 +28,7 @@ fn a_copy_gets_the_same_outcome_and_changes_nothing() {
 }
 
 #[test]
-fn a_refusal_is_remembered_as_well() {
+fn a_duplicate_gets_the_same_rejection() {
     let mut bench = Bench::new();
     let proposal = bench.proposal(&steps(vec![disclose(at(1), Which::Active)]));
     let first = bench.apply(vec![proposal.clone()]);
@@ -37,7 +37,7 @@ fn a_refusal_is_remembered_as_well() {
 }
 
 #[test]
-fn a_copy_that_comes_after_the_window_is_refused() {
+fn a_duplicate_after_the_retry_window_is_rejected() {
     let mut bench = Bench::new();
     let proposal = bench.proposal(&steps(vec![Operation::Put(put(1, 10))]));
     bench.apply(vec![proposal.clone()]);
@@ -70,7 +70,7 @@ fn a_proposal_from_the_future_is_malformed() {
 }
 
 #[test]
-fn a_consumed_value_is_given_again_until_its_outcome_left() {
+fn a_used_up_value_can_be_retried_within_the_window() {
     let mut bench = Bench::new();
     let mut once = put(1, 10);
     once.disclosures = Some(1);
@@ -100,7 +100,7 @@ fn a_consumed_value_is_given_again_until_its_outcome_left() {
 }
 
 #[test]
-fn a_value_that_is_destroyed_or_resealed_later_can_still_be_given_again() {
+fn a_read_can_be_retried_after_destruction_or_reencryption() {
     let mut bench = Bench::new();
     bench.put(put(1, 10));
     bench.put(put(2, 20));
@@ -175,7 +175,7 @@ fn ticks_until_nothing_lingers(mut bench: Bench) {
 }
 
 #[test]
-fn what_lingers_while_a_cluster_is_upgraded_goes_as_well() {
+fn deferred_deletions_complete_across_an_upgrade() {
     let mut bench = Bench::new();
     for byte in 1..=3 {
         bench.put(put(byte, byte));
@@ -203,7 +203,7 @@ fn what_lingers_while_a_cluster_is_upgraded_goes_as_well() {
 }
 
 #[test]
-fn many_outcomes_leave_in_bounded_steps() {
+fn outcomes_expire_in_bounded_batches() {
     let mut bench = Bench::new();
     for _ in 0..3 {
         let proposals = (0..3_000)

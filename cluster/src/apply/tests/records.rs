@@ -111,7 +111,7 @@ fn a_destroyed_version_is_recorded_as_not_found() {
 }
 
 #[test]
-fn a_put_that_is_to_be_sealed_again_leaves_no_record() {
+fn a_put_that_will_be_reencrypted_is_not_audited() {
     let mut bench = Bench::new();
     bench.put(put(1, 10));
     let before = all(&bench, &AuditFilter::default());
@@ -147,7 +147,7 @@ fn a_put_that_is_to_be_sealed_again_leaves_no_record() {
 }
 
 #[test]
-fn a_place_chains_its_records() {
+fn audit_entries_of_a_name_key_form_a_hash_chain() {
     let mut bench = Bench::new();
     for value in 0..5 {
         bench.put(put(1, value));
@@ -237,7 +237,7 @@ fn the_oldest_are_pruned_and_the_gap_is_recorded() {
 }
 
 #[test]
-fn or_disclosures_are_refused() {
+fn a_full_audit_log_can_reject_secret_reads() {
     let mut bench = Bench::new();
     bench.put(put(1, 10));
     let retention = |limit_bytes| AuditRetention {

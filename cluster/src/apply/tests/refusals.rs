@@ -40,7 +40,7 @@ fn change(numbers: &[u32], change: VersionChange) -> Operation {
 }
 
 #[test]
-fn garbage_stops_nobody() {
+fn garbage_is_rejected_without_halting() {
     let mut bench = Bench::new();
     let response = bench.apply_payload(CommittedPayload::Proposal(Bytes::from_static(b"garbage")));
     assert!(response.outcomes[0].as_ref().is_some_and(malformed));
@@ -87,7 +87,7 @@ fn limits_of_a_command() {
 }
 
 #[test]
-fn what_is_not_there() {
+fn missing_secrets_and_versions_are_not_found() {
     let mut bench = Bench::new();
     let nowhere = [
         disclose(at(1), Which::Active),
@@ -384,7 +384,7 @@ fn preconditions_name_any_record() {
 }
 
 #[test]
-fn guards_stay_and_steps_are_all_or_nothing() {
+fn guards_persist_and_steps_are_atomic() {
     let mut bench = Bench::new();
     let mut token = put(1, 10);
     token.disclosures = Some(1);
@@ -515,7 +515,7 @@ fn raft_ids_are_above_every_member() {
 
 /// Join times limit automatic rejoins, so they must be in the state.
 #[test]
-fn the_state_knows_when_each_member_came() {
+fn the_state_stores_each_members_join_time() {
     let mut bench = Bench::new();
     let named = |ids: &[u64]| {
         let nodes: BTreeMap<u64, NodeRecord> = ids.iter().map(|id| (*id, NodeRecord::default())).collect();
@@ -536,7 +536,7 @@ fn openraft_membership(voters: Vec<BTreeSet<u64>>, nodes: BTreeMap<u64, NodeReco
 }
 
 #[test]
-fn rules_rise_one_by_one() {
+fn the_state_machine_version_rises_by_one() {
     let mut bench = Bench::with_newest_rules();
     for version in [0, NEWEST_RULES + 2, u32::MAX] {
         let refusal = bench.refused(Operation::RaiseRules { version });
@@ -558,7 +558,7 @@ fn rules_rise_one_by_one() {
 }
 
 #[test]
-fn the_audits_limit_has_a_least() {
+fn the_audit_limit_has_a_minimum() {
     let mut bench = Bench::new();
     let retention = AuditRetention {
         limit_bytes: 1,

@@ -26,7 +26,7 @@ fn seen(bench: &Bench, byte: u8) -> Option<SecretView> {
 }
 
 #[test]
-fn a_put_leaves_the_secrets_own_row_as_it_is() {
+fn a_put_does_not_rewrite_the_secrets_own_row() {
     let mut bench = Bench::with_newest_rules();
     bench.put(put(1, 10));
     let before = own_row(&bench, id(1));
@@ -41,7 +41,7 @@ fn a_put_leaves_the_secrets_own_row_as_it_is() {
 }
 
 #[test]
-fn what_earlier_rules_wrote_goes_over_with_the_next_put() {
+fn an_old_secret_is_inlined_by_its_next_put() {
     let mut bench = Bench::new();
     bench.raise_rules_to(INLINE_SECRETS - 1);
     for value in 10..18 {
@@ -60,7 +60,7 @@ fn what_earlier_rules_wrote_goes_over_with_the_next_put() {
 }
 
 #[test]
-fn a_secret_takes_along_what_lay_at_its_place() {
+fn a_secret_keeps_its_inline_fields_when_it_leaves_its_name_key() {
     let mut bench = Bench::with_newest_rules();
     for value in 10..16 {
         bench.put(put(1, value));
@@ -94,7 +94,7 @@ fn a_secret_takes_along_what_lay_at_its_place() {
 }
 
 #[test]
-fn what_is_too_large_for_it_stays_in_the_secrets_own_row() {
+fn oversized_inline_fields_stay_in_the_secrets_own_row() {
     let mut bench = Bench::with_newest_rules();
     for number in (1..600).step_by(2) {
         let number = NumberChoice::Exactly(version(number));

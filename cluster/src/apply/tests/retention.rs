@@ -21,7 +21,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn records_go_when_they_are_too_old_and_not_before(
+    fn audit_entries_are_pruned_at_their_age_limit_and_not_before(
         entries in prop::collection::vec((prop_oneof![3 => 0..HOUR_MS, 1 => 0..3 * DAY_MS], 0_usize..20), 1..60),
         keep_days in 1_u64..4,
     ) {
@@ -77,7 +77,7 @@ proptest! {
 }
 
 #[test]
-fn an_idle_cluster_forgets_as_well() {
+fn an_idle_cluster_prunes_by_age() {
     let mut bench = Bench::with_newest_rules();
     bench.put(put(1, 1));
     let keep_ms = Some(DAY_MS);
@@ -111,7 +111,7 @@ fn an_idle_cluster_forgets_as_well() {
 }
 
 #[test]
-fn where_it_is_asked_for_only_what_is_archived_goes() {
+fn prune_archived_prunes_only_archived_entries() {
     let mut bench = Bench::with_newest_rules();
     bench.put(put(1, 1));
     let limit_bytes = 64 * 1024;
@@ -176,7 +176,7 @@ fn where_it_is_asked_for_only_what_is_archived_goes() {
 
 /// One entry prunes only a portion. Reads succeed while a backlog remains, and an idle cluster keeps pruning.
 #[test]
-fn a_lower_limit_refuses_nothing_while_what_is_archived_goes() {
+fn a_lower_limit_rejects_nothing_while_archived_entries_are_pruned() {
     let mut bench = Bench::with_newest_rules();
     bench.put(put(1, 1));
     let keep = |limit_bytes| {

@@ -88,7 +88,7 @@ fn the_same_value_is_kept_once() {
 }
 
 #[test]
-fn numbers_are_never_used_twice_at_a_place() {
+fn version_numbers_are_never_reused_under_a_name_key() {
     let mut bench = Bench::new();
     bench.put(put(1, 10));
     bench.put(put(1, 11));
@@ -142,7 +142,7 @@ fn an_id_is_never_used_twice() {
 }
 
 #[test]
-fn a_deleted_secret_comes_back_while_it_may() {
+fn a_deleted_secret_is_restorable_within_its_recovery_period() {
     let mut bench = Bench::new();
     bench.put(put(1, 10));
     bench.run(Operation::Delete {
@@ -216,7 +216,7 @@ fn a_deleted_secret_comes_back_while_it_may() {
 }
 
 #[test]
-fn a_move_changes_only_the_place() {
+fn a_move_changes_only_the_name_key() {
     let mut bench = Bench::new();
     bench.put(put(1, 10));
     let moved = |to| Operation::Move {
@@ -292,7 +292,7 @@ fn expiry_hides_and_never_destroys() {
 }
 
 #[test]
-fn the_last_disclosure_acts() {
+fn the_last_read_triggers_the_end_action() {
     for (on_end, state) in [
         (EndAction::Disable, VersionState::Disabled),
         (EndAction::Delete, VersionState::Deleted { until_ms: None }),
@@ -374,7 +374,7 @@ fn a_destroyed_active_version_leaves_none_active() {
 }
 
 #[test]
-fn only_so_many_versions_are_kept() {
+fn the_version_limit_is_enforced() {
     // From version 7, the active version is retained in addition to the limit.
     for (mut bench, with_old_active) in [
         (Bench::new(), &[1, 5, 6][..]),
@@ -470,7 +470,7 @@ fn a_poll_of_the_active_version_leaves_no_record() {
 }
 
 #[test]
-fn resealing_replaces_bytes_and_nothing_else() {
+fn reencryption_replaces_only_the_ciphertext() {
     let mut bench = Bench::new();
     bench.put(put(1, 10));
     let before = bench.secret(1);
@@ -542,7 +542,7 @@ fn a_value_and_its_digest_are_replaced_together() {
 }
 
 #[test]
-fn edges_hear_of_what_they_keep_of_a_secret() {
+fn changes_to_cached_fields_are_notified() {
     let mut bench = Bench::new();
     let mut changes = bench.store.changes();
     bench.put(put(1, 10));

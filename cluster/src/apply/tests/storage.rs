@@ -48,7 +48,7 @@ fn a_restart_finds_what_was_flushed() {
 }
 
 #[test]
-fn what_a_checkpoint_would_write_can_be_written_before() {
+fn a_checkpoints_flush_can_be_done_in_advance() {
     let bench = filled();
     assert!(bench.store.rows_in_memory_for_test() > 0);
     bench.store.flush().unwrap();
@@ -59,7 +59,7 @@ fn what_a_checkpoint_would_write_can_be_written_before() {
 /// Everything that a node does takes a view, so a leader whose readers stalled with its writes would lose its
 /// leadership.
 #[test]
-fn nobody_who_reads_waits_for_a_write_that_waits_for_the_disk() {
+fn readers_do_not_wait_for_a_stalled_write() {
     let mut bench = filled();
     let command = steps(vec![Operation::Put(put(1, 99))]);
     let proposal = bench.proposal(&command);
@@ -129,7 +129,7 @@ fn a_checkpoint_names_its_index_and_is_installed_whole() {
 }
 
 #[test]
-fn a_damaged_checkpoint_is_refused_and_the_state_stays() {
+fn a_corrupt_checkpoint_is_rejected_and_the_state_stays() {
     let source = filled();
     let directory = source.directory.path().join("checkpoint");
     let mut checkpoint = source.store.checkpoint(directory.clone()).unwrap();
@@ -185,7 +185,7 @@ fn a_scan_can_be_paced_and_stopped() {
 }
 
 #[test]
-fn a_scan_tells_how_far_it_is() {
+fn a_scan_reports_progress() {
     let mut bench = Bench::new();
     assert!(bench.store.view().approximate_bytes() < 256 * 1024);
     let mut large = put(1, 1);
@@ -244,7 +244,7 @@ fn an_undecodable_row_names_its_column_family() {
 
 /// The Raft log is the only write-ahead log.
 #[test]
-fn a_crash_leaves_the_state_as_it_was_last_written_out() {
+fn a_crash_leaves_the_last_flushed_state() {
     let mut bench = filled();
     let written_out = bench.store.flush().unwrap();
     let pairs = bench.pairs();

@@ -123,7 +123,7 @@ proptest! {
     }
 
     #[test]
-    fn the_map_says_what_each_places_last_record_is(
+    fn the_map_proves_each_name_keys_last_audit_entry(
         rules in prop::sample::select(vec![FETCH - 1, FETCH]),
         entries in prop::collection::vec(prop::collection::vec(0_u16..3_000, 0..300), 1..20),
         asked in prop::collection::vec(0_u16..6_000, 8),
@@ -164,7 +164,7 @@ fn changed_places(bench: &Bench) -> usize {
 
 /// Hot name keys are not updated in the map for each of their audit entries.
 #[test]
-fn many_places_may_wait_and_are_mapped_in_parts() {
+fn outdated_name_keys_are_mapped_in_portions() {
     let mut bench = Bench::with_newest_rules();
     for first in (0..36_000).step_by(2_000) {
         let proposals = (first..first + 2_000).map(|name| bench.proposal(&look_at(name)));
@@ -192,7 +192,7 @@ fn look_at(name: u16) -> crate::command::Command {
 }
 
 #[test]
-fn a_young_audit_is_taken_in_whole() {
+fn a_small_audit_log_is_added_to_the_new_tree() {
     let mut bench = Bench::new();
     for value in 0..4 {
         bench.put(put(1, value));
@@ -236,7 +236,7 @@ fn check_chains(records: &[(AuditKey, AuditRecord)]) {
 }
 
 #[test]
-fn an_older_audit_is_left_as_it_is() {
+fn an_older_audit_log_stays_outside_the_new_tree() {
     let mut bench = Bench::new();
     bench.run(Operation::SetAuditRetention(AuditRetention {
         limit_bytes: 16 * 1024,
@@ -268,7 +268,7 @@ fn an_older_audit_is_left_as_it_is() {
 }
 
 #[test]
-fn what_is_left_after_pruning_is_still_proven() {
+fn entries_that_remain_after_pruning_are_provable() {
     let mut bench = Bench::with_newest_rules();
     bench.put(put(1, 1));
     bench.run(Operation::SetAuditRetention(AuditRetention {
@@ -315,7 +315,7 @@ fn what_is_left_after_pruning_is_still_proven() {
 }
 
 #[test]
-fn so_many_roots_are_kept() {
+fn the_number_of_saved_roots_is_limited() {
     let mut bench = Bench::with_newest_rules();
     let mut first = None;
     for _ in 0..1_030 {
@@ -331,7 +331,7 @@ fn so_many_roots_are_kept() {
 
 /// A node that supports the operation must give the same outcome as one that cannot decode it.
 #[test]
-fn before_their_rules_operations_are_unknown() {
+fn operations_are_rejected_before_their_version() {
     let new = [
         Operation::KeepRoots,
         Operation::SetAuditAge { keep_ms: None },

@@ -117,7 +117,7 @@ fn assert_refused(bench: &mut Bench, command: &Command) {
 }
 
 #[test]
-fn nothing_is_done_to_a_clients_secret_without_a_record() {
+fn every_step_on_a_clients_secret_needs_an_audit_stub() {
     let mut bench = Bench::with_newest_rules();
     bench.put(put(1, 10));
     let seen = bench.secret(1);
@@ -177,7 +177,7 @@ fn do_all_unrecorded(bench: &mut Bench, place: Place, secret: u8) {
 }
 
 #[test]
-fn the_keyring_and_the_audits_signatures_are_the_edges_own() {
+fn the_keyring_and_audit_signatures_need_no_stub() {
     let mut bench = Bench::with_newest_rules();
     do_all_unrecorded(&mut bench, Place::KEYRING, 1);
     do_all_unrecorded(&mut bench, systems(Token::AUDIT_SIGNATURES, 2), 2);
@@ -197,7 +197,7 @@ fn the_keyring_and_the_audits_signatures_are_the_edges_own() {
 
 /// That namespace holds mount settings and permissions.
 #[test]
-fn nothing_else_in_the_systems_namespace_changes_without_a_record() {
+fn the_rest_of_the_system_namespace_needs_a_stub() {
     let settings = systems(Token(*b"store settings.."), 1);
     let make = Operation::Create {
         place: settings,
@@ -224,7 +224,7 @@ fn nothing_else_in_the_systems_namespace_changes_without_a_record() {
 }
 
 #[test]
-fn the_core_records_what_is_done_to_revoked_certificates() {
+fn the_state_machine_audits_certificate_revocations() {
     let mut bench = Bench::with_newest_rules();
     let revoked = systems(Token::REVOKED_CERTIFICATES, 1);
     let revoke = unrecorded(Operation::Put(put_at(revoked, 1)));
@@ -253,7 +253,7 @@ fn the_core_records_what_is_done_to_revoked_certificates() {
 }
 
 #[test]
-fn the_numbers_of_the_systems_places_cannot_be_used_up() {
+fn version_numbers_in_the_system_namespace_cannot_be_exhausted() {
     let mut bench = Bench::new();
     let systems = |byte| systems(Token::AUDIT_SIGNATURES, byte);
     let last = |place, secret| Put {
@@ -295,7 +295,7 @@ fn the_numbers_of_the_systems_places_cannot_be_used_up() {
 }
 
 #[test]
-fn resealing_leaves_no_record() {
+fn reencryption_is_not_audited() {
     let mut bench = Bench::with_newest_rules();
     bench.put(put(1, 10));
     let mut reseal = unrecorded(Operation::Reseal {
@@ -320,7 +320,7 @@ fn resealing_leaves_no_record() {
 
 /// An attacker with a node certificate cannot have a deletion audited as a metadata read.
 #[test]
-fn what_is_done_fits_the_action_that_its_record_names() {
+fn an_operation_must_match_its_audited_action() {
     let as_action = |operation: &Operation, action| {
         let mut command = steps(vec![operation.clone()]);
         command.steps[0].audit = Some(stub(action));
@@ -359,7 +359,7 @@ fn what_is_done_fits_the_action_that_its_record_names() {
 }
 
 #[test]
-fn a_change_of_the_audits_limit_is_always_recorded() {
+fn a_change_of_the_audit_size_limit_is_always_audited() {
     let mut bench = Bench::new();
     let set = |limit_bytes| {
         Operation::SetAuditRetention(AuditRetention {
@@ -394,7 +394,7 @@ fn a_change_of_the_audits_limit_is_always_recorded() {
 }
 
 #[test]
-fn so_is_a_change_of_how_long_it_is_kept() {
+fn a_change_of_the_audit_age_limit_is_always_audited() {
     let mut bench = Bench::with_newest_rules();
     let set = |keep_ms| Operation::SetAuditAge { keep_ms };
     let outcome = bench.command(&unrecorded(set(Some(1 << 40))));

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn before_the_answer_and_under_what_was_disclosed() {
+    fn a_read_is_audited_correctly_before_its_response() {
         assert!(holds(DisclosuresRecorded::default(), &[recorded(2, true), disclosed()]).is_ok());
         assert!(holds_in_one_step(DisclosuresRecorded::default(), &[disclosed(), recorded(2, true)]).is_ok());
         assert!(holds(DisclosuresRecorded::default(), &[disclosed(), recorded(2, true)]).is_err());

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_let_through_for_a_revoked_one_nor_for_what_hangs_on_it() {
+    fn a_revoked_lease_and_its_descendants_are_never_accepted() {
         let tree = [granted(1, None), granted(2, Some(1)), granted(3, Some(2))].concat();
         let with = |more: &[[(Moment, Event); 2]]| check(&[tree.clone(), more.concat()].concat());
         assert!(with(&[used(3, 4), did(1, 5, LeaseAction::Revoked)]).is_ok());
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn every_node_says_so_once_it_was_answered() {
+    fn every_node_reports_an_acknowledged_revocation() {
         let seen = |asked_ms: u64, is_polled| {
             let event = Event::LeaseSeen {
                 node: 1,

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn each_once_and_none_for_what_was_refused() {
+    fn each_use_is_spent_once_and_none_on_a_rejection() {
         let granted = did(
             1,
             LeaseAction::Granted {
