@@ -89,7 +89,8 @@ impl Inner {
             return Some(now);
         }
         if before.is_none() && (joined_ms > 0 || status.applied_index >= Some(NEW_CLUSTER_INDEX)) {
-            tracing::warn!(target: LOG_TARGET,
+            tracing::warn!(
+                target: LOG_TARGET,
                 "the audit is kept as the cluster was told, not as configured; see `conclave audit limit`"
             );
             return Some(now);
@@ -132,7 +133,10 @@ impl Inner {
                 self.map_places(deadline).await;
             }
             if let Err(error) = self.proposer.propose(&joins::upkeep(operation), deadline).await {
-                tracing::debug!(target: LOG_TARGET, %error, "a command of the cluster's upkeep was not applied; trying again");
+                tracing::debug!(
+                    target: LOG_TARGET,
+                    %error, "a command of the cluster's upkeep was not applied; trying again"
+                );
             }
         }
         if self.options.rejoin == Rejoin::Automatic {
@@ -202,13 +206,22 @@ impl Inner {
                 .await
             {
                 Ok(()) => {
-                    tracing::info!(target: LOG_TARGET, %predecessor, %successor, "a node took its predecessor's place")
+                    tracing::info!(
+                        target: LOG_TARGET,
+                        %predecessor, %successor, "a node took its predecessor's place"
+                    )
                 }
                 Err(MembershipError::NotCaughtUp { behind_entries }) => {
-                    tracing::debug!(target: LOG_TARGET, %successor, behind_entries, "a learner is catching up");
+                    tracing::debug!(
+                        target: LOG_TARGET,
+                        %successor, behind_entries, "a learner is catching up"
+                    );
                 }
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, %predecessor, %successor, %error, "a replacement has to wait")
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        %predecessor, %successor, %error, "a replacement has to wait"
+                    )
                 }
             }
         }

@@ -3,8 +3,8 @@
 //! other.
 //!
 //! The row is a [`PlaceRecord`], then the keys of the name key's latest audit entries that are not indexed
-//! yet, then a [`InlineSecret`] if the secret has one. The secret's own row is rewritten only when another field
-//! changes, so its copies of the inline fields can be stale.
+//! yet, then an [`InlineSecret`] if the secret has one. The secret's own row is rewritten only when another
+//! field changes, so its copies of the inline fields can be stale.
 
 use super::{
     rows::{Rows, VersionCount},
