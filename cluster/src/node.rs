@@ -6,7 +6,6 @@ mod change_records;
 mod fuzz;
 mod gauges;
 mod joins;
-mod leader_maintenance;
 mod leadership;
 mod map_places;
 mod members;
@@ -19,6 +18,7 @@ mod start;
 mod status_publisher;
 mod tasks;
 mod types;
+mod upkeep;
 
 pub(crate) use leadership::Leadership;
 pub use options::{ClusterOptions, Rejoin, StartError};

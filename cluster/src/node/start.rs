@@ -2,8 +2,8 @@
 
 use super::{
     ClusterOptions, ClusterParts, ClusterStatus, Inner, Leadership, StartError,
-    change_records::ChangeAuthorizations, joins::Joins, leader_maintenance, leadership,
-    options::raft_options, peer_service::Service, status_publisher, tasks::Tasks,
+    change_records::ChangeAuthorizations, joins::Joins, leadership, options::raft_options,
+    peer_service::Service, status_publisher, tasks::Tasks, upkeep,
 };
 use crate::{
     agreement::{DigestExchange, Fault, SCRUB_PAUSE, Scrub},
@@ -148,7 +148,7 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
     node.status.send_replace(present);
     tasks.spawn("publishes the status", status_publisher::run(node.clone()));
     tasks.spawn("announces a halt", status_publisher::announce_halt(node.clone()));
-    tasks.spawn("keeps the cluster up", leader_maintenance::run(node.clone()));
+    tasks.spawn("keeps the cluster up", upkeep::run(node.clone()));
     let fresh = node.clone();
     let freshness = async move { fresh.barriers.keep_fresh().await };
     tasks.spawn("keeps reads fresh", freshness);

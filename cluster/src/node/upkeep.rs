@@ -20,8 +20,6 @@ use futures::FutureExt;
 use std::{io, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-const LOG_TARGET: &str = "conclave_cluster::node::upkeep";
-
 /// How often the leader checks for due work.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -90,7 +88,6 @@ impl Inner {
         }
         if before.is_none() && (joined_ms > 0 || status.applied_index >= Some(NEW_CLUSTER_INDEX)) {
             tracing::warn!(
-                target: LOG_TARGET,
                 "the audit is kept as the cluster was told, not as configured; see `conclave audit limit`"
             );
             return Some(now);
@@ -133,10 +130,7 @@ impl Inner {
                 self.map_places(deadline).await;
             }
             if let Err(error) = self.proposer.propose(&joins::upkeep(operation), deadline).await {
-                tracing::debug!(
-                    target: LOG_TARGET,
-                    %error, "a command of the cluster's upkeep was not applied; trying again"
-                );
+                tracing::debug!(%error, "a command of the cluster's upkeep was not applied; trying again");
             }
         }
         if self.options.rejoin == Rejoin::Automatic {
@@ -206,22 +200,13 @@ impl Inner {
                 .await
             {
                 Ok(()) => {
-                    tracing::info!(
-                        target: LOG_TARGET,
-                        %predecessor, %successor, "a node took its predecessor's place"
-                    )
+                    tracing::info!(%predecessor, %successor, "a node took its predecessor's place")
                 }
                 Err(MembershipError::NotCaughtUp { behind_entries }) => {
-                    tracing::debug!(
-                        target: LOG_TARGET,
-                        %successor, behind_entries, "a learner is catching up"
-                    );
+                    tracing::debug!(%successor, behind_entries, "a learner is catching up");
                 }
                 Err(error) => {
-                    tracing::warn!(
-                        target: LOG_TARGET,
-                        %predecessor, %successor, %error, "a replacement has to wait"
-                    )
+                    tracing::warn!(%predecessor, %successor, %error, "a replacement has to wait")
                 }
             }
         }
