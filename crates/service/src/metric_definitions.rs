@@ -1,5 +1,4 @@
-//! Every metric of this crate: name, unit and help, in one place. No label names a secret or a
-//! person.
+//! The names, units and help texts of this crate's metrics. No label names a secret or a person.
 
 use conclave_identity::Unidentified;
 use conclave_raft::metric_definitions::{BYTES_BUCKETS, ENTRIES_BUCKETS, HISTOGRAM_BUCKETS, SECONDS_BUCKETS};
@@ -48,7 +47,7 @@ const ELECTIONS: &str = "conclave_elections_total";
 const TERM: &str = "conclave_term";
 const INFO: &str = "conclave_build_info";
 
-/// The outcome of a request that met an outage: no majority, sealed, no space, overload.
+/// The outcome label for an outage: no quorum, sealed, out of disk space or overloaded.
 pub const UNAVAILABLE: &str = "unavailable";
 
 /// Installs the exporter for this process, with buckets for every histogram by its unit.
@@ -61,7 +60,7 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
     Ok(handle)
 }
 
-/// By name where a crate says so, else by what the name ends with.
+/// Sets histogram buckets: by full name if a crate defines them, otherwise by the name's unit suffix.
 fn with_buckets(builder: PrometheusBuilder) -> Result<PrometheusBuilder, BuildError> {
     let mut builder = builder
         .set_buckets(ENTRIES_BUCKETS)?
@@ -213,7 +212,7 @@ fn describe() {
     );
     describe_gauge!(TERM, Unit::Count, "The present term of the log");
     describe_gauge!(INFO, Unit::Count, "1, with the version as a label");
-    // Counters are there from the start, so that the first event is seen as an increase.
+    // Export counters from the start, so that the first event shows as an increase.
     for name in [
         REFUSED_CONNECTIONS,
         LOG_DROPPED_LINES,
@@ -228,7 +227,7 @@ fn describe() {
     gauge!(RELOAD_FAILED).set(0.0);
 }
 
-/// An open connection of the API listener, until dropped.
+/// Counts an open connection of the API listener until it is dropped.
 pub struct OpenConnection(());
 
 impl OpenConnection {
@@ -244,7 +243,7 @@ impl Drop for OpenConnection {
     }
 }
 
-/// Streams that ended for a reason.
+/// The counter of streams that closed for this reason.
 pub(crate) fn ended_streams(reason: &'static str) -> Counter {
     counter!(STREAMS_ENDED, "reason" => reason)
 }
@@ -274,8 +273,8 @@ pub fn count_request(api: &'static str, action: &'static str, outcome: &'static 
 }
 
 thread_local! {
-    /// What requests are counted by, as each thread has found it: the registry takes longer than counting. There are as many
-    /// as there are routes and outcomes.
+    /// A per-thread cache of metric handles, because a registry lookup costs more than the update. Its size
+    /// is bounded by the routes and outcomes.
     static REQUESTS_OF: RefCell<BTreeMap<[&'static str; 3], RequestsOf>> = const { RefCell::new(BTreeMap::new()) };
 }
 
@@ -346,13 +345,14 @@ pub fn show_node(status: &conclave_cluster::node::ClusterStatus) {
     gauge!(TERM).set(raft.term as f64);
 }
 
-/// So many secrets of a project and region have names that are no paths, and are in no listing by paths.
+/// Sets the number of secrets in a Scaleway project and region whose names are not valid paths and so are not
+/// listed.
 pub fn show_without_path(project: impl std::fmt::Display, region: &str, secrets: usize) {
     let labels = [("project", project.to_string()), ("region", region.to_owned())];
     gauge!(WITHOUT_PATH, &labels).set(secrets as f64);
 }
 
-/// Counts terms and leaders until the node ends.
+/// Counts elections and leader changes until the node stops.
 pub async fn follow_elections(cluster: conclave_cluster::node::Cluster) {
     let mut status = cluster.status();
     let (mut term, mut leader) = {
@@ -364,7 +364,7 @@ pub async fn follow_elections(cluster: conclave_cluster::node::Cluster) {
         .await
     {
         let raft = &changed.raft;
-        // The first is the stored one: nobody was elected in it since.
+        // The first term comes from storage, not from an election.
         if term > 0 {
             counter!(ELECTIONS).increment(raft.term.saturating_sub(term));
         }
@@ -375,7 +375,7 @@ pub async fn follow_elections(cluster: conclave_cluster::node::Cluster) {
     }
 }
 
-/// How a request with this status is counted, where the status alone says it.
+/// The outcome label for an HTTP status.
 pub fn outcome(status: StatusCode) -> &'static str {
     match status.as_u16() {
         200..=299 => "ok",
@@ -429,7 +429,7 @@ mod tests {
         assert!(!text.contains("quantile"), "{text}");
     }
 
-    /// Names, units and helps as they are described.
+    /// A recorder that collects the described names, units and help texts.
     #[derive(Default)]
     struct Described(Mutex<Vec<(String, Option<Unit>, String)>>);
 

@@ -1,5 +1,5 @@
-//! Letting a machine in. One command spends a use of its auth key, makes the device and keeps its certificate, or nothing of it
-//! is done: a name that is taken burns no key.
+//! Enrolls a device. One command spends a use of the auth key, creates the device and stores its certificate,
+//! so a join that fails on a name conflict does not use up the key.
 
 use super::{
     Device, Devices, Joined, Joining,
@@ -20,11 +20,12 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 impl Devices {
-    /// Makes a device with this name, which is found by one of these bearers from then on. `former`: by which the same machine
-    /// joined before, and which ends now.
+    /// Creates a device whose name lease is found by one of `bearers`. `former` is the name lease of an
+    /// earlier enrollment of the same host; that device is removed.
     ///
     /// # Errors
-    /// Changing, or not found: others join with the same, or the key ended, and it has to be looked at anew.
+    /// `Changing` or `NotFound`: a concurrent join interfered or the key is no longer valid. The caller
+    /// retries.
     pub(super) async fn admit(
         &self,
         caller: &Caller,
@@ -49,7 +50,7 @@ impl Devices {
             if !enrols.ephemeral {
                 return Err(OperationError::AlreadyExists);
             }
-            // The last one of its name may just have gone: nobody has to wait until that is known.
+            // The previous device of this name may just have shut down. Pick a new name instead of waiting.
             (name, holder) = (Device::another_name(&name), None);
         }
         let waits = self.settings.needs_approval && !enrols.preauthorized;
@@ -76,7 +77,7 @@ impl Devices {
         leaving.dedup_by_key(|named| named.id);
         let (id, root) = (Device::random_id(), NamespacePath::root());
         let change = |draft: &mut Draft<'_>| {
-            // All of it was committed before this draft; what comes later, the command itself refuses.
+            // This checks what was committed before the draft. The command itself rejects later changes.
             if self.lease_of_name(&name, now_ms)? != holds {
                 return Err(OperationError::Changing);
             }
@@ -109,7 +110,7 @@ impl Devices {
             });
             Ok(joined)
         };
-        // Those who come with one key for one machine take turns: all but the first are in vain.
+        // Joins with the same single-use key are serialized, because only the first can succeed.
         let about = if enrols.reusable { &*id } else { &*key.handle };
         let (caller, what) = (&Self::on_behalf_of(caller), format!("joining with {about}"));
         let joined = self
@@ -120,7 +121,7 @@ impl Devices {
         Ok(joined)
     }
 
-    /// Has an ephemeral device live for a while, in the same command. It can do so until its name's lease ends.
+    /// Adds the liveness lease of an ephemeral device to the command. It is a child of the name lease.
     pub(super) fn let_live(
         &self,
         draft: &mut Draft<'_>,
@@ -134,7 +135,7 @@ impl Devices {
             uses: None,
             content: Life {},
         };
-        // By its handle the records of its renewals name the device.
+        // The handle is the device ID, so that the audit entries of renewals name the device.
         let names = Names {
             handle: Zeroizing::new(id.to_owned()),
             ..Names::random("")
@@ -144,7 +145,7 @@ impl Devices {
         Ok(lease)
     }
 
-    /// Gives a new device its name, in the same command. Answers the device with the lease that holds it.
+    /// Adds the name lease of a new device to the command. Returns the device with that lease's ID.
     fn name(
         &self,
         draft: &mut Draft<'_>,
@@ -171,8 +172,8 @@ impl Devices {
         Ok(Device { lease, ..device })
     }
 
-    /// The first of these bearers that no lease has. Changing: somebody holds a living one that does not leave, and so has
-    /// joined already.
+    /// Returns the first bearer that no lease uses. Fails with `Changing` if a valid lease outside `leaving`
+    /// has one of them, which means that the device has already joined.
     fn free<'b>(
         &self,
         bearers: &'b [Zeroizing<String>],
@@ -189,7 +190,7 @@ impl Devices {
                 None => free = free.or(Some(bearer)),
             }
         }
-        // Those that ended go within a minute or so.
+        // Ended leases are removed within about a minute.
         free.ok_or(OperationError::Overloaded)
     }
 
@@ -203,10 +204,11 @@ impl Devices {
         self.leases.find::<Named>(&root, by, now_ms, deadline).await
     }
 
-    /// Whether the device that has a name is there still, and can say who it is.
+    /// Whether the device with this name still exists and can authenticate.
     ///
     /// # Errors
-    /// Denied: its approval was withdrawn. It stays until somebody deletes it, or else it could join as a new one.
+    /// `Denied`: its approval was withdrawn. It keeps the name until it is deleted, so that it cannot rejoin
+    /// as a new device.
     async fn keeps_its_name(
         &self,
         named: &Lease<Named>,
@@ -225,7 +227,7 @@ impl Devices {
         Ok(!has_ended && self.can_say_who_it_is(&device, now_ms, deadline).await?)
     }
 
-    /// Whether a device has a certificate that counts, or still waits for one.
+    /// Whether a device has a valid certificate or is still waiting for its first.
     pub(super) async fn can_say_who_it_is(
         &self,
         device: &Device,
@@ -239,7 +241,7 @@ impl Devices {
             })
     }
 
-    /// The living lease that holds a name, as this node has applied it.
+    /// The valid lease that reserves a name, in this node's applied state.
     fn lease_of_name(&self, name: &str, now_ms: u64) -> Result<Option<LeaseId>, OperationError> {
         let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
         let store = keyring.lease_store(Named::KIND, &NamespacePath::root());

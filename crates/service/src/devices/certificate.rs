@@ -1,5 +1,7 @@
-//! Certificates of devices. One leaves a node only once the cluster has recorded it; whoever lost the answer and comes with the
-//! same public key gets the same again for an hour, from any node.
+//! Issues and renews device certificates.
+//!
+//! A certificate is returned only after it is committed and audited. For an hour, a retry with the same
+//! public key gets the same certificate from any node.
 
 use super::{Device, Devices};
 use crate::{
@@ -15,29 +17,29 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// A device's certificate, with what it says in words.
+/// A device certificate and its main fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeviceCertificate {
-    /// The device's id.
+    /// The device ID.
     pub device: String,
-    /// What it is called.
+    /// The device name.
     pub name: String,
-    /// The certificate by PEM.
+    /// The certificate in PEM format.
     pub certificate_pem: String,
     /// When it expires.
     pub expires_ms: u64,
 }
 
-/// A certificate that was given out.
+/// The content of the lease that stores an issued certificate for retries.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Issued {
     certificate_pem: String,
     expires_ms: u64,
 }
 
-/// For so long one is given again.
+/// How long a retry gets the same certificate.
 const AGAIN_MS: u64 = 60 * 60 * 1_000;
-/// How often it is tried while the device, or who signs, changes.
+/// The number of attempts while the device or the CA changes concurrently.
 const TRIES: usize = 8;
 
 impl Kept for Issued {
@@ -45,7 +47,8 @@ impl Kept for Issued {
 }
 
 impl Issued {
-    /// By what it is found: nobody but who has the private key is let as far as to ask.
+    /// The lease's bearer. It need not be secret: only a caller who proved possession of the private key gets
+    /// here.
     fn bearer(id: &str, public_key: &RequestedKey) -> Zeroizing<String> {
         let public_key = BASE64_STANDARD.encode(public_key.der());
         Zeroizing::new(format!("certificate of {id} for {public_key}"))
@@ -53,10 +56,10 @@ impl Issued {
 }
 
 impl Devices {
-    /// A new certificate for a device that calls by its present one.
+    /// Issues a new certificate to a device that authenticated with its current one.
     ///
     /// # Errors
-    /// Not found: there is no such device any more.
+    /// `NotFound`: the device no longer exists.
     pub async fn renew(
         &self,
         caller: &Caller,
@@ -67,7 +70,7 @@ impl Devices {
         self.certify(caller, id, public_key, deadline).await
     }
 
-    /// A certificate for this public key of a device: the one that it got within the hour, or a new one.
+    /// Returns the certificate issued for this device and public key in the last hour, or issues a new one.
     pub(super) async fn certify(
         &self,
         caller: &Caller,
@@ -94,7 +97,7 @@ impl Devices {
             };
             let changed = self.operations.change_records(caller, &what, change, deadline);
             match changed.await {
-                // The same device asked at two nodes.
+                // The same device sent a concurrent request to another node.
                 Err(OperationError::Changing) => {}
                 changed => return changed,
             }
@@ -102,7 +105,7 @@ impl Devices {
         Err(OperationError::Overloaded)
     }
 
-    /// Signs for a device that is made or changed in this command, and keeps that for whoever does not hear the answer.
+    /// Signs a certificate in the command that creates or updates the device, and stores it for retries.
     pub(super) fn issue(
         &self,
         draft: &mut Draft<'_>,
@@ -123,7 +126,7 @@ impl Devices {
         };
         draft.put(&NamespacePath::root(), id, &device)?;
         let issued = NewLease {
-            // It ends with the device.
+            // The stored certificate is removed with the device.
             parent: Some(device.lease),
             lifetime_ms: Some(AGAIN_MS),
             last_ms: Some(AGAIN_MS),
@@ -147,7 +150,7 @@ impl Devices {
         })
     }
 
-    /// What a device got for this public key within the hour, as this node has applied it.
+    /// The certificate issued for this public key in the last hour, in this node's applied state.
     pub(super) async fn issued(
         &self,
         id: &str,
@@ -176,7 +179,7 @@ impl Devices {
         }))
     }
 
-    /// A step that grants a lease in the same command.
+    /// Builds a step that grants a lease.
     pub(super) fn granting<T: Kept>(
         &self,
         names: &Names,
@@ -194,7 +197,7 @@ impl Devices {
         Ok((lease, granting))
     }
 
-    /// Whether somebody holds a living lease by this, as this node has applied it.
+    /// Whether a valid lease has this bearer, in this node's applied state.
     fn is_granted(&self, bearer: &Zeroizing<String>) -> Result<bool, OperationError> {
         let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
         let found = view.lease(LeaseId(keyring.lease_id(bearer.as_bytes())), view.time_ms())?;

@@ -1,5 +1,7 @@
-//! Approving devices, tagging them, and taking them away. Whatever is judged from then on, on any node, is judged by that.
-//! Each leaves a record of its own that names the device, and the key that let it in.
+//! Approves, tags and deletes devices.
+//!
+//! A change applies to every later request on every node. Its audit entry names the device and the auth key
+//! that enrolled it.
 
 use super::{
     Device, Devices, KnownDevice,
@@ -19,14 +21,14 @@ use conclave_types::name::{NamespacePath, Tag, Tags};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// So many are taken away in one command.
+/// The number of devices that one command deletes.
 const AT_ONCE: usize = 128;
 
 impl Devices {
-    /// Lets a device do what is granted to it, or no longer. Needs `operate`, as all here.
+    /// Gives or withdraws a device's approval. Requires `operate`, like every operation in this module.
     ///
     /// # Errors
-    /// Not found: there is no device of this id, or no longer.
+    /// `NotFound`: the device does not exist.
     pub async fn approve(
         &self,
         caller: &Caller,
@@ -37,7 +39,7 @@ impl Devices {
         let approved = |device: &Device| Device {
             approval: match device.approval {
                 _ if is_approved => Approval::Given,
-                // It has no rights either way, and still waits.
+                // A pending device has no permissions either way, so it stays pending.
                 awaited @ Approval::Awaited { .. } => awaited,
                 Approval::Given | Approval::Withdrawn => Approval::Withdrawn,
             },
@@ -74,7 +76,7 @@ impl Devices {
         self.change(caller, id, &what, tagged, deadline).await
     }
 
-    /// Takes a device away. From the answer on every node refuses it.
+    /// Deletes a device. Once this returns, every node rejects it.
     ///
     /// # Errors
     /// As [`Self::approve`].
@@ -87,7 +89,7 @@ impl Devices {
         let root = NamespacePath::root();
         let delete = |draft: &mut Draft<'_>| {
             let Some(device) = draft.get::<Device>(&root, id)? else {
-                // That somebody tried is recorded.
+                // This audits the attempt.
                 draft.delete::<Device>(&root, id)?;
                 return Ok(None);
             };
@@ -101,8 +103,8 @@ impl Devices {
         Ok(KnownDevice { id, device })
     }
 
-    /// Takes all devices away that joined with an auth key, and answers how many. To be asked once the key is gone: then no
-    /// other can join with it meanwhile.
+    /// Deletes all devices that joined with an auth key, and returns their number. Delete the key first, so
+    /// that no device can join with it concurrently.
     pub async fn delete_of_key(
         &self,
         caller: &Caller,
@@ -126,7 +128,8 @@ impl Devices {
         }
     }
 
-    /// Takes those of some away in one command that are still there and still to go, and answers how many that were.
+    /// Deletes, in one command, those of `devices` that still exist and satisfy `is_to_go`. Returns their
+    /// number.
     pub(super) async fn delete_several(
         &self,
         caller: &Caller,
@@ -157,7 +160,8 @@ impl Devices {
             .await
     }
 
-    /// Takes a device away in the same command, and frees its name. Its certificates hang on that.
+    /// Adds a device's removal to the command. Revoking its name lease frees the name and its stored
+    /// certificates.
     pub(super) fn remove(
         &self,
         draft: &mut Draft<'_>,
@@ -165,7 +169,7 @@ impl Devices {
         lease: LeaseId,
     ) -> Result<(), OperationError> {
         let root = NamespacePath::root();
-        // One that does not open goes as well.
+        // A corrupt record is deleted too.
         let device = draft.get::<Device>(&root, id).ok().flatten();
         draft.delete::<Device>(&root, id)?;
         let removed = device.map_or_else(
@@ -175,7 +179,7 @@ impl Devices {
         self.revoke(draft, lease, removed)
     }
 
-    /// Ends a lease in the same command, if it lives.
+    /// Adds the revocation of a lease to the command, if the lease is valid.
     fn revoke(&self, draft: &mut Draft<'_>, lease: LeaseId, what: String) -> Result<(), OperationError> {
         let view = self.cluster.view();
         let held = view.lease(lease, view.time_ms())?;
@@ -215,7 +219,8 @@ impl Devices {
                 None if after.is_ephemeral && after.is_authorized() => {
                     after.life = Some(self.let_live(draft, id, after.lease)?);
                 }
-                // Who may do nothing does not count as calling, and would end: then he could join as a new one.
+                // An unapproved device cannot renew its liveness lease. It would expire and could rejoin as a
+                // new device.
                 Some(life) if !after.is_authorized() => {
                     self.revoke(draft, life, format!("{} {id}", Life::KIND))?;
                     after.life = None;
@@ -226,7 +231,8 @@ impl Devices {
             if *after != *before {
                 draft.put(&root, id, &*after)?;
             }
-            // The record of that is the same whatever was changed, and where nothing was, the device is shown all the same.
+            // The put's audit entry does not say what changed, and without a change the device is still
+            // returned.
             draft.also(Planned {
                 action: Action::Operate,
                 what: after.told(id, what),

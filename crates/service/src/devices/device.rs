@@ -1,4 +1,4 @@
-//! What is kept of a device.
+//! The stored record of a device, and the contents of its leases.
 
 use crate::leases::{ApiKey, Kept, random_characters};
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -10,34 +10,35 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use zeroize::Zeroizing;
 
-/// A machine that joined. What a later build adds to it has a default.
+/// An enrolled device. New fields must have defaults, so that old records stay readable.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Device {
-    /// What it calls itself, in small letters. No other device has the same.
+    /// Its unique name, in lowercase.
     pub name: String,
-    /// What kind of machine it says it is: `linux`.
+    /// The kind of host that it reports, such as `linux`.
     pub kind: String,
-    /// By which grants name it with others.
+    /// The tags by which grants can refer to it.
     pub tags: Tags,
-    /// Whether somebody lets it do anything.
+    /// Whether it is approved.
     pub approval: Approval,
-    /// Whether it ends once it has not called for a while.
+    /// Whether it expires after a period without requests.
     pub is_ephemeral: bool,
-    /// The id of the auth key that let it in.
+    /// The ID of the auth key that enrolled it.
     pub key: String,
-    /// Whose key that was. `None`: nobody's.
+    /// The owner of that key, if it had one.
     pub owner: Option<String>,
     /// State time in milliseconds when it joined.
     pub made_ms: u64,
     /// When its newest certificate expires. `None`: it has had none yet.
     pub expires_ms: Option<u64>,
-    /// The lease that holds its name, as long as there is something of it.
+    /// The lease that reserves its name until the device is removed.
     pub(super) lease: LeaseId,
-    /// The lease that an ephemeral one lives by, once it was let in.
+    /// The liveness lease of an approved ephemeral device.
     pub(super) life: Option<LeaseId>,
 }
 
-/// That a name is a device's. Its holder presents an auth key and his own public key: so whoever joined finds his device again.
+/// The content of a name lease. Its bearer is built from the auth key and the device's public key, so a
+/// repeated join finds the same device.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Named {
     pub(super) device: String,
@@ -47,7 +48,7 @@ impl Kept for Named {
     const KIND: &'static str = "name of device";
 }
 
-/// That an ephemeral device lives. Nobody holds it.
+/// The content of an ephemeral device's liveness lease. No caller has its bearer.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Life {}
 
@@ -56,24 +57,24 @@ impl Kept for Life {
 }
 
 impl Device {
-    /// The longest name, in bytes: that of a host in the DNS.
+    /// The maximum length of a DNS host name.
     const NAME_BYTES_MAX: usize = 253;
     const KIND_BYTES_MAX: usize = 32;
 
-    /// An id that no device ever had.
+    /// Generates a new device ID.
     pub(super) fn random_id() -> String {
         const ALPHABET: &[u8] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
         format!("n{}", *random_characters(ALPHABET, 16))
     }
 
-    /// Whether something can be a device's id: nobody looks for others.
+    /// Whether the text has the form of a device ID. Other texts are not looked up.
     pub fn is_id(text: &str) -> bool {
         text.len() == 17 && text.starts_with('n') && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
     }
 
-    /// A name as it is kept. `None`: no device can have it.
+    /// Normalizes a device name. `None`: the name is invalid.
     pub(super) fn name_of(said: &str) -> Option<String> {
-        // Whoever says the whole name of a host may end it with a dot.
+        // A fully qualified host name may end in a dot.
         let name = said.strip_suffix('.').unwrap_or(said);
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
         let are_parts = name.split('.').all(|part| !part.is_empty());
@@ -81,7 +82,7 @@ impl Device {
             .then(|| name.to_ascii_lowercase())
     }
 
-    /// Another name, for one that comes and goes while the former of its name is still known.
+    /// Adds a random suffix to the host part of a name, for an ephemeral device whose name is still taken.
     pub(super) fn another_name(name: &str) -> String {
         const ALPHABET: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyz";
         let random = random_characters(ALPHABET, 6);
@@ -93,23 +94,23 @@ impl Device {
         format!("{host}-{}{domain}", *random)
     }
 
-    /// Whether a machine can say that it is of this kind. It may say nothing.
+    /// Whether the text is a valid device kind. It may be empty.
     pub(super) fn is_kind(text: &str) -> bool {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b' ');
         text.len() <= Self::KIND_BYTES_MAX && text.bytes().all(is_plain)
     }
 
-    /// As records say what became of it, with the key that let it in.
+    /// The audit text for an event of this device. It names the auth key too.
     pub(super) fn told(&self, id: &str, what: &str) -> String {
         format!("{} {id} {what} ({} {})", Self::KIND, ApiKey::KIND, self.key)
     }
 
-    /// Whether it may do what is granted to it.
+    /// Whether its grants apply.
     pub fn is_authorized(&self) -> bool {
         self.approval == Approval::Given
     }
 
-    /// Whether it is there only until somebody removes what is left of it.
+    /// Whether it has expired and is only waiting to be removed.
     pub(super) fn has_ended(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
         if matches!(self.approval, Approval::Awaited { until_ms } if until_ms <= now_ms) {
             return Ok(true);
@@ -121,7 +122,7 @@ impl Device {
         Ok(lease.is_none_or(|lease| !lease.is_living))
     }
 
-    /// Whether another machine may have its name: this one can no longer say who it is, and has to join again.
+    /// Whether another device may take its name, because this one can no longer authenticate.
     pub(super) fn gives_its_name_up(&self, now_ms: u64) -> bool {
         match self.expires_ms {
             Some(expires_ms) => expires_ms <= now_ms,
@@ -144,8 +145,9 @@ impl Record for Device {
 }
 
 impl Named {
-    /// By what it is found: by the key with which its device joined, and that one's public key. A device that joins again
-    /// so, soon after it was deleted, is found by the next of them: what ended keeps its own for a while.
+    /// The possible bearers of a name lease, from the auth key and the public key. There are several because
+    /// an ended lease keeps its ID for a while: a device that rejoins soon after its deletion uses the next
+    /// one.
     pub(super) fn bearers(key: &str, public_key: &[u8]) -> [Zeroizing<String>; 8] {
         std::array::from_fn(|time| Self::bearer(key, public_key, time))
     }
@@ -154,7 +156,7 @@ impl Named {
         const PREFIX: &str = "joined with ";
         let public_key = BASE64_STANDARD.encode(public_key);
         let time = time.to_string();
-        // Grown later it would leave copies.
+        // Allocate once: a reallocation would leave copies that are not zeroized.
         let bytes = PREFIX.len() + key.len() + public_key.len() + time.len() + 2;
         let mut bearer = Zeroizing::new(String::with_capacity(bytes));
         for part in [PREFIX, key, " ", &public_key, " ", &time] {
@@ -245,7 +247,7 @@ mod tests {
         assert!(!waiting.gives_its_name_up(49) && waiting.gives_its_name_up(50));
     }
 
-    /// What lies in a cluster is read by every later build.
+    /// Stored records must stay readable.
     #[test]
     fn it_is_written_as_it_always_was() {
         let written = String::from_utf8(device().write().to_vec()).unwrap();

@@ -1,4 +1,5 @@
-//! Devices by their ids and names, and all of them in pages: read where they lie, since there may be a hundred thousand.
+//! Looks up devices by ID or name, and lists them in pages. They are read from storage, not cached, because
+//! there can be 100,000.
 
 use super::{Device, Devices, device::Named};
 use crate::{
@@ -12,38 +13,38 @@ use std::{
 };
 use tokio::time::{Instant, timeout_at};
 
-/// A device with the id by which it is found.
+/// A device and its ID.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KnownDevice {
-    /// Random, for good.
+    /// Its random, permanent ID.
     pub id: String,
-    /// What is kept of it.
+    /// Its stored record.
     pub device: Arc<Device>,
 }
 
-/// Some of the devices.
+/// One page of devices.
 pub struct Page {
-    /// In an order that says nothing.
+    /// In no meaningful order.
     pub devices: Vec<KnownDevice>,
-    /// Whether there are more after the last of them.
+    /// Whether more devices follow.
     pub has_more: bool,
 }
 
-/// How many devices there are, as it was counted lately.
+/// A cached count of the devices.
 #[derive(Default)]
 pub(super) struct Counted {
     devices: Mutex<Option<(Instant, usize)>>,
     counting: tokio::sync::Mutex<()>,
 }
 
-/// Devices that are looked for at once.
+/// The number of name leases that are read together.
 const READ_AT_ONCE: usize = 1_024;
 
 impl Devices {
-    /// A device by its id, once it is recorded who looks at it. Needs `operate`.
+    /// Returns a device by ID, after auditing the lookup. Requires `operate`.
     ///
     /// # Errors
-    /// Not found: there is none, or no longer.
+    /// `NotFound`: the device does not exist or has expired.
     pub async fn find(
         &self,
         caller: &Caller,
@@ -65,7 +66,7 @@ impl Devices {
         Ok(KnownDevice { id, device })
     }
 
-    /// The id of a device that is called by it or by its name. A look for a name is recorded, and needs `operate`.
+    /// Resolves a device ID or name to an ID. Looking up a name is audited and requires `operate`.
     pub async fn id_of(
         &self,
         caller: &Caller,
@@ -84,8 +85,8 @@ impl Devices {
         Ok(named.content.device.clone())
     }
 
-    /// Records that somebody lists the devices, before they are shown, and waits until this node knows all that were there
-    /// before. Needs `operate`. A few do it at once: the turn is to be kept until the answer is written.
+    /// Audits a device listing and waits until this node's state is current. Requires `operate`. Concurrent
+    /// listings are limited: hold the returned permit until the response is written.
     pub async fn begin_listing(&self, caller: &Caller, deadline: Instant) -> Result<Turn, OperationError> {
         self.operations
             .look_at_records(caller, "all devices", deadline)
@@ -93,7 +94,7 @@ impl Devices {
         self.listings.take(&caller.principal, deadline).await
     }
 
-    /// Some of those that are wanted, after the one of a name, as this node has applied them.
+    /// One page of the matching devices after the one named `after`, from this node's applied state.
     pub async fn some(
         &self,
         after: Option<&str>,
@@ -106,7 +107,7 @@ impl Devices {
             let is_there = || {
                 let view = cluster.view();
                 let has_ended = device.has_ended(&view, view.time_ms());
-                // What cannot be told is shown.
+                // If the expiry cannot be read, list the device.
                 !has_ended.unwrap_or(false)
             };
             is_wanted(id, device) && is_there()
@@ -114,8 +115,8 @@ impl Devices {
         self.pick(after, limit, is_picked, deadline).await
     }
 
-    /// The same, also of what is left of those that ended. They are found by the leases that hold their names: of a record
-    /// that was deleted its place stays, and one would go through those of all devices that ever were.
+    /// Like [`Self::some`], but includes expired devices. It scans the name leases, because deleted records
+    /// leave their name keys behind: a scan of records would visit every device that ever existed.
     pub(super) async fn pick(
         &self,
         after: Option<&str>,
@@ -150,11 +151,11 @@ impl Devices {
         }
     }
 
-    /// Whether there may be one more. Too many come in only where several join within a moment.
+    /// Whether another device may join. Concurrent joins can exceed the limit slightly.
     pub(super) async fn have_room(&self, deadline: Instant) -> Result<bool, OperationError> {
         let most = self.settings.most;
         if self.counted.lately(most).is_none() {
-            // One counts, and the others wait for what it finds.
+            // One task counts, and the others wait for its result.
             let turn = timeout_at(deadline, self.counted.counting.lock()).await;
             let _turn = turn.map_err(|_| OperationError::Overloaded)?;
             if self.counted.lately(most).is_none() {
@@ -167,7 +168,7 @@ impl Devices {
 }
 
 impl Counted {
-    /// For so long a count is believed; where there may be no room, for less.
+    /// How long a count is cached. Near the limit, the shorter time applies.
     const BELIEVED: Duration = Duration::from_secs(300);
     const BELIEVED_WHEN_FULL: Duration = Duration::from_secs(2);
 
@@ -186,7 +187,7 @@ impl Counted {
         *self.devices.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), devices));
     }
 
-    /// One more joined here.
+    /// Counts a device that joined at this node.
     pub(super) fn note_another(&self) {
         if let Some((_, devices)) = &mut *self.devices.lock().unwrap_or_else(PoisonError::into_inner) {
             *devices += 1;

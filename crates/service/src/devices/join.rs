@@ -1,4 +1,4 @@
-//! Who joins with an auth key, who has joined before, and who is refused.
+//! Handles a request to join with an auth key: a first enrollment, a repeated request, or a rejection.
 
 use super::{Device, DeviceCertificate, Devices, device::Named};
 use crate::{
@@ -14,51 +14,51 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// Who wants to join.
+/// A request to join.
 #[derive(Clone, Copy)]
 pub struct Joining<'a> {
-    /// The auth key, whole.
+    /// The full auth key.
     pub key: &'a str,
-    /// What its certificate is to be for; that it has the private key was checked.
+    /// The public key to certify. Possession of the private key has been verified.
     pub public_key: &'a RequestedKey,
-    /// What it calls itself.
+    /// The requested device name.
     pub name: &'a str,
-    /// What kind of machine it says it is.
+    /// The kind of host that the caller reports.
     pub kind: &'a str,
 }
 
-/// What became of somebody who joins.
+/// The result of a successful join.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Joined {
-    /// It is a device now, or was already.
+    /// The device is enrolled, now or by an earlier request.
     Admitted(DeviceCertificate),
-    /// Somebody has to approve the device of this id first.
+    /// The device with this ID is waiting for approval.
     Waiting { device: String },
 }
 
-/// Why somebody did not join. Nothing was spent.
+/// Why a join failed. No use of the key was spent.
 #[derive(Debug, thiserror::Error)]
 pub enum NotJoined {
-    /// Unknown, dead, misspelt, or for something else: all alike.
+    /// The key is unknown, expired, deleted, malformed or not an auth key. The caller is not told which.
     #[error("there is no such auth key")]
     Key,
-    /// By another public key.
+    /// The key was used with another public key.
     #[error("the auth key was already used")]
     Used,
-    /// There are as many devices as there may be.
+    /// The device limit is reached.
     #[error("no further machine can join: there are as many as may be (limits.devices)")]
     Full,
-    /// Anything else. Denied: somebody withdrew the approval of this machine, or of the one that has its name.
+    /// Any other error. `Denied`: the approval of this device, or of the one with its name, was withdrawn.
     #[error(transparent)]
     Operation(#[from] OperationError),
 }
 
-/// How often it is tried while others join with the same key or name.
+/// The number of attempts while other joins use the same key or name.
 const TRIES: usize = 16;
 
 impl Devices {
-    /// Lets a machine in, once. Whoever comes again with the same key and public key hears the same: so it is also how one asks
-    /// that waits for approval. `caller` is an address.
+    /// Enrolls a device. It is idempotent for the same auth key and public key, so a device also polls for
+    /// approval with it. `caller` is identified only by its address.
     pub async fn join(
         &self,
         caller: &Caller,
@@ -100,7 +100,7 @@ impl Devices {
                 deadline,
             );
             match admitted.await {
-                // Somebody was faster with the key or the name, or the key ended.
+                // A concurrent join took the key or the name, or the key is no longer valid.
                 Err(OperationError::Changing | OperationError::NotFound) => {}
                 Err(refused) => {
                     let why = match &refused {
@@ -136,7 +136,7 @@ impl Devices {
         found.ok_or(NotJoined::Key)
     }
 
-    /// Answers somebody who joined already. `None`: that device has ended, or its certificate has, and it has to join anew.
+    /// Handles a repeated join. `None`: the device or its certificate has expired, so it must enroll again.
     async fn again(
         &self,
         caller: &Caller,
@@ -170,12 +170,13 @@ impl Devices {
             let device = id.to_owned();
             return Ok(Some(Joined::Waiting { device }));
         }
-        // Approved just now; or the answer was lost for longer than it is kept. Whoever has this key pair could renew.
+        // It was just approved, or the stored certificate has expired. The owner of this key pair could renew
+        // anyway.
         let certificate = self.certify(caller, id, public_key, deadline).await?;
         Ok(Some(Joined::Admitted(certificate)))
     }
 
-    /// The device that joined with this key and public key, as this node has applied it.
+    /// The name lease with one of these bearers, in this node's applied state.
     async fn joined_by(
         &self,
         bearers: &[Zeroizing<String>],
@@ -191,7 +192,7 @@ impl Devices {
         Ok(None)
     }
 
-    /// Records that a real key was refused to a machine of this name.
+    /// Audits a rejected join with a known key.
     async fn note_refusal(&self, caller: &Caller, name: &str, key_id: &str, why: &str, deadline: Instant) {
         let what = format!("{name} joining with {} {key_id}: {why}", ApiKey::KIND);
         let subject = Subject::Other(&what);
@@ -200,7 +201,8 @@ impl Devices {
             .await;
     }
 
-    /// Somebody whose right to this was found already in what he presented.
+    /// The caller with all grants. Use it only after the credential that the caller presented has been
+    /// checked.
     pub(super) fn on_behalf_of(caller: &Caller) -> Caller {
         Caller {
             grants: Arc::new(Grants::all()),

@@ -1,21 +1,21 @@
-//! Machines that joined: who let them in, what they are called, which tags they have, and whether they may do anything.
+//! Devices: client hosts that enroll with an auth key and then authenticate by certificate.
 //!
-//! | file          | idea                                                                |
-//! |---------------|---------------------------------------------------------------------|
-//! | `device`      | what is kept of a device                                            |
-//! | `join`        | who joins with an auth key, who has before, and who is refused      |
-//! | `admit`       | letting one in: one command, all or nothing                         |
-//! | `certificate` | certificates, given again for an hour to whoever has the same key pair |
-//! | `authority`   | the certificate authority that signs them                           |
-//! | `standing`    | whether a device may do anything now, and which call                |
-//! | `own`         | what a machine is told of itself                                    |
-//! | `find`        | one by its id or name, and all of them in pages                     |
-//! | `change`      | approval, tags and deletion                                         |
-//! | `sweep`       | removing those that ended by themselves                             |
+//! | module | purpose |
+//! |---|---|
+//! | `device` | the stored record |
+//! | `join` | join requests: first, repeated and rejected |
+//! | `admit` | the command that enrolls a device |
+//! | `certificate` | issuing and renewing certificates |
+//! | `authority` | the CA that signs them |
+//! | `standing` | whether a device is authorized, and keeping ephemeral ones alive |
+//! | `own` | what a device can learn about itself |
+//! | `find` | lookup and listing |
+//! | `change` | approval, tags and deletion |
+//! | `sweep` | the background job that removes expired devices |
 //!
-//! A device is a record of the registry, by its random id: whoever judges by it names its revision, so that a deletion that
-//! was answered refuses every later command, whichever node judged it. Its name is the handle of a lease: so no two devices
-//! have the same, and one that lives only while it calls gives its name up when it ends.
+//! A device is a registry record under its random ID. Every command of a device has a precondition on that
+//! record's revision, so an acknowledged deletion rejects all later commands, whichever node authorized them.
+//! The device's name is the handle of a lease, which makes names unique.
 
 mod admit;
 mod authority;
@@ -46,7 +46,7 @@ use find::Counted;
 use standing::Contacts;
 use std::sync::Arc;
 
-/// The devices of a cluster.
+/// The device operations of a node.
 pub struct Devices {
     cluster: Cluster,
     sealer: Arc<Sealer>,
@@ -59,16 +59,16 @@ pub struct Devices {
     listings: Turns,
 }
 
-/// What a node's configuration says of them.
+/// The device settings from the node's configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct DeviceSettings {
-    /// Whether a device waits for somebody's approval whose key is not preauthorized.
+    /// Whether a device needs approval unless its auth key is preauthorized.
     pub needs_approval: bool,
-    /// So many there are at most.
+    /// The maximum number of devices.
     pub most: usize,
-    /// For so long after it called an ephemeral one lives, in milliseconds.
+    /// How long an ephemeral device stays valid after its last request, in milliseconds.
     pub ephemeral_ms: u64,
-    /// For so long one waits for approval, in milliseconds.
+    /// How long a device waits for approval, in milliseconds.
     pub awaited_ms: u64,
 }
 
@@ -84,10 +84,10 @@ impl Default for DeviceSettings {
 }
 
 impl Devices {
-    /// Listings that are made at once: each may hold every device.
+    /// The maximum number of concurrent listings. Each may hold every device in memory.
     const LISTINGS: usize = 4;
 
-    /// Those of this node's cluster.
+    /// Creates the device operations.
     pub fn new(
         cluster: Cluster,
         sealer: Arc<Sealer>,
@@ -109,7 +109,7 @@ impl Devices {
         }
     }
 
-    /// Who signs for them.
+    /// The device CA.
     pub fn authority(&self) -> &DeviceAuthority {
         &self.authority
     }

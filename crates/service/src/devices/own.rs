@@ -1,5 +1,5 @@
-//! What a machine is told of itself: who it is, and whether it was deleted or only waits. By all that was committed before
-//! it asked.
+//! Lookups that a device makes about itself: its record, and whether it is unapproved or deleted. Both use a
+//! read barrier.
 
 use super::{Device, Devices};
 use crate::operations::OperationError;
@@ -8,14 +8,14 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 impl Devices {
-    /// A machine that may call. `None`: not any more.
+    /// Returns the device if it is authorized.
     pub async fn own(&self, id: &str, deadline: Instant) -> Result<Option<Arc<Device>>, OperationError> {
         self.cluster.read_barrier(deadline).await?;
         let standing = self.standing(id, deadline).await?;
         Ok(standing.map(|standing| standing.device))
     }
 
-    /// Whether a machine may call once somebody approves it, or does so again.
+    /// Whether the device exists but its approval is pending or withdrawn.
     pub async fn is_unapproved(&self, id: &str, deadline: Instant) -> Result<bool, OperationError> {
         if !Device::is_id(id) {
             return Ok(false);

@@ -1,4 +1,5 @@
-//! Whether a device may do anything now, and which call: ephemeral ones live by that.
+//! Checks whether a device is authorized, and renews the liveness leases of ephemeral devices that made
+//! requests.
 
 use super::{Device, Devices, device::Life};
 use crate::{
@@ -17,24 +18,24 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::devices::standing";
 
-/// By what a device is judged that may do something.
+/// An authorized device.
 pub struct Standing {
-    /// What is kept of it.
+    /// Its stored record.
     pub device: Arc<Device>,
-    /// That all of this is still so.
+    /// Preconditions that fail if the device changes or expires.
     pub by: Vec<Precondition>,
 }
 
-/// The ephemeral devices that called here since that was last looked at, with the leases that they live by.
+/// The ephemeral devices that called this node since the last renewal pass, with their liveness leases.
 #[derive(Default)]
 pub(super) struct Contacts(Mutex<HashMap<String, LeaseId>>);
 
-/// So many renewals are on their way at once: the cluster puts them into a few entries.
+/// The number of concurrent renewals. The cluster batches them into a few Raft entries.
 const RENEWED_AT_ONCE: usize = 256;
 
 impl Devices {
-    /// What a device that calls may be judged by, as this node has applied it by now. `None`: there is no such device, or no
-    /// longer, or nobody has approved it.
+    /// Looks up a calling device in this node's applied state. `None`: it does not exist, has expired or is
+    /// not approved.
     pub async fn standing(&self, id: &str, deadline: Instant) -> Result<Option<Standing>, OperationError> {
         if !Device::is_id(id) {
             return Ok(None);
@@ -58,13 +59,13 @@ impl Devices {
         Ok(Some(Standing { device, by }))
     }
 
-    /// Lets those live on that called, in the name of this node.
+    /// Renews the leases of the ephemeral devices that called. `caller` is this node.
     pub async fn renew_called(&self, caller: &Caller, deadline: Instant) {
         let called = self.contacts.take();
         if called.is_empty() {
             return;
         }
-        // Where nothing is written the state's own time stands still.
+        // State time does not advance on an idle cluster, so take the time from a read barrier.
         let now_ms = match self.cluster.read_barrier(deadline).await {
             Ok(now) => now.now_ms(),
             Err(error) => {
@@ -101,7 +102,7 @@ impl Devices {
         let Some(life) = self.leases.find::<Life>(&root, by, now_ms, deadline).await? else {
             return Ok(());
         };
-        // A device lives at least that long after it called: not each call is worth a renewal.
+        // Renew only after a sixth of the lifetime has passed, so that not every request causes a write.
         let is_due = life
             .ends_ms
             .is_some_and(|ends_ms| ends_ms < life.seen_ms + self.settings.ephemeral_ms / 6 * 5);
@@ -112,7 +113,7 @@ impl Devices {
             .leases
             .renew(caller, life, self.settings.ephemeral_ms, deadline);
         match renewed.await {
-            // It ended, or was deleted, before.
+            // The device has expired or was deleted.
             Err(OperationError::NotFound) => Ok(()),
             renewed => renewed.map(drop),
         }

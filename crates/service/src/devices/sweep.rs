@@ -1,6 +1,8 @@
-//! What is done for devices without being asked: ephemeral ones that called live on, and what is left of those that ended is
-//! removed. The latter is never in a hurry, for they are refused already: the leader does it, and others where that has not
-//! done it for a day. Beside that it is kept which public keys nodes have.
+//! The background job for devices. It renews ephemeral devices, removes expired ones and stores the nodes'
+//! public keys.
+//!
+//! Removal is not urgent, because expired devices are already rejected. The leader does it, and other nodes
+//! step in after a day.
 
 use super::{Device, Devices, authority::keep_node_keys};
 use crate::operations::{
@@ -22,7 +24,7 @@ const JOB: JobSchedule = JobSchedule {
     interval: Duration::from_secs(15),
     ..CLEAN_UP
 };
-/// Devices that are removed in one command.
+/// The number of devices that one command removes.
 const AT_ONCE: usize = 64;
 
 impl JobOwner for Devices {
@@ -35,7 +37,7 @@ impl JobOwner for Devices {
     }
 }
 
-/// Does so while this node has keys, until the last handle is dropped.
+/// Runs the job while this node is unsealed, until [`Devices`] is dropped.
 pub async fn sweep(devices: Weak<Devices>, cluster_name: String, node_name: String) {
     let caller = Caller {
         grants: Arc::new(Grants::all()),
@@ -64,7 +66,7 @@ async fn keep_up(devices: Weak<Devices>, caller: &Caller) {
 }
 
 impl Devices {
-    /// Removes what is left of all devices that ended, and answers how many those were.
+    /// Removes all expired devices and returns their number.
     pub async fn remove_ended(&self, caller: &Caller) -> Result<usize, OperationError> {
         let deadline = || Instant::now() + PATIENCE;
         let now_ms = self.cluster.read_barrier(deadline()).await?.now_ms();
@@ -74,7 +76,7 @@ impl Devices {
             let is_picked = |_: &str, device: &Device| has_ended(device).unwrap_or(false);
             let page = self.pick(after.as_deref(), AT_ONCE, is_picked, deadline());
             let page = page.await?;
-            // Somebody may have approved one just in time.
+            // Check again: a device may have been approved just in time.
             let is_to_go = |device: &Device| Ok(has_ended(device)?);
             removed += self
                 .delete_several(caller, &page.devices, is_to_go, deadline())

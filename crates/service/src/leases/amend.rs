@@ -1,5 +1,5 @@
-//! Leases that say something that changes: nobody holds them, all nodes find them by their handle. A change names what it
-//! was made from, so that of several at once none is lost.
+//! Read-modify-write for leases that store shared, mutable state. They have no holder and are found by
+//! handle. Each update is a compare-and-swap, so concurrent updates are not lost.
 
 use super::{Kept, Leases, Names, NewLease, change::about, content};
 use crate::operations::{Caller, OperationError};
@@ -11,22 +11,22 @@ use conclave_cluster::{
 use conclave_types::{name::NamespacePath, random::random_bytes};
 use tokio::time::Instant;
 
-/// What is to become of such a lease.
+/// The update to apply to a lease.
 pub enum Amended<T> {
-    /// It says this from now on, and lives for so long.
+    /// Set this content and TTL.
     Says { content: T, lifetime_ms: u64 },
-    /// It ends.
+    /// Revoke the lease.
     Ends,
-    /// Nothing, whether it is there or not.
+    /// Change nothing, whether or not the lease exists.
     Stays,
 }
 
-/// How often a change is tried while others change the same.
+/// The number of attempts during concurrent updates.
 const TRIES: usize = 16;
 
 impl Leases {
-    /// Changes what the lease says that is known by this handle, or makes it. `change` is given what it says as of now, if it
-    /// lives, and asked again where somebody else changed it meanwhile; it also says what to answer.
+    /// Updates or creates the lease with this handle. `change` gets the current content, if the lease is
+    /// valid, and returns the update and the result. It is called again after a conflict.
     pub async fn amend<T: Kept, A>(
         &self,
         caller: &Caller,
@@ -83,7 +83,7 @@ impl Leases {
                     let (_, granting) = self.granting_with_id(&keyring, store, lease, &names, &new);
                     vec![(Action::Grant, Some(granting))]
                 }
-                // Only as it was seen: what it says by now may have to stay.
+                // The refill checks the revision, so content written since the read is not revoked.
                 (Amended::Ends, Some(_), Some(present)) => {
                     let revoking = Operation::Revoke {
                         lease,
@@ -112,7 +112,7 @@ impl Leases {
                 Outcome::Refused { refusal, .. } => refusal,
             };
             match refusal {
-                // Somebody else changed it, made it or ended it.
+                // A concurrent request changed, created or revoked the lease.
                 Refusal::Changed
                 | Refusal::AlreadyExists
                 | Refusal::LeaseEnded { .. }

@@ -1,9 +1,9 @@
-//! What other leases hang on and nobody holds: so all of them end with one.
+//! Anchors: parent leases without a holder. Revoking an anchor revokes all its descendants.
 
 use super::Kept;
 use serde::{Deserialize, Serialize};
 
-/// The content of such a lease: it says nothing.
+/// The content of an anchor, which is empty.
 #[derive(Serialize, Deserialize)]
 pub struct Anchor {}
 

@@ -1,5 +1,4 @@
-//! Granting, renewing, redeeming and revoking. Each leaves a record that names the lease; what it says of it in words is the
-//! handle, never what its holder presents.
+//! Grants, renews and revokes leases. Each operation is audited with the lease's handle, never its bearer.
 
 use super::{
     Kept, Lease, Leases,
@@ -20,35 +19,35 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// A lease that is to be.
+/// The parameters of a new lease.
 pub struct NewLease<T> {
-    /// What it hangs on: it dies with that.
+    /// Its parent. The lease is valid only while the parent is.
     pub parent: Option<LeaseId>,
-    /// `None`, and only without a parent: it does not end.
+    /// Its TTL. `None`: it does not expire.
     pub lifetime_ms: Option<u64>,
-    /// How long after it was made its end may lie. `None`: as long as somebody renews it.
+    /// Its maximum TTL, counted from creation. `None`: it can be renewed indefinitely.
     pub last_ms: Option<u64>,
-    /// How often it can be used. `None`: that is not counted.
+    /// How often it can be used. `None`: without limit.
     pub uses: Option<u32>,
-    /// What its dialect says in it.
+    /// The content that the API stores in it.
     pub content: T,
 }
 
-/// By what a new lease is to be known.
+/// The two identifiers of a new lease.
 pub struct Names {
-    /// What its holder presents.
+    /// The credential that its holder presents.
     pub bearer: Zeroizing<String>,
-    /// By which it is found without that.
+    /// The identifier by which it is found without the credential, like a Vault accessor.
     pub handle: Zeroizing<String>,
 }
 
 impl Names {
-    /// Some that nobody guesses; what its holder presents begins with `prefix`.
+    /// Generates random identifiers. The bearer starts with `prefix`.
     pub fn random(prefix: &str) -> Self {
         Self::random_within(prefix, "")
     }
 
-    /// The same, where what its holder presents also ends in something that everybody may know.
+    /// Like [`Self::random`], and the bearer ends in `suffix`, which is not secret.
     pub fn random_within(prefix: &str, suffix: &str) -> Self {
         Self {
             bearer: random_text(prefix, suffix),
@@ -57,16 +56,16 @@ impl Names {
     }
 }
 
-/// A lease that was granted.
+/// A newly granted lease.
 pub struct Granted<T> {
-    /// What its holder presents. It is kept nowhere.
+    /// The credential that its holder presents. It is not stored.
     pub bearer: Zeroizing<String>,
     /// The lease.
     pub lease: Lease<T>,
 }
 
 impl<T> Granted<T> {
-    /// One that was made at the first state time in milliseconds, and ends at the other.
+    /// The last argument has the state times of creation and expiry, in milliseconds.
     pub(super) fn new(
         id: LeaseId,
         names: Names,
@@ -92,11 +91,11 @@ impl<T> Granted<T> {
     }
 }
 
-/// How often a grant is sealed again because this node was far behind when it was.
+/// The number of attempts. A grant that a lagging node encrypted is rejected and must be encrypted again.
 pub(super) const TRIES: usize = 4;
 
 impl Leases {
-    /// Makes a lease; what its holder presents begins with `prefix`.
+    /// Grants a lease whose bearer starts with `prefix`.
     pub async fn grant<T: Kept>(
         &self,
         caller: &Caller,
@@ -110,10 +109,10 @@ impl Leases {
             .await
     }
 
-    /// The same for one that is to be known by these, and as what the audit knows the making.
+    /// Grants a lease with the given identifiers, and audits it as `action`.
     ///
     /// # Errors
-    /// Precondition failed: another one is known by one of them, or was until a minute ago.
+    /// Fails if another lease has one of the identifiers, or had it within the last minute.
     pub async fn grant_as<T: Kept>(
         &self,
         caller: &Caller,
@@ -163,8 +162,8 @@ impl Leases {
             .await
     }
 
-    /// The operation that makes a lease, for whoever has it done with others in one command. It is refused as
-    /// [`Refusal::Changed`] where this node was far behind when it was sealed: then it has to be sealed anew.
+    /// Builds the operation that grants a lease, for use in a larger command. If this node lags too far, the
+    /// command is rejected with [`Refusal::Changed`] and the operation must be built again.
     pub fn granting<T: Kept>(
         &self,
         keyring: &Keyring,
@@ -175,7 +174,7 @@ impl Leases {
         self.granting_in(keyring, keyring.lease_store(T::KIND, namespace), names, new)
     }
 
-    /// The same in this store.
+    /// Like [`Self::granting`], in the given lease store.
     pub(super) fn granting_in<T: Kept>(
         &self,
         keyring: &Keyring,
@@ -216,10 +215,10 @@ impl Leases {
         (lease, Operation::Grant(grant))
     }
 
-    /// Moves a lease's end to so many milliseconds from now, or as far as it may lie. Answers the lease as it is then.
+    /// Sets a lease to expire `lifetime_ms` from now, capped by its maximum TTL. Returns the updated lease.
     ///
     /// # Errors
-    /// Not found: it lives no more.
+    /// `NotFound`: the lease is no longer valid.
     pub async fn renew<T: Kept>(
         &self,
         caller: &Caller,
@@ -294,11 +293,11 @@ impl Leases {
         self.renew(caller, lease, lifetime_ms, deadline).await
     }
 
-    /// Ends a lease with all that hangs on it; with `release` what hangs on it lives on. From the answer on no node lets any
-    /// of them do anything.
+    /// Revokes a lease and its descendants. With `release`, its children become orphans and stay valid. Once
+    /// this returns, no node accepts a revoked lease.
     ///
     /// # Errors
-    /// Not found: it lives no more.
+    /// `NotFound`: the lease is no longer valid.
     pub async fn revoke<T: Kept>(
         &self,
         caller: &Caller,
@@ -314,7 +313,7 @@ impl Leases {
             .map(drop)
     }
 
-    /// Records that somebody looks at a lease which is not the own one, before it is shown.
+    /// Audits a lookup of another caller's lease. Call it before returning the lease.
     pub async fn record_look<T: Kept>(
         &self,
         caller: &Caller,
@@ -326,7 +325,7 @@ impl Leases {
         call.record_look(Look::Other).await
     }
 
-    /// Records that somebody lists leases, before they are shown.
+    /// Audits a listing of leases. Call it before returning the list.
     pub async fn record_listing<T: Kept>(
         &self,
         caller: &Caller,
@@ -348,7 +347,7 @@ impl Leases {
     }
 }
 
-/// As records call it.
+/// How audit entries name a lease.
 pub(super) fn about<T: Kept>(handle: &str) -> String {
     format!("{} {handle}", T::KIND)
 }

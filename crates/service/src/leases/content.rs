@@ -1,5 +1,7 @@
-//! What is sealed of a lease: what its dialect says in it, and once more what stands in clear beside it. Whoever has a
-//! node's certificate and no keys could write that; with other words in clear the content does not count.
+//! Encrypts and decrypts the content of a lease.
+//!
+//! The ciphertext also has a copy of the lease's unencrypted fields. An attacker with a node certificate but
+//! no keys could forge those fields, so a lease is rejected if the two differ.
 
 use super::{Kept, path_index::handle_key};
 use conclave_cluster::{
@@ -10,20 +12,20 @@ use conclave_seal::Keyring;
 use conclave_types::plaintext;
 use serde::{Deserialize, Serialize};
 
-/// What is repeated of what stands in clear.
+/// The copy of the unencrypted fields.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Clear {
     pub(super) parent: Option<LeaseId>,
-    /// How long after it was made its end may lie.
+    /// The maximum TTL, counted from creation.
     pub(super) last_ms: Option<u64>,
     pub(super) uses: Option<u32>,
     pub(super) sealed_at_index: u64,
 }
 
-/// As it is written.
+/// The JSON that is encrypted.
 #[derive(Serialize, Deserialize)]
 struct Written<T> {
-    /// Rises where earlier builds would misread it.
+    /// Incremented when older versions would misread the content.
     format: u32,
     handle: String,
     clear: Clear,
@@ -32,7 +34,7 @@ struct Written<T> {
 
 const FORMAT: u32 = 1;
 
-/// Why a lease cannot be used that is there. No message says what is in it.
+/// Why an existing lease cannot be used. No message includes its content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum ContentError {
     #[error("a lease's content cannot be read")]
@@ -43,7 +45,7 @@ pub(super) enum ContentError {
     OtherInClear,
 }
 
-/// Seals what is said in a lease.
+/// Encrypts the content of a lease.
 pub(super) fn seal<T: Kept>(
     keyring: &Keyring,
     lease: LeaseId,
@@ -61,7 +63,7 @@ pub(super) fn seal<T: Kept>(
     keyring.seal_lease(lease.0, store, &plaintext::json(&written))
 }
 
-/// The operation that puts something else into a lease, if nobody else has done so since it was seen.
+/// Builds the operation that replaces a lease's content, unless it has changed since `seen`.
 pub(super) fn refilling<T: Kept>(
     keyring: &Keyring,
     seen: &LeaseView,
@@ -75,7 +77,7 @@ pub(super) fn refilling<T: Kept>(
     }
 }
 
-/// Reads what was opened, and compares it with what stands in clear. Answers the handle too.
+/// Parses decrypted content and checks it against the unencrypted fields. Returns the handle too.
 pub(super) fn read<T: Kept>(
     keyring: &Keyring,
     view: &LeaseView,
@@ -105,7 +107,7 @@ pub(super) fn read<T: Kept>(
 }
 
 impl Clear {
-    /// What stands in clear of a lease, for other content.
+    /// Copies the unencrypted fields of an existing lease, for its new content.
     fn of(view: &LeaseView) -> Self {
         Self {
             parent: view.parent,
@@ -115,7 +117,7 @@ impl Clear {
         }
     }
 
-    /// Whether this stands in clear there. Uses may have been spent since.
+    /// Whether the lease's unencrypted fields match. It may have fewer uses left.
     pub(super) fn is_of(&self, view: &LeaseView) -> bool {
         let uses_fit = match (self.uses, view.uses_left) {
             (None, None) => true,
@@ -221,7 +223,7 @@ mod tests {
         ] {
             assert_eq!(read(&changed), Err(ContentError::OtherInClear), "{changed:?}");
         }
-        // Neither another lease nor another store gets it.
+        // The content cannot be moved to another lease or store.
         assert!(keyring.open_lease([6; 16], STORE, &sealed).is_err());
         assert!(keyring.open_lease(LEASE.0, Token([6; 16]), &sealed).is_err());
     }

@@ -1,5 +1,5 @@
-//! Which lease somebody holds, or names. "There is none" is said only after a read barrier: what one node granted, the next
-//! may be asked for before it knows.
+//! Looks up and lists leases. A presented credential is reported as unknown only after a read barrier,
+//! because another node may just have granted it.
 
 use super::{
     Kept, Lease, Leases,
@@ -14,28 +14,28 @@ use conclave_types::name::NamespacePath;
 use std::{net::IpAddr, ops::ControlFlow, sync::Arc};
 use tokio::time::Instant;
 
-/// By what a lease is known.
+/// The identifier by which to look up a lease.
 #[derive(Clone, Copy)]
 pub enum By<'a> {
-    /// What its holder presents.
+    /// The credential that its holder presents.
     Bearer(&'a [u8]),
     /// Its handle.
     Handle(&'a str),
-    /// Its id.
+    /// Its ID.
     Id(LeaseId),
 }
 
-/// Some of the leases of one kind, in an order that says nothing.
+/// One page of the leases of one kind, in no meaningful order.
 pub struct Page {
     /// Their handles.
     pub handles: Vec<String>,
-    /// Whether there are more after the last of them.
+    /// Whether more leases follow.
     pub has_more: bool,
 }
 
 impl Leases {
-    /// The living lease that somebody presents who calls from there, as this node knows it: for calls whose commands want it
-    /// [living](conclave_cluster::command::Precondition::Living).
+    /// The valid lease whose bearer the caller at `from` presents. It may come from stale local state, so the
+    /// request's commands need the [`Living`](conclave_cluster::command::Precondition::Living) precondition.
     pub async fn presented<T: Kept>(
         &self,
         namespace: &NamespacePath,
@@ -47,7 +47,7 @@ impl Leases {
         Ok(found.map(|(_, lease)| lease))
     }
 
-    /// The same of a lease that lies in one of several namespaces. Answers in which of them.
+    /// Like [`Self::presented`], for several namespaces. Also returns the index of the lease's namespace.
     pub async fn presented_in<T: Kept>(
         &self,
         namespaces: &[&NamespacePath],
@@ -63,7 +63,7 @@ impl Leases {
         self.find_in(namespaces, bearer, now_ms, deadline).await
     }
 
-    /// A living lease, as it is now.
+    /// Looks up a valid lease after a read barrier.
     pub async fn find_now<T: Kept>(
         &self,
         namespace: &NamespacePath,
@@ -74,7 +74,7 @@ impl Leases {
         self.find(namespace, by, now_ms, deadline).await
     }
 
-    /// The handles of at most `limit` living leases, those after a given one.
+    /// The handles of at most `limit` valid leases after the handle `after`.
     pub async fn page<T: Kept>(
         &self,
         namespace: &NamespacePath,
@@ -87,7 +87,7 @@ impl Leases {
         Ok(Page { handles, has_more })
     }
 
-    /// At most `limit` living leases, those after the one with a given handle, and whether there are more.
+    /// At most `limit` valid leases after the handle `after`, and whether more follow.
     pub async fn some<T: Kept>(
         &self,
         namespace: &NamespacePath,
@@ -108,7 +108,7 @@ impl Leases {
         Ok((leases, has_more))
     }
 
-    /// Goes through all living leases of a kind, those after a given handle, until it is told to stop.
+    /// Calls `take` for each valid lease of a kind after the handle `after`, until it breaks.
     pub async fn each<T: Kept>(
         &self,
         namespace: &NamespacePath,
@@ -138,15 +138,15 @@ impl Leases {
             if Instant::now() >= deadline {
                 return Err(OperationError::Overloaded);
             }
-            // Others have their turn: opening them is work.
+            // Decrypting a page takes CPU time, so other tasks run between pages.
             tokio::task::yield_now().await;
         }
     }
 
-    /// Leases that are read at once for a page.
+    /// The number of leases that are read from storage together.
     pub(super) const READ_AT_ONCE: usize = 256;
 
-    /// Whether somebody who calls from there presents a living lease, of whatever kind and wherever it lies.
+    /// Whether the bearer belongs to a valid lease of any kind, in any namespace.
     pub async fn is_presented(
         &self,
         bearer: &[u8],
@@ -166,7 +166,7 @@ impl Leases {
         lives(self.cluster.read_barrier(deadline).await?.now_ms())
     }
 
-    /// What somebody presents, as it is applied here.
+    /// Looks up a bearer in this node's applied state.
     async fn find_in<T: Kept>(
         &self,
         namespaces: &[&NamespacePath],
@@ -191,7 +191,8 @@ impl Leases {
         }
     }
 
-    /// What is applied here, judged at this time or at the state's, whichever is later.
+    /// Looks up a valid lease in this node's applied state, at `now_ms` or the state time, whichever is
+    /// later.
     pub async fn find<T: Kept>(
         &self,
         namespace: &NamespacePath,
@@ -211,7 +212,7 @@ impl Leases {
                 view.lease_by_handle(store, handle, now_ms)?
             }
         };
-        // What was granted as something else, or elsewhere, is none.
+        // A lease of another kind or namespace is treated as not found.
         let Some(found) = found.filter(|found| found.is_living && found.store == store) else {
             return Ok(None);
         };
@@ -254,7 +255,7 @@ impl Leases {
     ) -> Result<Read<T>, OperationError> {
         let open = |keyring: &Keyring| keyring.open_lease(view.lease.0, view.store, &view.content);
         let opened = match open(keyring) {
-            // Sealed with a key that another node has just made.
+            // It was encrypted with a data key that another node has just created.
             Err(OpenError::UnknownTerm(_)) => {
                 let index = self.cluster.view().applied_index().unwrap_or(0);
                 open(&*self.sealer.keyring_as_of(index, deadline).await?)

@@ -2,11 +2,11 @@
 
 use serde::{Serialize, de::DeserializeOwned};
 
-/// What a dialect says in leases of one kind, as JSON. What a later build adds to it has a default.
+/// The content of one kind of lease, stored as JSON. New fields must have defaults.
 pub trait Kept: Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// Leases of different kinds are not taken for one another, whatever is presented.
+    /// The name of the kind. A lease of one kind is never accepted as another.
     const KIND: &'static str;
-    /// Whether it may be kept opened in memory for the next request: not where it holds values.
+    /// Whether the decrypted content may be cached. It must be false if the content has secret values.
     const IS_REMEMBERED: bool = false;
     /// Whether handles of this kind can name a position in the [path index](super::Indexed).
     const IS_INDEXED: bool = false;

@@ -1,4 +1,5 @@
-//! Who presents a key of Tailscale's API, or an OAuth token. What is unknown, dead or misspelt is no key, all alike.
+//! Authenticates Tailscale API keys, auth keys, OAuth clients and their access tokens. For API access,
+//! unknown, expired and malformed keys are indistinguishable.
 
 use super::{
     AccessToken, Allowed, ApiKey, By, Lease, Leases, OauthClient, TailnetPrefix, key_trace::KeyTrace,
@@ -15,43 +16,43 @@ use futures::future::BoxFuture;
 use std::{net::IpAddr, sync::Arc};
 use tokio::time::Instant;
 
-/// Whoever presents an API key, or a token that an OAuth client got.
+/// A caller who authenticated with an API key or an OAuth access token.
 #[derive(Clone)]
 pub struct KeyHolder {
-    /// The key's id, or that of the token's client: by it grants and records know the holder.
+    /// The ID of the key, or of the token's client. Grants and audit entries name the caller by it.
     pub key_id: Arc<str>,
-    /// To whom the key belongs. `None`: it is a client's token, and what it makes is nobody's.
+    /// The key's owner. `None` for an access token, and then the keys that it creates have no owner.
     pub owner: Option<String>,
-    /// What the holder may do.
+    /// The caller's permissions.
     pub rights: TailnetRights,
-    /// What was presented.
+    /// The lease of the presented key or token.
     presented: LeaseId,
     cluster: Cluster,
 }
 
-/// A key that enrols machines, as whoever presents it finds it.
+/// The state of a presented auth key, which enrolls devices.
 pub enum AuthKey {
-    /// It can be used now.
+    /// The key is valid.
     Living(Lease<ApiKey>, EnrolsMachines),
-    /// It is over. Only who knows its secret hears that.
+    /// The key is no longer valid. Only a caller who knows its secret learns this.
     Past { key_id: Arc<str>, why: WhyPast },
 }
 
-/// Why a key enrols nothing any more.
+/// Why an auth key is no longer valid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WhyPast {
-    /// Its one machine is enrolled.
+    /// It was single-use and has enrolled a device.
     Used,
     Expired,
     Deleted,
 }
 
-/// More bytes no key has.
+/// The maximum length of a key.
 const KEY_BYTES_MAX: usize = 128;
 
 impl Leases {
-    /// Who presents this, as this node knows it: for calls whose commands are done only while that is so
-    /// ([`KeyHolder::basis`]).
+    /// Authenticates a key from this node's applied state. That may be stale, so the request's commands need
+    /// [`KeyHolder::basis`].
     pub async fn holder_here(
         &self,
         bearer: &[u8],
@@ -60,7 +61,7 @@ impl Leases {
         self.holder_at(bearer, 0, deadline).await
     }
 
-    /// The same by all that was committed before this was asked.
+    /// Authenticates a key after a read barrier.
     pub async fn holder_now(
         &self,
         bearer: &[u8],
@@ -73,7 +74,8 @@ impl Leases {
         self.holder_at(bearer, now_ms, deadline).await
     }
 
-    /// Who presents this and calls from there: what this node does not know, it asks the others for.
+    /// Authenticates a key from local state, and after a read barrier if that fails. `from` is the caller's
+    /// address.
     pub async fn tailnet_key(
         &self,
         bearer: &[u8],
@@ -87,7 +89,7 @@ impl Leases {
         self.holder_now(bearer, deadline).await
     }
 
-    /// The key for enrolling machines that somebody presents who calls from there.
+    /// Looks up the auth key that the caller at `from` presents.
     pub async fn auth_key(
         &self,
         bearer: &[u8],
@@ -117,7 +119,8 @@ impl Leases {
         }))
     }
 
-    /// The OAuth client that somebody presents the secret of who calls from there, with what its calls are judged by.
+    /// Authenticates an OAuth client by its secret. Returns its ID, the client and the preconditions for its
+    /// request.
     pub async fn oauth_client(
         &self,
         bearer: &[u8],
@@ -131,7 +134,7 @@ impl Leases {
         let Some(seen) = self.presented::<ApiKey>(&root, bearer, from, deadline).await? else {
             return Ok(None);
         };
-        // Whoever changed it just now ended what its tokens hung on until then.
+        // Read it again after a barrier: a recent update has revoked the previous parent of its tokens.
         let found = self.find_now::<ApiKey>(&root, By::Id(seen.id), deadline).await?;
         Ok(found.and_then(|lease| match &lease.content.allows {
             Allowed::Client(client) => {
@@ -176,38 +179,38 @@ impl Leases {
 }
 
 impl KeyHolder {
-    /// As grants and records call the holder.
+    /// The caller's name in grants and audit entries.
     pub fn principal(&self) -> Principal {
         let principal = Principal::new(PrincipalKind::Key, &self.key_id);
         principal.expect("ids of keys are short and plain")
     }
 
-    /// Each command of the holder's call is done only while the key lives, and the client that got it.
+    /// Preconditions that the key is valid. For an access token, that includes its client.
     pub fn basis(&self) -> Basis {
         living(self.cluster.clone(), self.presented)
     }
 
-    /// Whether the holder may give somebody these rights.
+    /// Whether the caller may create a key with these permissions.
     pub fn may_give(&self, rights: &TailnetRights) -> bool {
         let may_tag = rights.tags.is_empty() || self.may_tag(&rights.tags);
         may_tag && rights.scopes.are_within(&self.rights.scopes)
     }
 
-    /// Whether the holder may tag keys and machines so: who belongs to nobody, or has tags, only with these, and with one at
-    /// least.
+    /// Whether the caller may assign these tags to keys and devices. An access token or tagged key must
+    /// assign at least one tag, and only tags that it has itself.
     pub fn may_tag(&self, tags: &Tags) -> bool {
         let is_free = self.owner.is_some() && self.rights.tags.is_empty();
         is_free || !tags.is_empty() && tags.is_within(&self.rights.tags)
     }
 }
 
-/// What a call's caller presented.
+/// Reauthorizes a request by checking that the presented lease is valid.
 struct Held {
     cluster: Cluster,
     lease: LeaseId,
 }
 
-/// That of a call whose caller presented this lease.
+/// The preconditions for a request that was authenticated with this lease.
 fn living(cluster: Cluster, lease: LeaseId) -> Basis {
     Basis::new(
         Arc::new(Held { cluster, lease }),

@@ -1,5 +1,5 @@
-//! What is shown of keys of Tailscale's API: as long as they live, and for a while after their end. For that a second lease
-//! is granted beside a key, which can do nothing.
+//! Key traces, which let Tailscale's API show a key for 30 days after it expired or was deleted. A trace is a
+//! second lease that is granted with the key and allows nothing.
 
 use super::{ApiKey, By, Kept, Lease, Leases, Names, NewLease, change::about, content};
 use crate::operations::{Caller, OperationError};
@@ -14,29 +14,29 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// What stays of a key.
+/// The content of a trace.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct KeyTrace {
     pub(super) key: ApiKey,
-    /// How long the key lived, or was to. `None`: it had no end.
+    /// The key's original lifetime. `None`: it had no expiry.
     lifetime_ms: Option<u64>,
-    /// State time in milliseconds when the key was made that was deleted. `None`: it was not.
+    /// For a deleted key, the state time of its creation in milliseconds. `None`: it was not deleted.
     deleted_and_made_ms: Option<u64>,
 }
 
-/// A key of which the id is known.
+/// A current or past key, looked up by ID.
 pub struct KnownKey {
-    /// Its id.
+    /// Its ID.
     pub id: Arc<str>,
-    /// What was said of it, and what it allows or allowed.
+    /// Its owner, description and permissions.
     pub key: Arc<ApiKey>,
-    /// State time in milliseconds when it was made.
+    /// State time in milliseconds when it was created.
     pub made_ms: u64,
-    /// When it ends or ended, unless it was deleted or used up before.
+    /// Its expiry, even if it was deleted or used up earlier.
     pub ends_ms: Option<u64>,
     /// When it was deleted.
     pub deleted_ms: Option<u64>,
-    /// The lease that it is, while it lives.
+    /// Its lease, while it is valid.
     pub living: Option<Lease<ApiKey>>,
 }
 
@@ -45,14 +45,14 @@ impl Kept for KeyTrace {
 }
 
 impl KeyTrace {
-    /// For so long it outlives the key.
+    /// How long a trace outlives its key.
     const OUTLIVES: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
     const fn outlives_ms() -> u64 {
         Self::OUTLIVES.as_secs() * 1_000
     }
 
-    /// What is granted beside a key that ends after so long.
+    /// The trace to grant with a key of this lifetime.
     pub(super) fn beside(key: &ApiKey, lifetime_ms: u64) -> NewLease<Self> {
         Self::lasting(
             lifetime_ms.saturating_add(Self::outlives_ms()),
@@ -64,7 +64,7 @@ impl KeyTrace {
         )
     }
 
-    /// By which it is found: by the key's id, and by whoever presents the key.
+    /// The trace's identifiers: the key's ID, and a bearer derived from the key.
     pub(super) fn names(key: &Names) -> Names {
         Names {
             bearer: Self::bearer(key.bearer.as_bytes()),
@@ -80,13 +80,13 @@ impl KeyTrace {
         bearer
     }
 
-    /// When the key ended or was to, where the trace was made at this state time in milliseconds.
+    /// The key's expiry, given the state time at which the trace was created.
     pub(super) fn ends_ms(&self, trace_made_ms: u64) -> Option<u64> {
         let made_ms = self.deleted_and_made_ms.unwrap_or(trace_made_ms);
         Some(made_ms.saturating_add(self.lifetime_ms?))
     }
 
-    /// The state time in milliseconds of the key's deletion, by when its trace ends.
+    /// When the key was deleted, computed from the trace's expiry.
     pub(super) fn deleted_ms(&self, trace_ends_ms: Option<u64>) -> Option<u64> {
         let ends_ms = trace_ends_ms.filter(|_| self.deleted_and_made_ms.is_some())?;
         Some(ends_ms.saturating_sub(Self::outlives_ms()))
@@ -104,7 +104,7 @@ impl KeyTrace {
 }
 
 impl Leases {
-    /// What is known of a key of Tailscale's API, by all that was committed before this was asked.
+    /// Looks up a current or past Tailscale key after a read barrier.
     pub async fn known_key(&self, id: &str, deadline: Instant) -> Result<Option<KnownKey>, OperationError> {
         let root = NamespacePath::root();
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
@@ -117,7 +117,7 @@ impl Leases {
         Ok(trace.await?.map(Into::into))
     }
 
-    /// Records that somebody looks at what is known of a key, before it is shown.
+    /// Audits a lookup of a key. Call it before returning the key.
     pub async fn record_look_at_key(
         &self,
         caller: &Caller,
@@ -129,8 +129,8 @@ impl Leases {
         call.record_look(Look::Other).await
     }
 
-    /// What has to be done for the trace of a key that is deleted, by what this node has applied: it says so from now on, for
-    /// as long as traces last.
+    /// Builds the operations that mark a key's trace as deleted and restart its TTL, from this node's applied
+    /// state.
     pub(super) fn tracing(
         &self,
         keyring: &Keyring,
@@ -155,7 +155,7 @@ impl Leases {
                     lifetime_ms,
                 },
             ],
-            // Nothing was granted beside a key without an end.
+            // A key without an expiry has no trace yet.
             None => {
                 let names = Names {
                     handle: key.id.to_string().into(),

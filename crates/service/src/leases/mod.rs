@@ -1,33 +1,36 @@
-//! What is presented, and ends by itself: tokens, keys of APIs, single-use ids. Of what holders present only a keyed digest
-//! is kept, by which it is looked up: how long that takes says nothing of it.
+//! Leases: credentials that a caller presents and that can expire, such as tokens, API keys and single-use
+//! IDs.
 //!
-//! | file          | idea                                                             |
-//! |---------------|-------------------------------------------------------------------|
-//! | `api_key`     | what is kept of the keys of APIs                                  |
-//! | `anchor`      | what others hang on, and nobody holds                             |
-//! | `kept`        | what each kind of lease declares about its content                |
-//! | `content`     | what is sealed of a lease, and what has to agree with it          |
-//! | `find`        | which lease somebody holds, or names by its handle                |
-//! | `path_index`  | the index of leases by the path that issued them                  |
-//! | `path_scan`   | finding the leases below a path prefix                            |
-//! | `quota`       | a quota on one part of that index                                 |
-//! | `change`      | granting, renewing, redeeming and revoking                        |
-//! | `tailnet_rights` | what keys of Tailscale's API allow                             |
-//! | `tailnet_key` | making, changing and deleting these                               |
-//! | `key_trace`   | what is shown of them, also after their end                       |
-//! | `key_holder`  | who presents one                                                  |
-//! | `amend`       | what changes and is nobody's                                      |
-//! | `redeem`      | taking out what a lease holds                                     |
-//! | `within`      | what only the holder of a lease finds                             |
-//! | `opened`      | what was opened lately, for the next request of its holder        |
-//! | `objects`     | how objects are written in what is kept                           |
-//! | `room`        | how many keys may live at once                                    |
-//! | `random_text` | what is presented                                                 |
-//! | `token`       | what is kept of the tokens of Vault's API                         |
-//! | `waiting`     | who presents what this node does not know                         |
+//! A lease has two identifiers. The *bearer* is the secret credential. Only its keyed digest is stored and
+//! looked up, so timing reveals nothing about it. The *handle* identifies the lease without the credential.
 //!
-//! A lease lives as the cluster judges it when a command of its holder is applied
-//! ([`Precondition::Living`](conclave_cluster::command::Precondition::Living)), or as this node does after a read barrier.
+//! | module | purpose |
+//! |---|---|
+//! | `api_key` | the stored form of API keys |
+//! | `anchor` | parent leases without a holder |
+//! | `kept` | what each kind of lease declares about its content |
+//! | `content` | encrypting and verifying that content |
+//! | `find` | lookup by bearer, handle or ID, and listing |
+//! | `path_index` | the index of leases by the path that issued them |
+//! | `path_scan` | finding the leases below a path prefix |
+//! | `quota` | a quota on one part of that index |
+//! | `change` | granting, renewing and revoking |
+//! | `tailnet_key` | creating, updating and deleting Tailscale keys |
+//! | `key_trace` | showing those keys after they expired or were deleted |
+//! | `key_holder` | authenticating with those keys |
+//! | `amend` | read-modify-write of shared state |
+//! | `redeem` | spending a use and reading the content |
+//! | `within` | storage that is private to a lease, for cubbyholes |
+//! | `opened` | the cache of decrypted leases |
+//! | `objects` | serializing plaintext objects in lease content |
+//! | `room` | limits on the number of API keys and access tokens |
+//! | `random_text` | random bearers and handles |
+//! | `token` | the stored form of Vault tokens |
+//! | `waiting` | the limit on unknown callers that wait for a read barrier |
+//!
+//! Validity is decided by the state machine when it applies the holder's command
+//! ([`Precondition::Living`](conclave_cluster::command::Precondition::Living)), or by this node after a read
+//! barrier.
 
 mod amend;
 mod anchor;
@@ -78,13 +81,13 @@ use room::{Room, Shares};
 use std::sync::Arc;
 pub(crate) use waiting::Waiting;
 
-/// The leases of a cluster.
+/// The lease operations of a node.
 pub struct Leases {
     cluster: Cluster,
     sealer: Arc<Sealer>,
     operations: Arc<Operations>,
     waiting: Waiting,
-    /// So many keys of APIs live at once, and so many access tokens.
+    /// The maximum number of valid API keys, and separately of access tokens.
     keys_max: usize,
     room_for_keys: Room,
     room_for_traces: Room,
@@ -94,33 +97,33 @@ pub struct Leases {
     opened: Opened,
 }
 
-/// A lease that lives, opened.
+/// A valid, decrypted lease.
 #[derive(Clone)]
 pub struct Lease<T> {
-    /// Its id.
+    /// Its ID.
     pub id: LeaseId,
-    /// By which it is found without what its holder presents.
+    /// The identifier by which it is found without the credential.
     pub handle: Arc<str>,
-    /// What it hangs on.
+    /// Its parent.
     pub parent: Option<LeaseId>,
-    /// How many it hangs on.
+    /// The number of its ancestors.
     pub depth: u8,
     /// State time in milliseconds when it was granted.
     pub made_ms: u64,
-    /// State time in milliseconds from which it is dead.
+    /// State time in milliseconds when it expires.
     pub ends_ms: Option<u64>,
     /// State time in milliseconds beyond which no renewal extends it. `None`: there is no such limit.
     pub last_ms: Option<u64>,
-    /// Uses left, where they are counted.
+    /// Uses left, if they are limited.
     pub uses_left: Option<u32>,
-    /// State time in milliseconds when all of this was so.
+    /// State time in milliseconds when these fields were read.
     pub seen_ms: u64,
-    /// What its dialect says in it.
+    /// The content that the API stores in it.
     pub content: Arc<T>,
 }
 
 impl Leases {
-    /// Those of this node's cluster, among which `keys_max` keys of APIs live at once.
+    /// `keys_max` is the maximum number of valid API keys.
     pub fn new(cluster: Cluster, sealer: Arc<Sealer>, operations: Arc<Operations>, keys_max: usize) -> Self {
         Self {
             cluster,

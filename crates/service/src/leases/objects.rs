@@ -1,21 +1,21 @@
-//! Objects in what is kept of a lease: `#[serde(with = "crate::leases::objects")]`. Only there they are written, for it is
-//! sealed as a whole.
+//! Serializes plaintext objects in lease content: `#[serde(with = "crate::leases::objects")]`. Use it nowhere
+//! else; it is safe only because the whole content is encrypted.
 
 use conclave_types::object::Object;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _, ser::Error as _};
 use serde_json::value::RawValue;
 use zeroize::Zeroizing;
 
-/// So deep a value may lie in one: within an answer, and that within its envelope.
+/// Extra nesting that is allowed around a value, for a response and its envelope.
 const LEVELS: usize = 3;
 
-/// Writes one as it is.
+/// Writes the object's JSON unchanged.
 pub fn serialize<S: Serializer>(object: &Object, serializer: S) -> Result<S::Ok, S::Error> {
     let text: &RawValue = serde_json::from_str(object.as_str()).map_err(S::Error::custom)?;
     text.serialize(serializer)
 }
 
-/// Reads it again.
+/// Parses an object.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Object, D::Error> {
     let text: Box<str> = Box::<RawValue>::deserialize(deserializer)?.into();
     let text = Zeroizing::new(String::from(text));

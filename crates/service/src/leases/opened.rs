@@ -1,4 +1,5 @@
-//! Leases that were opened lately: whoever holds one presents it with each request, and what is in it seldom changes.
+//! A cache of decrypted leases. A holder presents the same lease with every request, and its content rarely
+//! changes.
 
 use super::{Kept, content::Clear};
 use conclave_cluster::{
@@ -10,7 +11,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// What was opened, by the ids of leases. One that comes to the place of another takes it.
+/// A direct-mapped cache by lease ID: a new entry evicts the one in its slot.
 pub(super) struct Opened(Box<[Mutex<Option<Lately>>]>);
 
 struct Lately {
@@ -27,7 +28,7 @@ struct Lately {
 pub(super) type Read<T> = (Arc<str>, Arc<T>);
 
 impl Opened {
-    /// What is in this lease, if it was opened and is still the same.
+    /// The cached handle and content, if the stored lease has not changed.
     pub fn find<T: Kept>(&self, view: &LeaseView) -> Option<Read<T>> {
         if !T::IS_REMEMBERED {
             return None;
@@ -41,7 +42,7 @@ impl Opened {
         Some((lately.handle.clone(), content))
     }
 
-    /// Remembers what was opened and agreed with what stands in clear.
+    /// Caches content that was decrypted and verified.
     pub fn note<T: Kept>(&self, view: &LeaseView, clear: Clear, (handle, content): &Read<T>) {
         if !T::IS_REMEMBERED || view.content.ciphertext.len() > CONTENT_BYTES_MAX {
             return;
@@ -62,23 +63,23 @@ impl Opened {
         *place = Some(lately);
     }
 
-    /// Forgets all of it.
+    /// Clears the cache.
     pub fn forget(&self) {
         for place in &self.0 {
             *place.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
     }
 
-    /// Ids are digests: any part of one is as good as random.
+    /// The slot of a lease. IDs are digests, so any two bytes are uniformly distributed.
     fn place(&self, LeaseId(id): LeaseId) -> &Mutex<Option<Lately>> {
         let number = usize::from(u16::from_le_bytes([id[0], id[1]]));
         &self.0[number % self.0.len()]
     }
 }
 
-/// Enough for the programs that call one node at a time; a token takes about a kilobyte.
+/// The number of slots: enough for the concurrent clients of one node, at about 1 KB per token.
 const PLACES: usize = 4_096;
-/// What is larger is opened each time: many of them would fill the memory.
+/// Larger content is not cached, to bound memory use.
 const CONTENT_BYTES_MAX: usize = 8 * 1024;
 
 impl Default for Opened {

@@ -44,7 +44,7 @@ pub trait Indexed: Kept {
     fn stem(&self) -> &str;
 }
 
-/// The place of a lease in the index.
+/// The position of a lease in the index.
 pub struct Subgroup {
     /// The group's name. All leases of a group must have the same [stem](Indexed::stem).
     pub group: String,

@@ -1,4 +1,4 @@
-//! What holders present, and the handles by which leases are found without them: random letters and digits.
+//! Generates the random alphanumeric text of bearers and handles.
 
 use conclave_types::random::random_bytes;
 use zeroize::Zeroizing;
@@ -7,9 +7,9 @@ pub(super) const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabc
 /// 142 bits.
 const CHARACTERS: usize = 24;
 
-/// So many that nobody guesses one, after a prefix that says what it is and before what says where it belongs.
+/// Unguessable text between a prefix that names its kind and a suffix that names its scope.
 pub(super) fn random_text(prefix: &str, suffix: &str) -> Zeroizing<String> {
-    // Grown later it would leave copies.
+    // Allocate once: a reallocation would leave copies that are not zeroized.
     let mut text = Zeroizing::new(String::with_capacity(prefix.len() + CHARACTERS + suffix.len()));
     text.push_str(prefix);
     text.push_str(&random_characters(ALPHABET, CHARACTERS));
@@ -17,10 +17,10 @@ pub(super) fn random_text(prefix: &str, suffix: &str) -> Zeroizing<String> {
     text
 }
 
-/// So many characters of an alphabet, each as likely as any other.
+/// Draws `count` characters uniformly from an alphabet.
 pub fn random_characters(alphabet: &[u8], count: usize) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(count));
-    // Beyond the last multiple of its length a byte would favour the first characters.
+    // Discard bytes above the last multiple of the alphabet's length, to avoid modulo bias.
     let fair = 256 - 256 % alphabet.len();
     while text.len() < count {
         let drawn = Zeroizing::new(random_bytes::<32>());

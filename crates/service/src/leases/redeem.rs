@@ -1,4 +1,5 @@
-//! Taking out what a lease holds. Nothing leaves before the cluster has recorded who got it.
+//! Spends a use of a lease, to read its content or exchange it for a new lease. Content is returned only
+//! after the audit entry is committed.
 
 use super::{
     Granted, Kept, Lease, Leases, Names, NewLease,
@@ -15,10 +16,11 @@ use conclave_types::name::{FullName, NamespacePath};
 use tokio::time::Instant;
 
 impl Leases {
-    /// Spends a use of a lease that somebody presents, and takes out what it holds. `None`: it lives no more; perhaps another
-    /// was faster. An answer that was lost with a leader is given again, to nobody but this caller.
+    /// Spends a use of a presented lease and returns its content. `None`: the lease is no longer valid,
+    /// perhaps because a concurrent request used it. If a leader change loses the result, only this caller
+    /// gets it again.
     ///
-    /// `of`: the secret whose value is in it. Then the audit knows as well that the caller got that.
+    /// `of` names the secret whose value the lease contains. A read of that secret is audited too.
     pub async fn redeem<T: Kept>(
         &self,
         caller: &Caller,
@@ -57,8 +59,8 @@ impl Leases {
         }
     }
 
-    /// Spends a use of a lease, and makes another one in the same command; what its holder presents begins with `prefix`.
-    /// `None`: the first lives no more. If the first is indexed, the new one takes its position.
+    /// Spends a use of a lease and grants a new one in the same command. The new bearer starts with `prefix`.
+    /// If the old lease is indexed, the new one takes its position. `None`: the old lease is no longer valid.
     pub async fn exchange<T: Kept>(
         &self,
         caller: &Caller,

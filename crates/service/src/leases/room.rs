@@ -1,6 +1,8 @@
-//! How many leases of a kind may live at once. They are not counted each time: after a count a node may make an eighth of what
-//! is missing, so that all nodes together stay below the limit. Of access tokens each client has a share, so that one which
-//! gets a new one for each call takes none from the others.
+//! Limits the number of valid API keys and access tokens.
+//!
+//! Counting is expensive. So after a count a node may use an eighth of the remaining capacity, which keeps
+//! all nodes together below the limit. Each OAuth client also has a share of the access tokens, so that a
+//! client that requests one per call cannot starve the others.
 
 use super::{ApiKey, Kept, Leases, key_trace::KeyTrace};
 use crate::operations::OperationError;
@@ -11,11 +13,11 @@ use std::{
 };
 use tokio::time::{Instant, timeout_at};
 
-/// What is left of that.
+/// This node's allowance for one kind of lease.
 #[derive(Default)]
 pub(super) struct Room {
     left: Mutex<Option<Left>>,
-    /// One count at a time: others wait for what it finds.
+    /// One task counts, and the others wait for its result.
     counting: tokio::sync::Mutex<()>,
 }
 
@@ -24,7 +26,7 @@ struct Left {
     until: Instant,
 }
 
-/// What each client got lately, by its id.
+/// The tokens that each OAuth client got recently, by client ID.
 pub(super) struct Shares(Mutex<LimiterMap<String, Taken>>);
 
 impl Default for Shares {
@@ -40,10 +42,10 @@ struct Taken {
 }
 
 impl Shares {
-    /// Each client has this part of all that may live.
+    /// A client's share is the limit divided by this.
     const PART: usize = 10;
 
-    /// Takes one of a client's share of `most`, which it gets anew after so long.
+    /// Takes one token from a client's share of `most`. The share resets after `anew`.
     pub(super) fn take(&self, client: &str, most: usize, anew: Duration) -> Result<(), OperationError> {
         self.take_at(client, most, anew, Instant::now())
     }
@@ -67,7 +69,7 @@ impl Shares {
         Ok(())
     }
 
-    /// The one that was taken last was never made.
+    /// Returns a token that was taken but not created.
     pub(super) fn give_back(&self, client: &str) {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(taken) = shares.get_mut(client) {
@@ -77,12 +79,12 @@ impl Shares {
 }
 
 impl Room {
-    /// After so long they are counted again: others may have ended, or been made elsewhere.
+    /// How long a count is used. Leases may expire, or be created at other nodes, in that time.
     const COUNT_HOLDS: Duration = Duration::from_secs(5 * 60);
-    /// More nodes hardly make keys at the same time.
+    /// The number of nodes that can use their allowances concurrently without exceeding the limit.
     const NODES: usize = 8;
 
-    /// Whether one more may be made without a count.
+    /// Takes one lease from the allowance. False: a new count is needed.
     fn take(&self, now: Instant) -> bool {
         let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
         match left.as_mut().filter(|left| now < left.until && left.may_make > 0) {
@@ -94,7 +96,7 @@ impl Room {
         }
     }
 
-    /// So many are missing. One of them is made now.
+    /// Sets the allowance from the remaining capacity, less the lease that is being created.
     fn counted(&self, missing: usize, now: Instant) {
         let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
         *left = Some(Left {
@@ -105,7 +107,7 @@ impl Room {
 }
 
 impl Leases {
-    /// Refuses to make one more key where as many live as may, or as much is kept of those that ended.
+    /// Fails if the limit on API keys, or on their traces, is reached.
     pub(super) async fn check_room_for_key(&self, deadline: Instant) -> Result<(), OperationError> {
         let keys = (self.keys_max, "API keys that live");
         self.check_room_for::<ApiKey>(&self.room_for_keys, keys, deadline)
@@ -119,10 +121,10 @@ impl Leases {
             .await
     }
 
-    /// So many traces there may be for each key that may live.
+    /// The limit on traces, as a multiple of the limit on keys.
     const TRACES_FOR_EACH_KEY: usize = 20;
 
-    /// Refuses to make one more where `most` live already, which are called `what`.
+    /// Fails if `most` leases of this kind are valid. `what` names them in the error.
     pub(super) async fn check_room_for<T: Kept>(
         &self,
         room: &Room,
@@ -148,7 +150,7 @@ impl Leases {
         Ok(())
     }
 
-    /// How many live, up to `most`.
+    /// [`Self::count_in`] for the root namespace.
     pub async fn count<T: Kept>(&self, most: usize, deadline: Instant) -> Result<usize, OperationError> {
         self.count_in::<T>(&NamespacePath::root(), most, deadline).await
     }

@@ -1,4 +1,5 @@
-//! Making, changing and deleting keys of Tailscale's API. Each is one command, with the trace that stays of the key.
+//! Creates, updates and deletes Tailscale keys, OAuth clients and access tokens. A key and its trace change
+//! in one command.
 
 use super::{
     Allowed, Anchor, ApiKey, Granted, Kept, Lease, Leases, Names, NewLease, OauthClient, TailnetPrefix,
@@ -18,12 +19,12 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What an OAuth client got by its secret. It is presented as an API key is.
+/// An OAuth access token. It is presented like an API key.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct AccessToken {
-    /// The client's id.
+    /// The client ID.
     pub client: String,
-    /// What the token allows: what the client did at most.
+    /// The token's permissions: at most those of its client.
     pub rights: TailnetRights,
 }
 
@@ -33,15 +34,15 @@ impl Kept for AccessToken {
 }
 
 impl AccessToken {
-    /// How long one lives.
+    /// The TTL of an access token.
     pub const LIFETIME: Duration = Duration::from_secs(60 * 60);
 }
 
-/// One step of a command, and as what the audit knows it.
+/// One step of a command: its audited action, its audit text and its operation.
 type Planned = (Action, String, Operation);
 
 impl Leases {
-    /// Makes a key that ends after so long, at the latest. One that enrols a single machine ends when it has done so.
+    /// Creates a key that expires after `lifetime`. A single-use auth key ends earlier, when it is used.
     pub async fn make_key(
         &self,
         caller: &Caller,
@@ -66,7 +67,7 @@ impl Leases {
             content: key,
         };
         let root = NamespacePath::root();
-        // Each step says what it is about.
+        // Each step has its own audit subject.
         let call = self.call(caller, Action::Grant, ApiKey::KIND, deadline).await?;
         let plan = || {
             let (_, granting) = self.granting(&call.keyring, &root, &names, &new);
@@ -82,7 +83,7 @@ impl Leases {
         Ok(Granted::new(id, names, new, (time_ms, ends_ms)))
     }
 
-    /// Makes an OAuth client, which lives until it is deleted.
+    /// Creates an OAuth client, which is valid until it is deleted.
     pub async fn make_client(
         &self,
         caller: &Caller,
@@ -92,7 +93,7 @@ impl Leases {
     ) -> Result<Granted<ApiKey>, OperationError> {
         self.check_room_for_key(deadline).await?;
         let (names, its_tokens) = (ApiKey::tailnet_names(TailnetPrefix::Client), Names::random(""));
-        // Each step says what it is about.
+        // Each step has its own audit subject.
         let call = self.call(caller, Action::Grant, ApiKey::KIND, deadline).await?;
         let id_of = |names: &Names| LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
         let tokens = id_of(&its_tokens);
@@ -116,10 +117,10 @@ impl Leases {
         Ok(Granted::new(id, names, new, (time_ms, None)))
     }
 
-    /// Changes what is said of an OAuth client and what it has. The tokens that it got before end with that.
+    /// Updates an OAuth client's description and permissions, and revokes its tokens.
     ///
     /// # Errors
-    /// Not found: it lives no more, or is no client.
+    /// `NotFound`: the lease is no longer valid, or is not an OAuth client.
     pub async fn change_client(
         &self,
         caller: &Caller,
@@ -131,7 +132,7 @@ impl Leases {
             return Err(OperationError::NotFound);
         };
         let (handle, its_tokens) = (&*client.handle, Names::random(""));
-        // Each step says what it is about.
+        // Each step has its own audit subject.
         let call = self.call(caller, Action::Refill, ApiKey::KIND, deadline).await?;
         let tokens = LeaseId(call.keyring.lease_id(its_tokens.bearer.as_bytes()));
         let key = ApiKey {
@@ -163,11 +164,10 @@ impl Leases {
         })
     }
 
-    /// Gives an OAuth client a token.
+    /// Issues an access token to an OAuth client.
     ///
     /// # Errors
-    /// Over its rate: it got its share of this hour's.
-    /// Not found: the client lives no more, or is another by now.
+    /// `RateLimited`: the client has used its share for this hour. `NotFound`: it was deleted or updated.
     pub async fn make_token(
         &self,
         caller: &Caller,
@@ -212,15 +212,15 @@ impl Leases {
             .await
     }
 
-    /// Deletes a key, also one that has ended already: it is said to be deleted from then on. From the answer on no node lets
-    /// its holder do anything.
+    /// Deletes a key. One that has already expired is marked as deleted too. Once this returns, no node
+    /// accepts the key.
     pub async fn delete_key(
         &self,
         caller: &Caller,
         key: &KnownKey,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        // Each step says what it is about.
+        // Each step has its own audit subject.
         let call = self.call(caller, Action::Revoke, ApiKey::KIND, deadline).await?;
         let plan = || {
             let view = self.cluster.view();
@@ -228,7 +228,7 @@ impl Leases {
                 Some(key) => view.lease(key.id, view.time_ms())?,
                 None => None,
             };
-            // It may have ended since, or been deleted by others.
+            // It may have expired or been deleted since the lookup.
             let lease = lease.filter(|lease| lease.is_living).map(|lease| lease.lease);
             let revoking = lease.map(|lease| {
                 let release = false;
@@ -248,15 +248,15 @@ impl Leases {
         self.change_together(&call, plan).await.map(drop)
     }
 
-    /// On what the tokens of a client hang that it gets from now on.
+    /// Builds the step that grants the parent lease of a client's future tokens.
     fn anchoring_tokens(&self, call: &Call<'_>, client: LeaseId, handle: &str, names: &Names) -> Planned {
         let anchor = endless(Some(client), Anchor {});
         let (_, granting) = self.granting(&call.keyring, &NamespacePath::root(), names, &anchor);
         (Action::Grant, its_tokens_of(handle), granting)
     }
 
-    /// Does all that is planned, or nothing. It is planned again where others changed meanwhile what it was made of. Answers
-    /// also the state time in milliseconds.
+    /// Applies the planned steps atomically, and plans again after a conflict. Also returns the state time in
+    /// milliseconds.
     async fn change_together(
         &self,
         call: &Call<'_>,
@@ -284,7 +284,7 @@ impl Leases {
     }
 }
 
-/// As records call them.
+/// How audit entries name the tokens of a client.
 fn its_tokens_of(client: &str) -> String {
     format!("{}s of API key {client}", AccessToken::KIND)
 }

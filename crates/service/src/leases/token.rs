@@ -1,48 +1,48 @@
-//! What is kept of the tokens of Vault's API.
+//! The stored form of Vault tokens.
 
 use super::{Indexed, Kept, Lease};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::IpAddr};
 
-/// What is said of a token beside what its lease says.
+/// The content of a token's lease.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Token {
-    /// What decides its rights, in order.
+    /// Its policy names, sorted.
     pub policies: Vec<String>,
-    /// How records call its holder, beside the token's handle.
+    /// The name that audit entries show together with the token's handle.
     pub display_name: String,
-    /// By which path it was made.
+    /// The API path that created it.
     pub path: String,
-    /// Pairs of the maker's own. `None`: nobody said anything.
+    /// Metadata from its creator, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meta: Option<BTreeMap<String, String>>,
-    /// Whether it was made to hang on no other.
+    /// Whether it was created as an orphan.
     pub is_orphan: bool,
-    /// Whether its end can be moved.
+    /// Whether it can be renewed.
     pub is_renewable: bool,
-    /// How long it lives in milliseconds, from when it is made and from when it is renewed; 0: it does not end by itself.
+    /// Its TTL in milliseconds, at creation and at renewal. 0: it does not expire.
     pub ttl_ms: u64,
-    /// The same of a token that can be renewed for ever; 0: it cannot.
+    /// The period of a periodic token in milliseconds. 0: it is not periodic.
     #[serde(default)]
     pub period_ms: u64,
-    /// The longest that it was allowed to live in all; 0: nobody said.
+    /// Its explicit maximum TTL. 0: not set.
     #[serde(default)]
     pub explicit_max_ms: u64,
-    /// The longest that whoever decides about its renewal let it live in all when it was made; 0: nobody said.
+    /// The maximum TTL that its issuer allowed when it was created. 0: not set.
     #[serde(default)]
     pub max_ms: u64,
-    /// From where it can be used; none: from everywhere.
+    /// The networks from which it can be used. Empty: any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bound_to: Vec<IpNet>,
-    /// By which record it was made, if by one: that has a say when it is renewed.
+    /// The user or role that issued it, which is checked again at renewal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
-    /// Who holds it: an entity's id. Its policies count beside the token's own, and those of its groups.
+    /// The ID of its entity. The policies of the entity and its groups apply in addition to the token's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entity: Option<String>,
-    /// With whom its holder's requests count: who logged in, or the holder of the topmost token that it hangs on. `None`:
-    /// with no others.
+    /// The account whose request limits it shares: the user who logged in, or the holder of its topmost
+    /// ancestor. `None`: it has its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
     /// The TTL in milliseconds that its last renewal gave it. Unlike a timestamp, this is the same after most renewals,
@@ -51,14 +51,14 @@ pub struct Token {
     pub renewal_ttl_ms: Option<u64>,
 }
 
-/// A record by which tokens are made: a user, or a role.
+/// The user or role that issued a token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
-    /// Of which way to get a token: `userpass`, `token`.
+    /// The auth method, such as `userpass` or `token`.
     pub method: String,
-    /// The accessor of the mount that it belongs to.
+    /// The accessor of its mount.
     pub accessor: String,
-    /// Its name there.
+    /// Its name in that mount.
     pub name: String,
 }
 
@@ -85,17 +85,17 @@ impl Indexed for Token {
 }
 
 impl Token {
-    /// What its text begins with.
+    /// The prefix of every token.
     pub const PREFIX: &'static str = "s.";
-    /// The policy that allows everything; no other counts beside it.
+    /// The name of the root policy, which allows everything and is never combined with another.
     pub const ROOT: &'static str = "root";
 
-    /// Whether it may do everything.
+    /// Whether it is a root token.
     pub fn is_root(&self) -> bool {
         self.policies == [Self::ROOT]
     }
 
-    /// Whether it can be used from there.
+    /// Whether it can be used from this address.
     pub fn is_usable_from(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.bound_to.is_empty() || self.bound_to.iter().any(|network| network.contains(&address))
@@ -115,12 +115,12 @@ impl Lease<Token> {
         Some(ends_ms.saturating_sub(ttl_ms).min(self.seen_ms).max(self.made_ms))
     }
 
-    /// How records name the token's holder.
+    /// How audit entries name the token's holder.
     pub fn holder(&self) -> String {
         format!("{}/{}", self.content.display_name, self.handle)
     }
 
-    /// With whom the requests of its holder count, and of those who hold what hangs on it.
+    /// The account whose request limits apply to this token and its descendants.
     pub fn account(&self) -> String {
         self.content.account.clone().unwrap_or_else(|| self.holder())
     }

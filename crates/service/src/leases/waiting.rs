@@ -1,5 +1,5 @@
-//! Whoever presents what this node does not know waits until it has asked the others. Nobody has identified them yet: so each
-//! source has a share of the places, and keeps none of the others' from them.
+//! Limits the callers that wait for a read barrier because this node does not know their credential. They are
+//! unauthenticated, so each source address has its own limit and cannot starve the others.
 
 use conclave_identity::source_of;
 use std::{
@@ -8,7 +8,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-/// Those who wait.
+/// The counts of waiting callers.
 #[derive(Default)]
 pub(crate) struct Waiting(Mutex<Counts>);
 
@@ -18,19 +18,19 @@ struct Counts {
     by_source: HashMap<IpAddr, usize>,
 }
 
-/// One who waits, until dropped.
+/// One waiting caller's slot, released on drop.
 pub(crate) struct Place<'a> {
     waiting: &'a Waiting,
     source: IpAddr,
 }
 
 impl Waiting {
-    /// So many wait at once; the others are refused.
+    /// The maximum number of waiting callers. Further ones are rejected.
     const ALL_MAX: usize = 1024;
-    /// So many of one source. It may be a proxy, with many behind it.
+    /// The maximum per source address, which may be a proxy for many clients.
     const OF_SOURCE_MAX: usize = 64;
 
-    /// A place for one who calls from there. `None`: there is none left.
+    /// Takes a slot for a caller at this address. `None`: a limit is reached.
     pub(crate) fn enter(&self, address: IpAddr) -> Option<Place<'_>> {
         let source = source_of(address);
         let mut counts = self.counts();

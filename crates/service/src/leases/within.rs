@@ -1,5 +1,5 @@
-//! What lies within a lease: only whoever presents that one finds it, by a name, and it goes with it. Each thing is a lease of
-//! its own that hangs on the other.
+//! Named entries that are private to a lease, such as a token's cubbyhole. Each entry is a child lease, so it
+//! is deleted with its owner.
 
 use super::{Kept, Leases, Names, NewLease, change::unexpected_answer, content, random_text::random_text};
 use crate::operations::{Call, Caller, OperationError, outcome};
@@ -13,25 +13,25 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// The lease within which things lie.
+/// The lease that owns the entries.
 #[derive(Clone, Copy)]
 pub struct Within {
-    /// Its id.
+    /// Its ID.
     pub lease: LeaseId,
-    /// False for the root token of a development cluster, which is no lease: what lies within it hangs on nothing.
+    /// False for the root token of a development cluster, which is not a lease. Its entries have no parent.
     pub is_lease: bool,
 }
 
-/// How often a change is tried while others change the same.
+/// The number of attempts during concurrent writes.
 const TRIES: usize = 8;
 
 impl Leases {
-    /// So many things of a kind lie within a lease; more only where several are put there at the same moment.
+    /// The maximum number of entries of one kind per lease. Concurrent writes can exceed it slightly.
     pub const WITHIN_MAX: usize = 256;
-    /// So many bytes, sealed, in the same sense.
+    /// The maximum total size of their ciphertexts, with the same tolerance.
     pub const WITHIN_BYTES_MAX: usize = 16 << 20;
 
-    /// What lies there under a name, once it is recorded who got it. It stays there.
+    /// Returns an entry after auditing the read.
     pub async fn get_within<T: Kept>(
         &self,
         caller: &Caller,
@@ -54,7 +54,7 @@ impl Leases {
                 Ok(Some(opened.await?.content))
             }
             Ok(_) => Err(unexpected_answer()),
-            // It was deleted meanwhile.
+            // It was deleted concurrently.
             Err(Refusal::LeaseEnded { .. }) => {
                 call.read_barrier().await?;
                 Ok(None)
@@ -63,7 +63,7 @@ impl Leases {
         }
     }
 
-    /// Puts something there, in the place of what lay there under this name.
+    /// Creates or replaces an entry.
     pub async fn put_within<T: Kept>(
         &self,
         caller: &Caller,
@@ -80,7 +80,7 @@ impl Leases {
             uses: None,
             content,
         };
-        // What was put there before counts, whichever node did it.
+        // The limits must include earlier writes through any node.
         self.cluster.read_barrier(deadline).await?;
         for _ in 0..TRIES {
             self.check_room::<T>(&call.keyring, within, name)?;
@@ -101,7 +101,7 @@ impl Leases {
             };
             match outcome(call.propose(operation).await?.outcome)? {
                 Ok(_) => return Ok(()),
-                // Others put something there, or took it away.
+                // A concurrent request wrote or deleted the entry.
                 Err(Refusal::Changed | Refusal::AlreadyExists | Refusal::LeaseEnded { .. }) => {
                     self.cluster.read_barrier(deadline).await?;
                 }
@@ -111,7 +111,7 @@ impl Leases {
         Err(OperationError::Overloaded)
     }
 
-    /// Takes away what lies there under a name, if anything does.
+    /// Deletes an entry, if it exists.
     pub async fn delete_within<T: Kept>(
         &self,
         caller: &Caller,
@@ -133,7 +133,7 @@ impl Leases {
         }
     }
 
-    /// The names of all that lies there, in their order, once it is recorded who got them.
+    /// Returns the sorted names of all entries, after auditing the listing.
     pub async fn names_within<T: Kept>(
         &self,
         caller: &Caller,
@@ -152,19 +152,19 @@ impl Leases {
                 if Instant::now() >= deadline {
                     return Err(OperationError::Overloaded);
                 }
-                // Others have their turn: opening a large one is work.
+                // Decrypting a large entry takes CPU time, so other tasks run between entries.
                 tokio::task::yield_now().await;
                 let lease = self.open::<T>(&call.keyring, seen, now_ms, deadline).await?;
                 names.push(lease.handle.to_string());
             }
         }
-        // Only now: the last use of what they lie in, spent by this, ends them.
+        // Audit last: this may spend the owner's last use, which deletes the entries.
         call.record_look(Look::Other).await?;
         names.sort_unstable();
         Ok(names)
     }
 
-    /// Refuses to put something there under a name where the others leave no room.
+    /// Fails if the entries other than `name` have reached a limit.
     fn check_room<T: Kept>(
         &self,
         keyring: &Keyring,
@@ -190,7 +190,7 @@ impl Leases {
         }
     }
 
-    /// What lies there under a name. Who looks in vain has spent a use as well.
+    /// Looks up an entry. A miss also spends a use of the owner.
     async fn find_within<T: Kept>(
         &self,
         call: &Call<'_>,
@@ -208,7 +208,7 @@ impl Leases {
         Ok(found)
     }
 
-    /// The same as this node has applied it.
+    /// Looks up an entry in this node's applied state.
     fn seen_within<T: Kept>(
         &self,
         keyring: &Keyring,
@@ -228,7 +228,7 @@ impl Leases {
     ) -> Result<Call<'a>, OperationError> {
         let subject = Subject::Other(T::KIND);
         let mut call = Call::begin(&self.operations, caller, action, subject, deadline).await?;
-        // The last use of a lease ends all that lies within it.
+        // Spending the owner's last use deletes its entries, so it must be the last step.
         call.spends_last = true;
         Ok(call)
     }

@@ -1,5 +1,4 @@
-//! Mounting something, changing how it is mounted, moving it and taking it away. Each is one command, after which every node
-//! knows it.
+//! Enables, tunes, moves and disables mounts. Each change is one command.
 
 use super::{
     Engine, Mount, Mounted, Mounts, Moved, Namespace,
@@ -20,18 +19,18 @@ use conclave_cluster::{
 use conclave_types::name::is_format_character;
 use tokio::time::Instant;
 
-/// Below these paths nothing can be mounted, and nothing there goes away.
+/// Reserved paths. No secrets engine can be mounted below them, and their built-in mounts cannot be removed.
 const STAYING: [&str; 5] = ["audit/", "auth/", "cubbyhole/", "identity/", "sys/"];
-/// Where one logs in.
+/// The prefix of auth method mounts.
 pub(super) const LOGINS: &str = "auth/";
 const TOKENS: &str = "auth/token/";
-/// The longest path, in bytes.
+/// The maximum length of a mount path.
 const PATH_BYTES_MAX: usize = 512;
-/// The most that is kept of a mount, in bytes: every node holds it in memory.
+/// The maximum size of a mount record. Every node holds it in memory.
 const MOUNT_BYTES_MAX: usize = 64 * 1024;
 
 impl Mounts {
-    /// Mounts something new. Its path ends in a slash.
+    /// Enables a new mount. `path` ends in a slash.
     pub async fn enable(
         &self,
         caller: &Caller,
@@ -54,11 +53,10 @@ impl Mounts {
             .await
     }
 
-    /// Changes what holds for a mount. `change` is given the present one, and asked again where somebody else changed it
-    /// meanwhile.
+    /// Changes a mount's settings. `change` gets the current mount, and is called again after a conflict.
     ///
     /// # Errors
-    /// Not found: nothing is mounted at exactly this path.
+    /// `NotFound`: nothing is mounted at exactly this path.
     pub async fn tune(
         &self,
         caller: &Caller,
@@ -84,8 +82,8 @@ impl Mounts {
             .await
     }
 
-    /// Takes a mount away. What it stored can be [restored](Self::restore) for a while; who logged in there is logged out.
-    /// Where nothing is mounted nothing is done.
+    /// Disables a mount and revokes its tokens. Its data can be [restored](Self::restore) for a while.
+    /// Succeeds if nothing is mounted at the path.
     pub async fn disable(
         &self,
         caller: &Caller,
@@ -103,7 +101,7 @@ impl Mounts {
         let change = |draft: &mut Draft<'_>| {
             let table = lying(draft, namespace)?;
             let Some(found) = table.mount(path) else {
-                // That somebody tried is recorded.
+                // This audits the attempt.
                 return Ok(draft.delete::<Mount>(&namespace.home, path)?);
             };
             let mount = Mount::clone(&found.mount);
@@ -127,7 +125,7 @@ impl Mounts {
             .await
     }
 
-    /// Moves a mount to another path in its namespace. It keeps all that it has. Answers by what the move is known.
+    /// Moves a mount, with all its data, to another path in its namespace. Returns the migration ID.
     pub async fn move_to(
         &self,
         caller: &Caller,
@@ -171,7 +169,7 @@ impl Mounts {
             .await
     }
 
-    /// Puts a mount where nothing is, with new anchors for what is lent there and for those who log in.
+    /// Puts a mount at a free path. An auth method gets new anchors for its leases and its tokens.
     pub(super) fn lay(
         &self,
         draft: &mut Draft<'_>,
@@ -187,7 +185,7 @@ impl Mounts {
         put(draft, namespace, path, &mount)
     }
 
-    /// Grants a lease in a namespace that tokens can hang on, in the same command.
+    /// Adds a new anchor lease in a namespace to the command.
     pub(super) fn grant_anchor(
         &self,
         draft: &mut Draft<'_>,
@@ -212,7 +210,7 @@ impl Mounts {
         Ok(anchor)
     }
 
-    /// Ends all that hangs on an anchor, in the same command.
+    /// Adds the revocation of an anchor and its descendants to the command.
     pub(super) fn revoke(
         &self,
         draft: &mut Draft<'_>,
@@ -238,7 +236,7 @@ impl Mounts {
     }
 }
 
-/// Takes a mount from its path.
+/// Removes a mount from its path.
 fn lift(draft: &mut Draft<'_>, mounted: &Mounted) -> Result<(), OperationError> {
     mounted.mount.check_supported()?;
     let home = &mounted.namespace.home;
@@ -262,7 +260,7 @@ pub(super) fn put(
 }
 
 impl Table {
-    /// Nothing lies under another: neither mounts nor namespaces.
+    /// Fails if the path is above or below an existing mount, or inside a child namespace.
     pub(super) fn check_free(&self, path: &str) -> Result<(), OperationError> {
         let mounts = self.mounts().map(|mounted| mounted.path.as_str());
         let meets = |other: &str| path.starts_with(other) || other.starts_with(path);
@@ -281,7 +279,7 @@ fn is_staying(path: &str) -> bool {
     STAYING.iter().any(|staying| path.starts_with(staying))
 }
 
-/// Logins lie below `auth/`, and nothing else does.
+/// Checks that auth methods, and only they, are mounted below `auth/`, and that the path is not reserved.
 fn check_place(path: &str, engine: Engine, to_do: &str) -> Result<(), OperationError> {
     let may_be_there = if engine.is_login() {
         path.starts_with(LOGINS) && path.len() > LOGINS.len()
@@ -295,7 +293,7 @@ fn check_place(path: &str, engine: Engine, to_do: &str) -> Result<(), OperationE
     }
 }
 
-/// Whether something can lie at such a path, which ends in a slash.
+/// Validates a mount path, which ends in a slash.
 fn check_path(path: &str) -> Result<(), OperationError> {
     let parts = path.strip_suffix('/').unwrap_or_default();
     if parts.split('/').any(|part| matches!(part, "" | "." | "..")) {

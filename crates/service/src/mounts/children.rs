@@ -1,4 +1,4 @@
-//! Making, changing and deleting namespaces.
+//! Creates, updates and deletes namespaces.
 
 use super::{
     Metadata, Mounts, Namespace,
@@ -13,7 +13,7 @@ use conclave_catalog::registry::Draft;
 use conclave_types::name::{NamespacePath, is_format_character};
 use tokio::time::Instant;
 
-/// What stands for something else, or leads into every namespace.
+/// Names that have a special meaning in paths or exist in every namespace.
 const RESERVED: [&str; 9] = [
     "",
     ".",
@@ -25,15 +25,15 @@ const RESERVED: [&str; 9] = [
     "cubbyhole",
     "identity",
 ];
-/// How deep namespaces can lie: every command in one names all above it.
+/// The maximum nesting depth. Every command in a namespace has a precondition on each ancestor.
 const DEPTH_MAX: usize = 16;
-/// The longest name, in bytes, and the most that is said of one.
+/// The maximum sizes of a namespace's name and metadata.
 const NAME_BYTES_MAX: usize = 128;
 const METADATA_BYTES_MAX: usize = 16 * 1024;
 
 impl Mounts {
-    /// Makes a namespace in another, or changes what is said of it. `change` is given what is said, or nothing where there is
-    /// none yet, and asked again where somebody else changed it meanwhile.
+    /// Creates a child namespace or updates its metadata. `change` gets the current metadata, if the
+    /// namespace exists, and is called again after a conflict.
     pub async fn set_namespace(
         &self,
         caller: &Caller,
@@ -96,8 +96,8 @@ impl Mounts {
         }
     }
 
-    /// Deletes a namespace with all that is in it: from the answer on nobody finds any of it, and none of its tokens lives.
-    /// Answers whether there was one.
+    /// Deletes a namespace. Once this returns, its contents are unreachable and its tokens are revoked.
+    /// Returns whether it existed.
     pub async fn delete_namespace(
         &self,
         caller: &Caller,
@@ -109,7 +109,7 @@ impl Mounts {
         let change = |draft: &mut Draft<'_>| {
             let table = lying(draft, parent)?;
             let Some(namespace) = table.namespace(name) else {
-                // That somebody tried is recorded.
+                // This audits the attempt.
                 draft.delete::<Kept>(&parent.home, name)?;
                 return Ok(false);
             };
@@ -138,7 +138,7 @@ impl Mounts {
     }
 }
 
-/// Whether a namespace can be called so.
+/// Validates a namespace name.
 fn check_name(name: &str) -> Result<(), OperationError> {
     let refuse = |reason: &str| Err(invalid(format!("{name:?} {reason}")));
     if name.is_empty() {

@@ -5,7 +5,7 @@ use crate::operations::OperationError;
 use conclave_catalog::registry::Draft;
 use std::sync::Arc;
 
-/// What lies in a namespace, for a command that is refused if that changes meanwhile.
+/// Reads a namespace's mount table. The command is rejected if the table changes before it applies.
 pub(super) fn lying(draft: &mut Draft<'_>, namespace: &Namespace) -> Result<Arc<Table>, OperationError> {
     let records = draft.records(&namespace.home)?;
     Ok(Table::of(&records, namespace)?)

@@ -1,4 +1,4 @@
-//! What a request's path leads to.
+//! Resolves a request path to a namespace and a mount, and lists both.
 
 use super::{
     Engine, Mount, Mounted, Mounts, Namespace,
@@ -11,18 +11,18 @@ use conclave_identity::By;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// What was found, as it was at one index.
+/// A resolved path.
 #[derive(Clone)]
 pub struct Found<'a> {
-    /// In which namespace the path lies.
+    /// The namespace of the path.
     pub namespace: Namespace,
-    /// Those in which that lies, the root first.
+    /// The ancestors of that namespace, root first.
     pub above: Vec<Namespace>,
-    /// The path there, as policies see it.
+    /// The path relative to the namespace, as policies see it.
     pub path: &'a str,
-    /// What is mounted above it, or at it.
+    /// The mount at or above the path.
     pub mounted: Option<Arc<Mounted>>,
-    /// That it is all still there: for the commands of whoever asked.
+    /// Preconditions that fail the command if the namespace or the mount changed.
     pub by: Vec<Precondition>,
 }
 
@@ -36,9 +36,11 @@ impl Found<'_> {
 }
 
 impl Mounts {
-    /// What a path leads to that was asked for within a namespace, or within none: then it may begin with one. `None`: there
-    /// is no such namespace. That there is something comes from what this node happens to know, and holds while the
-    /// preconditions do; that there is nothing is said only after a read barrier.
+    /// Resolves a path in the namespace `within`. The path may itself start with namespaces. `None`: the
+    /// namespace does not exist.
+    ///
+    /// A found mount may come from stale local state, which the preconditions detect. A miss is reported only
+    /// after a read barrier.
     pub async fn find<'a>(
         &self,
         within: &str,
@@ -56,7 +58,7 @@ impl Mounts {
         self.look(within, path, By::Namespaces, deadline).await
     }
 
-    /// The same, as this node has applied it by now.
+    /// Like [`Self::find`], but only from this node's applied state.
     pub async fn look<'a>(
         &self,
         within: &str,
@@ -77,7 +79,7 @@ impl Mounts {
                 if by == By::Records {
                     let registry = self.operations.registry();
                     let seen = registry.look::<Kept>(&namespace.home, first, deadline).await?;
-                    // It went away since.
+                    // The namespace was deleted after the table was read.
                     if seen.record.is_none_or(|kept| kept.uuid != below.uuid) {
                         return Ok(None);
                     }
@@ -110,7 +112,8 @@ impl Mounts {
         }
     }
 
-    /// A mount as its own record has it, and that this is so. What has none is there from the start.
+    /// Rereads a mount from its own record, with preconditions on that record. Built-in mounts have no
+    /// record.
     async fn look_at_mount(
         &self,
         found: &Arc<Mounted>,
@@ -135,7 +138,7 @@ impl Mounts {
         Ok((mounted, by))
     }
 
-    /// All mounts of a namespace by their paths, as this node has applied it by now.
+    /// All mounts of a namespace in path order, from this node's applied state.
     pub async fn all(
         &self,
         namespace: &Namespace,
@@ -157,7 +160,7 @@ impl Mounts {
         Ok(found.cloned())
     }
 
-    /// The namespaces that lie directly in one, by their names; as this node has applied it by now.
+    /// The direct children of a namespace in name order, from this node's applied state.
     pub async fn namespaces_in(
         &self,
         namespace: &Namespace,
@@ -167,7 +170,7 @@ impl Mounts {
         Ok(table.namespaces().map(|(_, below)| below.clone()).collect())
     }
 
-    /// All namespaces that lie in one, at any depth, by their paths; as this node has applied it by now.
+    /// All descendants of a namespace in path order, from this node's applied state.
     pub async fn namespaces(
         &self,
         namespace: &Namespace,
@@ -191,7 +194,8 @@ impl Mounts {
     }
 }
 
-/// A namespace as callers write it: with or without slashes around it, and the root also by name.
+/// Normalizes a namespace from a request. Surrounding slashes are optional, and `root` names the root
+/// namespace.
 fn from_the_root(said: &str) -> &str {
     match said.trim_matches('/') {
         "root" => "",

@@ -1,7 +1,8 @@
 //! Finds a namespace by its ID without reading all namespaces.
 //!
-//! Each new namespace gets a record under its ID. Namespaces created by earlier versions have none, so each node
-//! looks for those once. Until all nodes are upgraded more of them can appear, and every miss repeats the search.
+//! Each new namespace gets a record under its ID. Namespaces created before state machine version 9 may have
+//! none, so each node looks for those once. Until all nodes are upgraded more of them can appear, and every
+//! miss repeats the search.
 
 use super::{Mounts, Namespace};
 use crate::operations::OperationError;
@@ -18,8 +19,8 @@ use std::{
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// A record of the root namespace, named by a namespace's ID. It may outlive a namespace that an earlier version
-/// deleted.
+/// A record of the root namespace, named by a namespace's ID. It may outlive a namespace that a node without
+/// this index deleted.
 #[derive(Serialize, Deserialize)]
 pub(super) struct NamespaceId {
     pub(super) path: NamespacePath,

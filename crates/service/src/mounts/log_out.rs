@@ -1,4 +1,5 @@
-//! Ending the tokens of all who logged in at a mount, however many they are: they hang on one lease, and end with it.
+//! Revokes all tokens that an auth mount issued. They share one parent lease, so a single revocation is
+//! enough.
 
 use super::{Mount, Mounted, Mounts, change::put, drafts::lying};
 use crate::operations::{Caller, OperationError};
@@ -6,7 +7,7 @@ use conclave_catalog::registry::Draft;
 use tokio::time::Instant;
 
 impl Mounts {
-    /// Logs out whoever logged in at a mount until now. All else that it has stays, and whoever comes again is let in.
+    /// Revokes the tokens of all logins at a mount. The mount keeps its data and accepts new logins.
     pub async fn log_out(
         &self,
         caller: &Caller,
@@ -16,7 +17,7 @@ impl Mounts {
         let (namespace, path) = (&mounted.namespace, mounted.path.as_str());
         let change = |draft: &mut Draft<'_>| {
             let table = lying(draft, namespace)?;
-            // Where it is gone, so are they.
+            // If the mount is gone, its tokens are already revoked.
             let Some(present) = table.mount(path) else {
                 return Ok(());
             };

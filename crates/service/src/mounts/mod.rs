@@ -1,26 +1,27 @@
-//! Namespaces, and what is mounted in them: which store, or which way to log in, a path leads to.
+//! Namespaces and mounts: which secrets engine or auth method a path resolves to.
 //!
-//! | file        | idea                                                              |
-//! |-------------|-------------------------------------------------------------------|
-//! | `namespace` | what a namespace is, and where all that is in it is stored        |
-//! | `mount`     | what a path leads to                                              |
-//! | `table`     | all that lies in one namespace, as it was at one index            |
-//! | `find`      | what a request's path leads to                                    |
-//! | `unchanged` | the check that it still resolves to the same mount                |
-//! | `grants`    | the mounts that grants name                                       |
-//! | `ids`       | which namespace an id belongs to                                  |
-//! | `change`    | mounting, changing, moving and taking away                        |
-//! | `drafts`    | helpers for the commands that change mounts and namespaces        |
-//! | `log_out`   | ending the tokens of all who logged in at a mount                 |
-//! | `children`  | making, changing and deleting namespaces                          |
-//! | `removed`   | what was taken away, and bringing it back                         |
-//! | `sweep`     | destroying what nobody can bring back any more                    |
-//! | `uuid`      | random ids                                                        |
-//! | `vouching`  | which certificates let somebody log in                            |
+//! | module | purpose |
+//! |---|---|
+//! | `namespace` | the namespace type and its storage path |
+//! | `mount` | the mount and engine types |
+//! | `table` | a snapshot of one namespace's mounts and children |
+//! | `find` | resolving a request path |
+//! | `unchanged` | the check that it still resolves to the same mount |
+//! | `grants` | the mounts that grants name |
+//! | `ids` | finding a namespace by ID |
+//! | `change` | enabling, tuning, moving and disabling mounts |
+//! | `drafts` | helpers for the commands that change mounts and namespaces |
+//! | `log_out` | revoking all tokens of an auth mount |
+//! | `children` | creating, updating and deleting namespaces |
+//! | `offline` | listing the namespaces of a state that no node is serving |
+//! | `removed` | disabled mounts, and restoring them |
+//! | `sweep` | destroying their data after the recovery period |
+//! | `uuid` | random UUIDs |
+//! | `vouching` | the certificates that cert auth roles trust |
 //!
-//! Both are records that decide rights (`src/registry`), each in the registry of the namespace that it lies in. So whoever
-//! found something by them names them with every command, and is refused where it is no longer there. A mount's store has a
-//! name of its own, which nothing else ever has: what is mounted at the same path later finds nothing of the former.
+//! Mounts and namespaces are authorization records in the registry of the namespace that contains them. A
+//! request's commands have preconditions on them, and are rejected if they changed. Each mount's store has a
+//! unique name, so a later mount at the same path never sees an earlier one's data.
 
 mod change;
 mod children;
@@ -60,32 +61,33 @@ use futures::future::BoxFuture;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Semaphore;
 
-/// Has others forget a way to log in that is gone for good: on whose behalf, where its namespace is stored, and its accessor.
+/// A hook that removes other data of a destroyed auth mount. It gets the caller, the namespace's storage path
+/// and the mount's accessor.
 pub type Forget =
     dyn Fn(Caller, NamespacePath, String) -> BoxFuture<'static, Result<(), OperationError>> + Send + Sync;
 
-/// The namespaces and mounts of a cluster.
+/// The namespace and mount operations of a node.
 pub struct Mounts {
     cluster: Cluster,
     sealer: Arc<Sealer>,
     operations: Arc<Operations>,
     leases: Arc<Leases>,
-    /// Whoever asks for what this node does not know waits until it has asked the others.
+    /// Limits the requests that wait for a read barrier because this node does not know their path.
     unknown: Semaphore,
-    /// The same of handshakes that show a certificate which is not known here.
+    /// The same limit for TLS handshakes with an unknown certificate.
     strangers: Semaphore,
     unindexed: ids::UnindexedNamespaces,
-    /// Who else keeps something of ways to log in.
+    /// The hook set by [`Self::forget_also`].
     others: OnceLock<Box<Forget>>,
 }
 
 impl Mounts {
-    /// So many wait at once; the others are refused. Nobody has identified them yet.
+    /// The maximum number of waiting requests, which are still unauthenticated. Further ones are rejected.
     const UNKNOWN_MAX: usize = 256;
-    /// Each of these keeps a thread.
+    /// The maximum number of waiting handshakes. Each blocks a thread.
     const STRANGERS_MAX: usize = 32;
 
-    /// Those of this node's cluster.
+    /// Creates the mount operations.
     pub fn new(
         cluster: Cluster,
         sealer: Arc<Sealer>,
@@ -104,7 +106,7 @@ impl Mounts {
         }
     }
 
-    /// Has this asked too when what was stored in mounts is destroyed. Only the first counts.
+    /// Sets the hook that runs when an auth mount's data is destroyed. Only the first call has an effect.
     pub fn forget_also(&self, others: Box<Forget>) {
         let _ = self.others.set(others);
     }

@@ -1,4 +1,4 @@
-//! What a path leads to.
+//! The stored record of a mount, and the types of secrets engine and auth method.
 
 use super::{Namespace, table, uuid};
 use crate::operations::{Caller, OperationError, Operations};
@@ -18,48 +18,48 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// A mount, where it lies.
+/// A mount together with its location.
 #[derive(Clone)]
 pub struct Mounted {
-    /// In which namespace.
+    /// Its namespace.
     pub namespace: Namespace,
-    /// Its path there, which ends in a slash: `kv/`, `auth/approle/`.
+    /// Its path in that namespace, which ends in a slash: `kv/`, `auth/approle/`.
     pub path: String,
-    /// What lies there.
+    /// Its stored record.
     pub mount: Arc<Mount>,
 }
 
-/// A store, or a way to log in, however it is reached. What a later build adds to it has a default.
+/// A secrets engine or auth method, independent of its path. New fields must have defaults.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Mount {
-    /// Random, for good.
+    /// Its random, permanent ID.
     pub uuid: String,
-    /// The name of its store, and by which others speak of it. No other mount ever has the same.
+    /// Its accessor, which also names its store. Accessors are never reused.
     pub accessor: String,
-    /// What answers there.
+    /// Its type.
     #[serde(with = "stored_engine")]
     pub engine: Engine,
-    /// What all leases hang on that end with it.
+    /// The ancestor of all leases that are revoked with the mount.
     #[serde(default)]
     pub anchor: Option<LeaseId>,
-    /// What the tokens of those hang on who logged in there: it hangs on the anchor, and ends alone when they are
-    /// [logged out](super::Mounts::log_out).
+    /// The parent of the tokens from logins at this mount. It is a child of `anchor`, and is revoked alone by
+    /// [`log_out`](super::Mounts::log_out).
     #[serde(default)]
     pub logins: Option<LeaseId>,
-    /// For people.
+    /// A free-form description.
     #[serde(default)]
     pub description: String,
-    /// What holds for all of it.
+    /// Its tunable settings.
     #[serde(default)]
     pub config: Config,
-    /// What only its engine understands.
+    /// Engine-specific options.
     #[serde(default)]
     pub options: Option<BTreeMap<String, String>>,
-    /// What callers say of it and nothing here depends on. It is shown to them again.
+    /// Flags that callers set and read back, and that have no effect.
     #[serde(default)]
     pub kept: BTreeMap<String, bool>,
-    /// How it came to its path, if it lay at another before.
+    /// Its last move, if any.
     #[serde(default)]
     pub moved: Option<Moved>,
     /// The whole stored record, if its engine is [unsupported](Engine::Unsupported). It is serialized in place of the
@@ -106,41 +106,41 @@ impl<'de> Deserialize<'de> for Mount {
 /// The last move of a mount.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moved {
-    /// By which callers ask for it.
+    /// The migration ID, by which callers query the move.
     pub id: String,
-    /// Where it lay before.
+    /// The previous path.
     pub from: String,
 }
 
-/// What answers at a mount.
+/// The type of a mount.
 ///
 /// A new engine or auth method gets no variant here: it is an [`EngineType`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Engine {
-    /// Objects without versions.
+    /// The KV secrets engine without versions.
     KvV1,
-    /// Objects with versions.
+    /// The KV secrets engine with versions.
     KvV2,
-    /// What only one token's holder reads.
+    /// Private storage for each token.
     Cubbyhole,
-    /// Who holds tokens.
+    /// The identity store.
     Identity,
     /// Everything at `sys/`.
     System,
-    /// Tokens.
+    /// The token auth method.
     Token,
-    /// Logins by password.
+    /// Login by user name and password.
     Userpass,
-    /// Logins of programs, by an id and a secret one.
+    /// Login by role ID and secret ID.
     Approle,
-    /// Logins by signed claims.
+    /// Login by JWT.
     Jwt,
-    /// The same in a browser.
+    /// Login by OIDC in a browser.
     Oidc,
-    /// Logins of Kubernetes' service accounts.
+    /// Login by Kubernetes service account token.
     Kubernetes,
-    /// Logins by client certificates.
+    /// Login by client certificate.
     Cert,
     /// An engine or auth method that only a later version of Conclave knows. The mount keeps its path and serves nothing.
     #[serde(skip)]
@@ -257,13 +257,13 @@ mod stored_engine {
     }
 }
 
-/// What holds for all of a mount. Where nothing is said, what holds for the cluster does.
+/// A mount's tunable settings. Unset values fall back to the cluster's defaults.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Config {
-    /// How long tokens live that are made there, in seconds; 0: nothing is said.
+    /// The default TTL of its tokens in seconds. 0: not set.
     pub default_lease_ttl: u64,
-    /// And how long at most.
+    /// The maximum TTL of its tokens in seconds. 0: not set.
     pub max_lease_ttl: u64,
     /// Whether `max_lease_ttl` may exceed the system's maximum. It is set together with such a value. A value stored without
     /// it never had that effect, and must not gain it through an upgrade.
@@ -272,12 +272,12 @@ pub struct Config {
     /// Whether a write to a path with a trailing slash is a write to the path without it, instead of an error.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub trim_request_trailing_slashes: bool,
-    /// Whether it is shown to whoever has no token: `unauth`, `hidden` or nothing.
+    /// Whether it is listed for unauthenticated callers: `unauth`, `hidden` or empty.
     pub listing_visibility: String,
-    /// Which tokens are made there: `default-service`, `service`, `default-batch`, `batch`, or nothing. All
-    /// get service tokens.
+    /// The requested token type: `default-service`, `service`, `default-batch`, `batch` or empty. Only
+    /// service tokens are issued.
     pub token_type: String,
-    /// What callers say and nothing here depends on. It is shown to them again.
+    /// Settings that callers set and read back, and that have no effect.
     pub kept: BTreeMap<String, Value>,
 }
 
@@ -289,7 +289,7 @@ impl Config {
 }
 
 impl Engine {
-    /// Whether one logs in there. Such a mount lies below `auth/`.
+    /// Whether it is an auth method, and so is mounted below `auth/`.
     pub fn is_login(self) -> bool {
         match self {
             Self::Token
@@ -306,7 +306,7 @@ impl Engine {
         }
     }
 
-    /// As Vault's API calls it.
+    /// Its name in Vault's API.
     pub fn name(self) -> &'static str {
         match self {
             Self::KvV1 | Self::KvV2 => "kv",
@@ -350,10 +350,10 @@ impl Engine {
 }
 
 impl Mount {
-    /// The accessor of setec's store.
+    /// The accessor of the default mount.
     const SETEC: &'static str = "kv_secret";
 
-    /// Setec's store, which lies at `secret/` in the root from the start.
+    /// The default mount, which setec's API uses. It starts at `secret/` in the root namespace.
     pub(super) fn setec() -> Self {
         Self {
             accessor: Self::SETEC.to_owned(),
@@ -363,7 +363,7 @@ impl Mount {
         }
     }
 
-    /// What is in every namespace.
+    /// One of the built-in mounts that every namespace has.
     pub(super) fn from_the_start(engine: Engine, namespace: &Namespace) -> Self {
         let in_its_namespace = &namespace.uuid[..namespace.uuid.len() - 2];
         Self {
@@ -381,7 +381,7 @@ impl Mount {
         }
     }
 
-    /// Something new, which no path leads to yet.
+    /// A new mount that has no path yet.
     pub fn new(engine: Engine) -> Self {
         let uuid = uuid::random();
         Self {
@@ -399,7 +399,7 @@ impl Mount {
         }
     }
 
-    /// Where the secrets of a mount lie whose namespace is stored there.
+    /// The mount's store, given its namespace's storage path.
     pub(super) fn store_in(&self, home: &NamespacePath) -> StorePath {
         if self.is_setec() && *home == NamespacePath::root() {
             return StorePath::setec();
@@ -428,13 +428,13 @@ impl Mount {
         )))
     }
 
-    /// Whether it is setec's store.
+    /// Whether it is the default mount.
     pub fn is_setec(&self) -> bool {
         self.accessor == Self::SETEC
     }
 }
 
-/// By which others speak of a mount: as much of a random id as is never drawn twice.
+/// Builds an accessor from enough digits of the UUID to be unique.
 fn accessor(engine: Engine, uuid: &str) -> String {
     let digits = uuid.chars().filter(|digit| *digit != '-').take(16);
     let login = if engine.is_login() { "auth_" } else { "" };
@@ -454,12 +454,12 @@ impl Record for Mount {
 }
 
 impl Mounted {
-    /// Whether it is in every namespace, and stays.
+    /// Whether it is one of the built-in mounts that every namespace has permanently.
     pub fn is_from_the_start(&self) -> bool {
         table::FROM_THE_START.iter().any(|(path, _)| *path == self.path)
     }
 
-    /// Where its secrets lie.
+    /// The store of its secrets.
     pub fn store(&self) -> StorePath {
         self.mount.store_in(&self.namespace.home)
     }

@@ -1,4 +1,4 @@
-//! What a namespace is, and where all that is in it is stored.
+//! The namespace type, its stored record and its storage path.
 
 use super::uuid;
 use conclave_catalog::registry::Record;
@@ -11,26 +11,26 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 use zeroize::Zeroizing;
 
-/// A part of the cluster with policies, mounts and tokens of its own.
+/// An isolated set of policies, mounts and tokens.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Namespace {
-    /// As callers name it. Policies match it.
+    /// The path that callers use and policies match.
     pub path: NamespacePath,
-    /// Under which everything in it is stored: a namespace that is made anew at the same path finds nothing of the former.
+    /// The storage path. It includes the UUID, so a namespace that is recreated at the same path starts
+    /// empty.
     pub home: NamespacePath,
-    /// Random, for good; the root's has no other digit than 0.
+    /// Its random, permanent ID. The root namespace has the nil UUID.
     pub uuid: String,
-    /// What its tokens hang on that hang on nothing else. The root has none: it stays.
+    /// The parent lease of its tokens that have no other. The root namespace cannot be deleted and has none.
     pub anchor: Option<LeaseId>,
-    /// What whoever made it says of it.
+    /// Its custom metadata.
     pub metadata: Arc<Metadata>,
 }
 
-/// What is said of a namespace, in pairs.
+/// The custom metadata of a namespace.
 pub type Metadata = BTreeMap<String, String>;
 
-/// How a namespace is kept, in the registry of the one that it lies in, by its name there. What a later build adds to it has
-/// a default.
+/// The record of a namespace, stored by name in its parent's registry. New fields must have defaults.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Kept {
     pub(super) uuid: String,
@@ -52,7 +52,7 @@ impl Record for Kept {
 }
 
 impl Namespace {
-    /// The one in which all others lie.
+    /// The root namespace.
     pub fn root() -> Self {
         Self {
             path: NamespacePath::root(),
@@ -63,12 +63,12 @@ impl Namespace {
         }
     }
 
-    /// Whether it is that.
+    /// Whether it is the root namespace.
     pub fn is_root(&self) -> bool {
         self.path == NamespacePath::root()
     }
 
-    /// By what it is known beside its path: what belongs to it may end in that.
+    /// Its short ID, which its tokens can have as a suffix.
     pub fn id(&self) -> &str {
         if self.is_root() {
             "root"
@@ -79,7 +79,7 @@ impl Namespace {
 
     pub(super) const ID_BYTES: usize = 8;
 
-    /// The path of what lies in it, from the root.
+    /// Converts a path in this namespace to a path from the root namespace.
     pub fn path_of(&self, path: &str) -> String {
         match self.path.as_str() {
             "" => path.to_owned(),
@@ -87,7 +87,7 @@ impl Namespace {
         }
     }
 
-    /// One that lies in this one.
+    /// Builds a child namespace from its record.
     pub(super) fn child(&self, name: &str, kept: &Kept) -> Result<Self, NameError> {
         let path = self.path_of(name);
         Ok(Self {

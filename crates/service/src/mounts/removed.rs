@@ -1,4 +1,5 @@
-//! What was taken away, and can be brought back for a while. Then the [sweep](super::sweep) destroys what it stored.
+//! Records of disabled mounts and deleted namespaces. A mount can be restored for a week, and then the
+//! [sweep](super::sweep) destroys its data.
 
 use super::{
     Mount, Mounts, Namespace,
@@ -12,22 +13,22 @@ use std::{io, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// For so long what a mount stored can be brought back.
+/// How long a disabled mount can be restored.
 pub const RESTORABLE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// The folder of these records in the root.
+/// The directory of these records in the root namespace.
 pub(super) const REMOVED: &str = "removed";
 
-/// A record of the root, by the accessor of the mount, or the id of the namespace.
+/// A removed mount or namespace. The record is named by the mount's accessor or the namespace's UUID.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Removed {
-    /// State time in milliseconds.
+    /// State time of the removal, in milliseconds.
     pub(super) removed_ms: u64,
-    /// The namespace that it lay in, or was, and where that is stored.
+    /// The path of the namespace that was removed or contained the mount. `home` is its storage path.
     pub(super) namespace: String,
     pub(super) home: String,
     pub(super) what: What,
-    /// It is being destroyed: nobody can bring it back any more.
+    /// Whether its destruction has begun. Then it cannot be restored.
     #[serde(default)]
     pub(super) is_doomed: bool,
 }
@@ -39,21 +40,22 @@ pub(super) enum What {
     Namespace { uuid: String },
 }
 
-/// A mount that can be brought back.
+/// A disabled mount that can be restored.
 pub struct Restorable {
-    /// The path of the namespace that it lay in.
+    /// The path of its namespace.
     pub namespace: String,
-    /// Its path there.
+    /// Its path in that namespace.
     pub path: String,
-    /// What lay there.
+    /// Its stored record.
     pub mount: Mount,
-    /// State time in milliseconds when it was taken away.
+    /// State time in milliseconds when it was disabled.
     pub removed_ms: u64,
-    /// State time in milliseconds until which it can be brought back. `None`: for ever, as with setec's store.
+    /// State time in milliseconds until which it can be restored. `None`: indefinitely, for the default
+    /// mount.
     pub until_ms: Option<u64>,
 }
 
-/// A record's name.
+/// The name of the record for an accessor or UUID.
 fn name(id: &str) -> String {
     format!("{REMOVED}/{id}")
 }
@@ -82,7 +84,7 @@ impl Record for Removed {
 }
 
 impl Removed {
-    /// Remembers it, in the command that takes it away.
+    /// Stores this record in the command that removes the mount or namespace.
     pub(super) fn keep(&self, draft: &mut Draft<'_>) -> Result<(), OperationError> {
         let id = match &self.what {
             What::Mount { mount, .. } => &mount.accessor,
@@ -91,8 +93,8 @@ impl Removed {
         Ok(draft.put(&NamespacePath::root(), &name(id), self)?)
     }
 
-    /// From when on it can be destroyed. `None`: never. Where a cluster was [founded](Mounts::founded_ms) on this state since,
-    /// the time begins anew: what was disabled may be just what a backup was restored for.
+    /// When the data can be destroyed. `None`: never. The period restarts after a [restore or
+    /// recovery](Mounts::founded_ms), because the backup may have been restored to get this very mount back.
     pub(super) fn until_ms(&self, restorable: Duration, founded_ms: u64) -> Option<u64> {
         let is_setec = matches!(&self.what, What::Mount { mount, .. } if mount.is_setec());
         let restorable_ms = u64::try_from(restorable.as_millis()).unwrap_or(u64::MAX);
@@ -118,13 +120,13 @@ impl Removed {
 }
 
 impl Mounts {
-    /// The most that are listed.
+    /// The maximum number of mounts in a listing.
     const LISTED_MAX: usize = 10_000;
-    /// Those that are read together.
+    /// The number of records that are read together.
     const PAGE: usize = 1_000;
 
-    /// What can be brought back, the latest first: all, or what lay at one path from the root namespace. Needs `operate`; the
-    /// look is recorded.
+    /// Lists the restorable mounts, newest first: all, or those from one full path. Requires `operate`, and
+    /// is audited.
     pub async fn restorable(
         &self,
         caller: &Caller,
@@ -149,7 +151,7 @@ impl Mounts {
                 .page(&root, REMOVED, after.as_deref(), Self::PAGE, pick, deadline)
                 .await?;
             after = page.picked.last().map(|last| name(&last.mount.accessor));
-            // They lie in no order that says anything.
+            // Records are stored in no meaningful order.
             found.extend(page.picked);
             found.sort_unstable_by_key(|removed| std::cmp::Reverse(removed.removed_ms));
             found.truncate(Self::LISTED_MAX);
@@ -159,17 +161,17 @@ impl Mounts {
         }
     }
 
-    /// When a cluster was last founded on this state, by a restore or a recovery, in milliseconds since 1970. 0: never.
+    /// The time of the last restore or recovery of this cluster, in milliseconds since 1970. 0: there was
+    /// none.
     pub(super) fn founded_ms(&self) -> io::Result<u64> {
         let foundings = self.cluster.view().foundings()?;
         Ok(foundings.last().map_or(0, |founded| founded.time_us / 1_000))
     }
 
-    /// Brings a mount back to where it lay, with all that it stored; it is named by its accessor. Who had logged in there
-    /// logs in again. Answers where it lies.
+    /// Restores the mount with this accessor at its old path, with all its data. Its tokens stay revoked.
     ///
     /// # Errors
-    /// Not found: there is none, or not any more. Invalid: something else lies there by now.
+    /// `NotFound`: no such mount can be restored. `Invalid`: its path is in use or its namespace is gone.
     pub async fn restore(
         &self,
         caller: &Caller,
@@ -198,7 +200,7 @@ impl Mounts {
             .await
     }
 
-    /// The namespace at a path, for a command that is refused if that changes meanwhile.
+    /// Resolves a namespace path. The command is rejected if the result changes before it applies.
     fn namespace_in(&self, draft: &mut Draft<'_>, path: &str) -> Result<Option<Namespace>, OperationError> {
         let mut namespace = Namespace::root();
         for name in path.split('/').filter(|name| !name.is_empty()) {

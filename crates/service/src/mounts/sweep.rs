@@ -1,5 +1,7 @@
-//! Destroying what was stored in mounts and namespaces that nobody can bring back any more. It is never in a hurry: the
-//! leader destroys a little, and lets others go first. Where it has no keys, other nodes do it a day later.
+//! The background job that destroys the data of removed mounts and namespaces after their recovery period.
+//!
+//! It is not urgent, so the leader works in small batches with pauses. If the leader is sealed, other nodes
+//! do it a day later.
 
 use super::{
     Engine, Mount, Mounts, Namespace,
@@ -27,13 +29,13 @@ use tokio::time::{Instant, sleep};
 
 const LOG_TARGET: &str = "conclave::mounts::sweep";
 
-/// Mounts and namespaces that are looked at together.
+/// The number of removed mounts and namespaces that are read together.
 const LOOKED_AT: usize = 64;
-/// Secrets that one command destroys.
+/// The number of secrets that one command destroys.
 const AT_ONCE: usize = 32;
-/// As audit records call it.
+/// The subject of the audit entries.
 const SWEPT: &str = "what was stored in a removed mount or namespace";
-/// Where a namespace keeps records of which there are many, beside those of its mounts.
+/// The directories of uncached records that belong to a namespace and not to one of its mounts.
 const OF_NAMESPACES: [&str; 1] = ["identity"];
 
 impl JobOwner for Mounts {
@@ -46,7 +48,7 @@ impl JobOwner for Mounts {
     }
 }
 
-/// Destroys what is due while this node has keys, until the last handle is dropped.
+/// Runs the job while this node is unsealed, until [`Mounts`] is dropped.
 pub async fn sweep(mounts: Weak<Mounts>, cluster_name: String, node_name: String) {
     let caller = Caller {
         grants: Arc::new(Grants::all()),
@@ -61,7 +63,7 @@ pub async fn sweep(mounts: Weak<Mounts>, cluster_name: String, node_name: String
 }
 
 impl Mounts {
-    /// Destroys what was stored in all mounts and namespaces that were removed so long ago.
+    /// Destroys the data of all mounts and namespaces that were removed at least `restorable` ago.
     pub async fn destroy_due(&self, caller: &Caller, restorable: Duration) -> Result<(), OperationError> {
         let root = NamespacePath::root();
         let now_ms = self.cluster.read_barrier(due()).await?.now_ms();
@@ -77,7 +79,7 @@ impl Mounts {
                 .page(&root, REMOVED, after.as_deref(), LOOKED_AT, is_due, due())
                 .await?;
             for (id, removed) in page.picked {
-                // What cannot be destroyed now keeps nothing else.
+                // One failure must not block the others.
                 if let Err(error) = self.destroy(caller, &id, &removed).await {
                     failed = Some(error);
                 }
@@ -101,8 +103,8 @@ impl Mounts {
         forget.await
     }
 
-    /// From now on nobody brings it back. Answers whether nobody has. What was brought back and removed again has the same id,
-    /// and all its time before it.
+    /// Marks a removal as final. Returns false if the mount was restored. If it was restored and removed
+    /// again, the record has the same name but a new recovery period.
     async fn doom(&self, caller: &Caller, id: &str, removed: &Removed) -> Result<bool, OperationError> {
         let root = NamespacePath::root();
         let doom = |draft: &mut Draft<'_>| {
@@ -171,7 +173,7 @@ impl Mounts {
         self.forget(caller, home, Some(&mount.accessor)).await
     }
 
-    /// Takes away the records that lie in a folder, or those of a whole namespace that every node holds in memory.
+    /// Deletes the records in a directory or, without one, all of the namespace's records that nodes cache.
     async fn forget(
         &self,
         caller: &Caller,
@@ -194,7 +196,7 @@ impl Mounts {
 
     /// Destroys all secrets of a store.
     async fn empty(&self, caller: &Caller, store: &StorePath) -> Result<(), OperationError> {
-        // Whatever a record says: those are not Vault's alone.
+        // Other APIs use the default mount's store too, so it is never destroyed, whatever the record says.
         if *store == StorePath::setec() {
             tracing::error!(target: LOG_TARGET, "setec's secrets are never destroyed with a mount");
             return Ok(());
@@ -213,7 +215,7 @@ impl Mounts {
             let lying = places.iter().filter(|(_, at)| at.secret.is_some());
             let lying: Vec<Token> = lying.map(|(name, _)| *name).collect();
             if lying.is_empty() {
-                // Of many names only what says that numbers were used may be left.
+                // Many name keys may hold only tombstones.
                 tokio::task::yield_now().await;
                 continue;
             }
@@ -225,7 +227,7 @@ impl Mounts {
                         store,
                         name: *name,
                     };
-                    // Another node may destroy the same.
+                    // Another node may be destroying the same secret.
                     let Some(secret) = view.place(&place)?.and_then(|at| at.secret) else {
                         continue;
                     };
@@ -236,8 +238,8 @@ impl Mounts {
                         operation,
                         preconditions: Vec::new(),
                     };
-                    // A secret is protected from being deleted by itself. Whoever removed the mount had the right to remove all
-                    // of it, and a week to think again.
+                    // Protection prevents only individual deletion. The user was allowed to remove the whole
+                    // mount, and had a week to undo that.
                     let settings = view.secret(&secret)?.map(|record| record.settings);
                     if let Some(settings) = settings.filter(|settings| settings.protected) {
                         let settings = SecretSettings {

@@ -1,4 +1,4 @@
-//! All that lies in one namespace, as it was at one index.
+//! The mount table of one namespace, as of one log index.
 
 use super::{Engine, Mount, Mounted, Namespace, namespace::Kept};
 use conclave_catalog::registry::{DamagedRecord, Record, Records};
@@ -6,18 +6,18 @@ use conclave_cluster::command::Precondition;
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use zeroize::Zeroizing;
 
-/// The namespaces and mounts that lie in one.
+/// The mounts and child namespaces of a namespace.
 pub(super) struct Table {
-    /// That none of them changed, nor anything else that decides rights there.
+    /// The precondition that no authorization record of the namespace has changed, including these.
     pub(super) unchanged: Precondition,
     namespaces: Arc<BTreeMap<String, Namespace>>,
     mounts: Arc<BTreeMap<String, Arc<Mounted>>>,
 }
 
-/// Where setec's store lies, unless somebody took it away.
+/// The initial path of the default mount.
 pub(super) const SECRET: &str = "secret/";
 
-/// What is in every namespace, and stays.
+/// The built-in mounts of every namespace. They cannot be removed.
 pub(super) const FROM_THE_START: [(&str, Engine); 4] = [
     ("auth/token/", Engine::Token),
     ("cubbyhole/", Engine::Cubbyhole),
@@ -25,7 +25,7 @@ pub(super) const FROM_THE_START: [(&str, Engine); 4] = [
     ("sys/", Engine::System),
 ];
 
-/// That setec's store does not lie where it did from the start: a record of the root, by that path.
+/// A marker record in the root namespace: the default mount is not at its initial path.
 pub(super) struct Away;
 
 impl Record for Away {
@@ -41,7 +41,7 @@ impl Record for Away {
 }
 
 impl Table {
-    /// What the records of a namespace say.
+    /// Builds the table from a namespace's records, or returns the cached one.
     pub(super) fn of(records: &Records, namespace: &Namespace) -> Result<Arc<Self>, DamagedRecord> {
         let read = || {
             // The maps survive changes to other kinds of records. The precondition does not.
@@ -80,7 +80,7 @@ impl Table {
         let mut namespaces = BTreeMap::new();
         for name in records.names::<Kept>() {
             let kept = records.get::<Kept>(&name)?;
-            // One whose path is too long was never made.
+            // A namespace whose path is too long cannot have been created.
             if let Some(Ok(below)) = kept.map(|kept| namespace.child(&name, &kept)) {
                 namespaces.insert(name, below);
             }
@@ -92,12 +92,12 @@ impl Table {
         })
     }
 
-    /// The namespace of this name.
+    /// The child namespace with this name.
     pub(super) fn namespace(&self, name: &str) -> Option<&Namespace> {
         self.namespaces.get(name)
     }
 
-    /// All namespaces that lie here, by their names.
+    /// All child namespaces in name order.
     pub(super) fn namespaces(&self) -> impl Iterator<Item = (&str, &Namespace)> {
         let all = self.namespaces.iter();
         all.map(|(name, namespace)| (name.as_str(), namespace))
@@ -108,14 +108,14 @@ impl Table {
         self.mounts.get(path)
     }
 
-    /// All mounts, by their paths.
+    /// All mounts in path order.
     pub(super) fn mounts(&self) -> impl Iterator<Item = &Arc<Mounted>> {
         self.mounts.values()
     }
 
-    /// The mount that a path leads into. A path may lack the last slash of the mount's.
+    /// The mount that contains a path. The mount's own path matches without its trailing slash too.
     pub(super) fn mount_of(&self, path: &str) -> Option<&Arc<Mounted>> {
-        // None lies under another: so only the last before the path can be above it.
+        // Mounts do not nest, so only the last one that sorts before the path can contain it.
         let until = (Bound::Unbounded, Bound::Included(path));
         let before = self.mounts.range::<str, _>(until).next_back();
         let above = before.filter(|(mount, _)| path.starts_with(mount.as_str()));

@@ -1,11 +1,11 @@
-//! Random ids, written as UUIDs are (version 4).
+//! Random version 4 UUIDs.
 
 use conclave_types::{name::Uuid, random::random_bytes};
 
-/// The one that is not random.
+/// The nil UUID.
 pub(super) const NIL: &str = "00000000-0000-0000-0000-000000000000";
 
-/// One that nothing else has.
+/// Generates a UUID.
 pub fn random() -> String {
     Uuid::of_random(random_bytes()).to_string()
 }

@@ -1,10 +1,11 @@
-//! Which certificates let somebody log in, of all roles in the cluster: so that a handshake lets nobody else through. Each
-//! login is judged by its role itself.
+//! An index of the certificates that cert auth roles trust, so that the TLS handshake can reject all others.
+//! The login itself is still checked against its role.
 //!
-//! Each mount has a record in the root for each name of a subject. A handshake looks for those names alone that a client's
-//! chain has, and at a few certificates: it takes no longer, however many there are or whoever made them. Beside its roles a mount counts how many
-//! name each. Both change in the command that changes a role, and go with the mount: as long as that can be brought back, its
-//! roles' certificates pass the handshake.
+//! The root namespace has one record per mount and certificate subject. A handshake looks up only the
+//! subjects in the client's chain and checks a few certificates, so its cost does not grow with the number of
+//! roles. Each mount also counts how many of its roles trust each certificate. Both records change in the
+//! command that changes a role. They are destroyed with the mount's data, so its certificates pass the
+//! handshake for as long as the mount can be restored.
 
 use super::{Mounts, drafts::invalid};
 use crate::operations::{Caller, OperationError};
@@ -22,32 +23,33 @@ use tokio::{runtime::Handle, task::block_in_place, time::Instant};
 use x509_parser::prelude::{FromDer, X509Certificate};
 use zeroize::Zeroizing;
 
-/// The certificates of one subject that roles of a mount name, as `ACCESSOR/SUBJECT` where its roles are.
+/// The certificates with one subject that a mount's roles trust. Stored as `ACCESSOR/SUBJECT` next to the
+/// roles.
 #[derive(Clone, Default)]
 pub struct RoleCertificates(BTreeMap<Fingerprint, Named>);
 
 #[derive(Clone)]
 struct Named {
     certificate: CertificateDer<'static>,
-    /// By how many roles.
+    /// The number of roles that trust it.
     times: u32,
 }
 
-/// The same for handshakes, as `SUBJECT/ACCESSOR` in the root.
+/// The same certificates for handshakes. Stored as `SUBJECT/ACCESSOR` in the root namespace.
 #[derive(PartialEq)]
 struct Vouching(Vec<CertificateDer<'static>>);
 
-/// The most bytes of one record.
+/// The maximum size of one record.
 const BYTES_MAX: usize = 64 * 1024;
-/// So many certificates a handshake looks at. Where more are called so, it leaves it to the login whether one speaks for
-/// somebody.
+/// The most certificates that a handshake checks. If more match, it accepts the client and leaves the
+/// decision to the login.
 const LOOKED_AT: usize = 16;
-/// Subjects that are forgotten together.
+/// The number of subjects that one command deletes.
 const AT_ONCE: usize = 64;
-/// How long a handshake waits for what is known of roles.
+/// How long a handshake waits for a read barrier.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How they are written. The number tells a later build what follows.
+/// The version of the stored format.
 const FORMAT: u8 = 1;
 
 impl Record for RoleCertificates {
@@ -87,7 +89,8 @@ impl Record for Vouching {
 }
 
 impl RoleCertificates {
-    /// Takes note in the same command of which certificates a role names now, and which it did. `home`: where it lies.
+    /// Updates the index in the command that changes a role's certificates from `before` to `now`. `home` is
+    /// the storage path of the role's namespace.
     pub fn note(
         draft: &mut Draft<'_>,
         home: &NamespacePath,
@@ -129,7 +132,7 @@ impl RoleCertificates {
         Ok(())
     }
 
-    /// What roles name once one that named the former names the latter.
+    /// The counts after one role changes from `before` to `now`.
     fn after<'a>(
         &self,
         before: impl Iterator<Item = &'a CertificateDer<'static>>,
@@ -145,7 +148,8 @@ impl RoleCertificates {
                 certificate: certificate.clone(),
                 times: 0,
             });
-            // One that was counted and is not there was lost: it counts again.
+            // If the role already trusted the certificate but it has no count, the record was lost: count it
+            // again.
             if named.times == 0 || !before.contains_key(fingerprint) {
                 named.times = named.times.saturating_add(1);
             }
@@ -163,7 +167,7 @@ impl RoleCertificates {
     }
 }
 
-/// A record, unless it does not open any more: that lets nobody through, and is written anew.
+/// Treats a corrupt record as missing. It admits no client, and is rewritten.
 fn whole<R>(found: Result<Option<R>, RegistryError>) -> Result<Option<R>, RegistryError> {
     match found {
         Err(RegistryError::Damaged(_)) => Ok(None),
@@ -171,13 +175,14 @@ fn whole<R>(found: Result<Option<R>, RegistryError>) -> Result<Option<R>, Regist
     }
 }
 
-/// By which the certificates of a subject are found.
+/// The index key of a certificate's subject.
 fn subject_of(certificate: &[u8]) -> String {
     let parsed = X509Certificate::from_der(certificate);
     parsed.map_or_else(|_| String::new(), |(_, parsed)| key(parsed.subject().as_raw()))
 }
 
-/// The subjects of all certificates that can speak for whoever shows this chain: the client's own, and those who signed.
+/// The index keys of all certificates that could match this chain: the client's own subject, and every
+/// issuer.
 fn subjects_for(chain: &[CertificateDer<'_>]) -> BTreeSet<String> {
     let issuers = chain.iter().filter_map(|shown| {
         let (_, shown) = X509Certificate::from_der(shown).ok()?;
@@ -192,7 +197,7 @@ fn key(name: &[u8]) -> String {
 }
 
 impl Mounts {
-    /// Has handshakes forget what the roles of a mount named that is gone for good.
+    /// Deletes the handshake records of a mount that is being destroyed.
     pub(super) async fn forget_certificates(
         &self,
         caller: &Caller,
@@ -224,7 +229,7 @@ impl Mounts {
         }
     }
 
-    /// Whether a role may speak for whoever shows this chain, as far as this node knows.
+    /// Whether some role may trust this chain, in this node's applied state.
     fn know_role_for(&self, chain: &[CertificateDer<'_>]) -> Result<bool, RegistryError> {
         let (root, registry) = (NamespacePath::root(), self.operations.registry());
         let mut found = Vec::new();
@@ -239,7 +244,7 @@ impl Mounts {
             return Ok(true);
         }
         let now = UnixTime::now();
-        // Each mount's by themselves: none keeps those of another from being looked at.
+        // Check each mount separately, so that one mount's certificates cannot hide another's.
         let mut each = found.iter().map(|vouching| Vouchers::new(&vouching.0));
         Ok(each.any(|vouchers| vouchers.speak_for(chain, now).is_ok()))
     }
@@ -247,13 +252,13 @@ impl Mounts {
 
 impl KnowsRoles for Mounts {
     fn speak_for(&self, chain: &[CertificateDer<'_>]) -> Option<bool> {
-        // A yes may come from what this node happens to know, a no only after it has asked the others.
+        // A client may be accepted from local state, but is rejected only after a read barrier.
         if self.know_role_for(chain).ok()? {
             return Some(true);
         }
         let _waiting = self.strangers.try_acquire().ok()?;
         let asking = self.cluster.read_barrier(Instant::now() + PATIENCE);
-        // The TLS library wants its answer at once. The runtime has another thread go on with what this one did.
+        // The TLS verifier is synchronous. The runtime moves this thread's other tasks to another thread.
         block_in_place(|| Handle::current().block_on(asking)).ok()?;
         self.know_role_for(chain).ok()
     }
@@ -289,7 +294,7 @@ mod tests {
         let [one, two] = ["one", "one"].map(|name| authority(name).der().clone());
         let (twice, both) = ([one.clone(), one.clone()], [one, two]);
         let mut named = RoleCertificates::default();
-        // What the next role names, after another did, and how many are named then.
+        // A role's certificates before and after a change, and how many certificates are then indexed.
         for (before, now, left) in [
             (&[][..], &twice[..], 1),
             (&[], &both, 2),
@@ -297,7 +302,7 @@ mod tests {
             (&twice, &[], 2),
             (&both, &both[1..], 1),
             (&both[1..], &[], 0),
-            // What was lost comes back with the next role that is written, whether it was changed or not.
+            // A lost entry returns when the role is next written, even unchanged.
             (&both[..1], &both[..1], 1),
             (&both, &[], 0),
         ] {
@@ -306,7 +311,7 @@ mod tests {
         }
     }
 
-    /// What lies in a cluster opens for ever.
+    /// Stored records must stay readable.
     #[test]
     fn they_are_written_as_they_always_were() {
         let certificate = CertificateDer::from(vec![7, 8]);

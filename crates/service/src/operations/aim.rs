@@ -8,25 +8,25 @@ use conclave_cluster::{
 use conclave_types::name::FullName;
 use std::{borrow::Cow, io};
 
-/// A target as it was found.
+/// A resolved target.
 pub(super) struct Aim<'a> {
     pub(super) name: Cow<'a, FullName>,
-    /// Where it was asked for by id.
+    /// Set if the request named the secret by ID.
     pub(super) found: Option<Found>,
 }
 
-/// A secret that was found by its id.
+/// A secret that was looked up by ID.
 #[derive(Clone, Copy)]
 pub(super) struct Found {
     secret: SecretId,
-    /// Where it lies, or lay when it was deleted.
+    /// Its name key, or the one that it had when it was deleted.
     pub(super) place: Place,
     revision: u64,
     is_deleted: bool,
 }
 
 impl Found {
-    /// How commands name it. By its place, if it has one: that their records show.
+    /// How commands refer to it: by name key if it has one, so that their audit entries are indexed under it.
     pub(super) fn expected(&self) -> Expected {
         match self.is_deleted {
             true => Expected::Id(self.secret),
@@ -34,7 +34,7 @@ impl Found {
         }
     }
 
-    /// That it is still where it was found.
+    /// The precondition that it has not been renamed, deleted or restored since the lookup.
     pub(super) fn is_still_there(&self) -> Precondition {
         let Self { secret, place, .. } = *self;
         match self.is_deleted {
@@ -49,7 +49,7 @@ impl Found {
         }
     }
 
-    /// The same, in a state that this node has applied.
+    /// Checks the same condition against local state.
     pub(super) fn stands(&self, view: &StateView) -> io::Result<bool> {
         let now = view
             .secret(&self.secret)?

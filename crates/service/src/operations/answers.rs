@@ -1,4 +1,4 @@
-//! What operations answer. Values are [`Plaintext`], everything else is metadata.
+//! The result types of operations. Secret values are [`Plaintext`]; everything else is metadata.
 
 use conclave_catalog::metadata::{Removal, SecretMetadata, VersionMetadata};
 use conclave_cluster::{
@@ -7,84 +7,84 @@ use conclave_cluster::{
 };
 use conclave_types::{name::FullName, plaintext::Plaintext};
 
-/// What is said of a secret. Not to be logged.
+/// A secret's state and metadata. Do not log it.
 #[derive(Clone)]
 pub struct SecretFacts {
-    /// Its id, which never changes.
+    /// Its ID, which never changes.
     pub secret: SecretId,
     /// The name that it has, or had when it was deleted.
     pub name: FullName,
-    /// The active version, also while that is deleted, expired or destroyed.
+    /// The active version, even if that is deleted, expired or destroyed.
     pub active: Option<Version>,
-    /// The highest number that it ever used.
+    /// The highest version number that it ever used.
     pub highest: Option<Version>,
-    /// State time in milliseconds when it was made.
+    /// State time in milliseconds when it was created.
     pub made_ms: u64,
     /// State time in milliseconds of its last change.
     pub changed_ms: u64,
-    /// Counts its changes.
+    /// Incremented by every change.
     pub revision: u64,
-    /// Set while it is deleted recoverably.
+    /// Set while it is soft-deleted.
     pub deletion: Option<Removal>,
-    /// Rules for its versions.
+    /// Settings for its versions.
     pub settings: SecretSettings,
-    /// What callers say of it; nothing where this one may not see that.
+    /// Its user-defined metadata. Empty if the caller may not see it.
     pub metadata: SecretMetadata,
 }
 
-/// What is said of a version. Not to be logged.
+/// A version's state and metadata. Do not log it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct VersionFacts {
     /// Its number.
     pub version: Version,
-    /// What it is able to do now.
+    /// Its current state.
     pub state: VersionState,
-    /// State time in milliseconds when it was made.
+    /// State time in milliseconds when it was created.
     pub made_ms: u64,
     /// State time in milliseconds of its last change.
     pub changed_ms: u64,
-    /// State time in milliseconds from which its value is hidden, be it past or to come. `None`: nothing hides it.
+    /// State time in milliseconds, past or future, from which its value is unavailable. `None`: never.
     pub hidden_ms: Option<u64>,
-    /// State time in milliseconds at which its lifetime ends, or ended.
+    /// State time in milliseconds when it expires or expired.
     pub expires_ms: Option<u64>,
-    /// Disclosures left, where they are counted.
+    /// Reads left, if they are limited.
     pub disclosures_left: Option<u32>,
-    /// What the end of either does.
+    /// What happens when it expires or has no reads left.
     pub on_end: EndAction,
-    /// Why its value cannot be had, where that is so.
+    /// Why its value is unavailable, if it is.
     pub unavailable: Option<Unavailable>,
-    /// What callers say of it; nothing where this one may not see that.
+    /// Its user-defined metadata. Empty if the caller may not see it.
     pub metadata: VersionMetadata,
 }
 
-/// Why a version's value cannot be had.
+/// Why a version's value is unavailable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unavailable {
     /// It is disabled.
     Disabled,
-    /// It is deleted, and can be restored until this state time in milliseconds (`None`: without limit).
+    /// It is soft-deleted.
     Deleted {
-        /// Until when.
+        /// State time in milliseconds until which it can be restored. `None`: without limit.
         until_ms: Option<u64>,
     },
-    /// Its lifetime ended at this state time in milliseconds.
+    /// It has expired.
     Expired {
-        /// When.
+        /// State time of the expiry in milliseconds.
         since_ms: u64,
     },
-    /// It was disclosed as often as it may be.
+    /// It has no reads left.
     UsedUp,
     /// It is destroyed.
     Destroyed,
 }
 
-/// The state of a version that somebody deleted. An end by time leaves another: so its time is known however much later its
-/// lifetime would have ended.
+/// The state of a version that a user deleted. Expiry leaves a different state, so the time of the deletion
+/// is still known after the version's TTL has passed.
 pub(super) const BY_HAND: VersionState = VersionState::Deleted {
     until_ms: Some(u64::MAX),
 };
 
-/// A version, with its value where that may be had.
+/// A version, with its value if that is available.
 pub struct Fetched {
     /// Its secret.
     pub secret: SecretFacts,
@@ -96,11 +96,11 @@ pub struct Fetched {
 
 /// A secret with all its versions.
 pub struct Seen {
-    /// The secret.
+    /// The secret's state and metadata.
     pub secret: SecretFacts,
     /// Its versions, in order. Destroyed ones may be missing.
     pub versions: Vec<VersionFacts>,
-    /// The version that was changed just before, where it was one.
+    /// The version that the request changed, if it changed exactly one.
     pub changed: Option<Version>,
 }
 
@@ -112,33 +112,33 @@ impl Seen {
     }
 }
 
-/// What a write did.
+/// The result of a write.
 pub struct Written {
-    /// The version that has the value now.
+    /// The version that has the value.
     pub version: VersionFacts,
-    /// Its secret, just after.
+    /// The secret just after the write.
     pub secret: SecretFacts,
-    /// Whether it was stored; false where the value was there already.
+    /// False if an existing version already had the value.
     pub stored: bool,
 }
 
-/// A disclosed value.
+/// A secret value that was read.
 pub struct SecretValue {
-    /// Its number.
+    /// Its version number.
     pub version: Version,
-    /// Whether it is the active one.
+    /// Whether that is the active version.
     pub active: bool,
-    /// State time in milliseconds when it was made.
+    /// State time in milliseconds when it was created.
     pub made_ms: u64,
-    /// State time in milliseconds from which it is hidden.
+    /// State time in milliseconds when it expires.
     pub expires_ms: Option<u64>,
     /// The value.
     pub value: Plaintext,
 }
 
-/// The answer to a poll.
+/// The result of a poll.
 pub enum Polled {
-    /// The caller has the active version already. Nothing was disclosed or recorded.
+    /// The caller already has the active version. No value was read and nothing was audited.
     NotModified,
     /// Another version is active, or the caller's is no longer available.
     Changed(SecretValue),
@@ -150,7 +150,7 @@ pub struct SecretInfo {
     pub name: FullName,
     /// The active version, unless that is deleted.
     pub active: Option<Version>,
-    /// State time in milliseconds when it was made.
+    /// State time in milliseconds when it was created.
     pub made_ms: u64,
     /// State time in milliseconds of its last change.
     pub changed_ms: u64,
@@ -158,19 +158,19 @@ pub struct SecretInfo {
     pub versions: Vec<VersionView>,
 }
 
-/// What a put did.
+/// The result of a put.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PutVersion {
-    /// The version that has the value now.
+    /// The version that has the value.
     pub version: Version,
-    /// Whether it was stored; false when the value was already there.
+    /// False if an existing version already had the value.
     pub stored: bool,
-    /// Whether it is the active one.
+    /// Whether that is the active version.
     pub active: bool,
 }
 
 impl SecretFacts {
-    /// From what the cluster shows of a secret, and what callers say of it.
+    /// Combines the state machine's view of a secret with its decrypted metadata.
     pub(super) fn new(name: &FullName, view: &SecretView, metadata: SecretMetadata) -> Self {
         Self {
             secret: view.secret,
@@ -180,7 +180,7 @@ impl SecretFacts {
             made_ms: view.made_ms,
             changed_ms: view.changed_ms,
             revision: view.revision,
-            // Nothing changes one that is deleted.
+            // A deleted secret cannot change, so its last change is the deletion.
             deletion: view.restorable_until_ms.map(|until_ms| Removal {
                 since_ms: view.changed_ms,
                 until_ms,
@@ -190,7 +190,7 @@ impl SecretFacts {
         }
     }
 
-    /// Of one that was destroyed at once after a change at a state time in milliseconds.
+    /// A placeholder for a secret that was destroyed right after a change at `time_ms`.
     pub(super) fn gone(name: &FullName, secret: SecretId, highest: Option<Version>, time_ms: u64) -> Self {
         Self {
             secret,
@@ -206,8 +206,8 @@ impl SecretFacts {
         }
     }
 
-    /// State time in milliseconds when a caller last changed what is said of the secret, or its name, or deleted it. New
-    /// versions leave it.
+    /// State time in milliseconds when a caller last changed the secret's metadata or name, or deleted it.
+    /// New versions do not affect it.
     pub fn updated_ms(&self) -> u64 {
         match self.deletion {
             Some(deletion) => deletion.since_ms,
@@ -217,13 +217,13 @@ impl SecretFacts {
 }
 
 impl VersionFacts {
-    /// State time in milliseconds when a caller last changed what is said of it, or its limits. Its state changes without
-    /// that.
+    /// State time in milliseconds when a caller last changed the version's metadata or limits. State changes
+    /// do not affect it.
     pub fn updated_ms(&self) -> u64 {
         self.made_ms.max(self.metadata.changed_ms)
     }
 
-    /// Of one that was destroyed at once after it was written at a state time in milliseconds.
+    /// A placeholder for a version that was destroyed right after it was written at `time_ms`.
     pub(super) fn gone(version: Version, time_ms: u64) -> Self {
         Self {
             version,
@@ -239,7 +239,7 @@ impl VersionFacts {
         }
     }
 
-    /// From what the cluster shows of a version at a state time in milliseconds, and what callers say of it.
+    /// Combines the state machine's view of a version at `now_ms` with its decrypted metadata.
     pub(super) fn new(view: &VersionView, metadata: VersionMetadata, now_ms: u64) -> Self {
         let ended_ms = view.expires_ms.filter(|&expires_ms| expires_ms <= now_ms);
         Self {
@@ -250,7 +250,7 @@ impl VersionFacts {
             hidden_ms: match view.state {
                 VersionState::Enabled => view.expires_ms,
                 state if state == BY_HAND => Some(view.changed_ms),
-                // By its lifetime's end, or else by somebody.
+                // It expired, or else a user changed its state.
                 _ => Some(ended_ms.unwrap_or(view.changed_ms)),
             },
             expires_ms: view.expires_ms,
@@ -279,7 +279,7 @@ impl Unavailable {
 }
 
 impl SecretInfo {
-    /// From what the cluster shows of a secret.
+    /// Converts the state machine's view of a secret.
     pub fn new(name: FullName, view: SecretView) -> Self {
         let info = Self {
             name,
@@ -294,8 +294,8 @@ impl SecretInfo {
         Self { active, ..info }
     }
 
-    /// The numbers that still have a value: neither deleted nor destroyed, in order. This is what
-    /// setec calls the available versions.
+    /// The versions that are neither deleted nor destroyed, in order. Setec calls these the available
+    /// versions.
     pub fn held_versions(&self) -> impl Iterator<Item = Version> + '_ {
         self.versions
             .iter()

@@ -1,4 +1,4 @@
-//! Backups of the state, as it is just after the record of who takes one.
+//! Takes a backup of the state as of just after the backup's own audit entry.
 
 use super::{Caller, OperationError, Operations, call::Call};
 use bytes::Bytes;
@@ -8,15 +8,15 @@ use conclave_types::grants::Action as Right;
 use std::io;
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
-/// A backup that is being taken, part by part. Each part reads the disk.
+/// A backup in progress, as an iterator over its parts. Each part reads the disk.
 pub struct Backup {
     parts: backup::Backup,
     _turn: OwnedSemaphorePermit,
 }
 
 impl Operations {
-    /// Begins a backup. Needs `operate`. It ends with a checkpoint of the audit that also names its hash, signed with
-    /// the cluster's key.
+    /// Starts a backup. Requires `operate`. It ends with an audit checkpoint that includes the backup's hash,
+    /// signed with the cluster's key.
     pub async fn backup(&self, caller: &Caller, deadline: Instant) -> Result<Backup, OperationError> {
         let call = Call::begin(self, caller, Action::Operate, Subject::Other("backup"), deadline).await?;
         call.require(Right::Operate, None).await?;

@@ -1,5 +1,5 @@
-//! One call: who asks, about what, with which keys and until when. Its methods are the steps that
-//! every operation is made of.
+//! [`Call`], the context of one request: its caller, subject, keyring and deadline. Its methods are the
+//! building blocks of every operation: authorize, build audited steps, propose.
 
 use super::{
     Caller, OperationError, Operations,
@@ -19,37 +19,37 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::operations::call";
 
-/// A call, with keys to serve it.
+/// The context of one request on an unsealed node.
 pub struct Call<'a> {
     pub operations: &'a Operations,
     pub caller: &'a Caller,
     pub action: Action,
     pub subject: Subject<'a>,
-    /// What its records say beside that, where it is not in clear.
+    /// Extra text for the encrypted part of its audit entries.
     pub detail: Option<String>,
     pub keyring: Arc<Keyring>,
     pub deadline: Instant,
-    /// Whether it spends a use of what its caller presented only after its steps, if they are done: where these need that it
-    /// lives, which the last use ends.
+    /// Whether a use of the caller's lease is spent after the steps, and only if they succeed. Steps that
+    /// need the lease set this, because spending the last use ends it.
     pub spends_last: bool,
-    /// The secret that it is about, where that was asked for by id.
+    /// The target secret, if the request named it by ID.
     pub(super) found: Option<Found>,
-    /// What all its steps were made of. If that is no longer so, nothing is done or recorded, and it fails with
-    /// [`OperationError::Changing`]: whoever began the call begins it again.
+    /// A precondition on the state from which the steps were built. If it fails, nothing is applied or
+    /// audited, and the call fails with [`OperationError::Changing`] so that the operation can start over.
     pub(super) made_of: Option<Precondition>,
-    /// What the caller needed for it, where its rights may change meanwhile.
+    /// The permissions checked so far. They are checked again if the caller is reauthorized.
     pub(super) required: Mutex<Vec<grants::Action>>,
 }
 
-/// How a look was recorded, before anything is answered.
+/// How a metadata read was audited.
 pub enum Looked {
-    /// By itself, with this answer.
+    /// It got its own audit entry, and this is the command's result.
     Recorded(Done, Applied),
-    /// With an equal one shortly before. This node has applied everything up to now.
+    /// It was aggregated with an identical recent read. This node has passed a read barrier.
     Again(Freshness),
 }
 
-/// Where and when a command was applied.
+/// The log position and time at which a command was applied.
 #[derive(Clone, Copy)]
 pub struct Applied {
     /// The entry's index.
@@ -68,8 +68,7 @@ impl From<&Answer> for Applied {
 }
 
 impl<'a> Call<'a> {
-    /// Begins a call, on an unsealed node. One that has just started may have to wait for its keys, as it does for a
-    /// leader.
+    /// Begins a call. Fails on a sealed node, but waits for the keyring on a node that has just started.
     pub async fn begin(
         operations: &'a Operations,
         caller: &'a Caller,
@@ -82,7 +81,7 @@ impl<'a> Call<'a> {
             .keyring()
             .is_err_and(|reason| reason.is_awaited())
         {
-            // On the heap: almost no call comes here.
+            // Boxed to keep the future small: this path is rare.
             let awaited = Box::pin(operations.sealer.keyring_by(deadline)).await;
             if awaited.is_err_and(|reason| reason.is_awaited()) {
                 return Err(OperationError::NoMajority);
@@ -91,7 +90,7 @@ impl<'a> Call<'a> {
         Self::begin_now(operations, caller, action, subject, deadline)
     }
 
-    /// As [`Self::begin`], and fails where there are no keys yet.
+    /// As [`Self::begin`], but does not wait for the keyring.
     pub fn begin_now(
         operations: &'a Operations,
         caller: &'a Caller,
@@ -115,7 +114,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Begins a call about a secret that was asked for by name or by id.
+    /// Begins a call about a resolved target secret.
     pub(super) async fn about(
         operations: &'a Operations,
         caller: &'a Caller,
@@ -130,18 +129,18 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// What lies where the call's secret does. `name` is its.
+    /// How commands refer to the call's secret, whose name is `name`.
     pub(super) fn expected(&self, name: &FullName) -> Expected {
         let by_name = || at(self.keyring.place(name));
         self.found.as_ref().map_or_else(by_name, Found::expected)
     }
 
-    /// Whether the secret was asked for by id, and is deleted recoverably.
+    /// Whether the secret was named by ID and is soft-deleted.
     pub(super) fn is_about_a_deleted_one(&self) -> bool {
         self.found.as_ref().is_some_and(Found::is_deleted)
     }
 
-    /// The secret that it is about.
+    /// The name of the call's secret, if it is about one.
     fn name(&self) -> Option<&'a FullName> {
         match self.subject {
             Subject::Secret(name) => Some(name),
@@ -149,7 +148,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Goes on only if the caller has the right; else records the refusal.
+    /// Checks a permission. A denial is audited.
     pub async fn require(
         &self,
         right: grants::Action,
@@ -165,7 +164,7 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// Whether the caller has a right to what the call is about.
+    /// Whether the caller has a permission on the call's subject.
     pub(super) fn has(&self, right: grants::Action) -> bool {
         let rights = self.caller.rights();
         match self.name() {
@@ -174,7 +173,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Goes on only if the caller has any right at all: to others not even an empty list is shown.
+    /// Checks that the caller has at least one grant. Other callers do not even get an empty list.
     pub async fn require_any(&self) -> Result<(), OperationError> {
         if self.caller.rights().is_empty() {
             self.look_at_rights_again().await?;
@@ -185,7 +184,7 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// Records the refusal, alone or with others.
+    /// Audits a denial, individually or aggregated, and fails with `Denied`.
     pub(super) async fn refuse(&self, version: Option<Version>) -> Result<(), OperationError> {
         let verdict = self
             .operations
@@ -199,7 +198,7 @@ impl<'a> Call<'a> {
                 attempts: 1,
             });
             let answer = self.propose(refusing).await?;
-            // The audit is full: it is recorded with others once there is room again.
+            // The audit log is full. The denial is aggregated and written when there is space again.
             if let Err(refusal) = outcome(answer.outcome)? {
                 tracing::warn!(target: LOG_TARGET, %refusal, "a refusal could not be recorded yet");
                 self.operations
@@ -210,16 +209,16 @@ impl<'a> Call<'a> {
         Err(OperationError::Denied)
     }
 
-    /// Proposes one operation with the record of who asks, unless the caller has had its records of the day.
+    /// Proposes one audited operation. Fails if the caller is over its daily limit of audit entries.
     pub async fn propose(&self, operation: Operation) -> Result<Answer, OperationError> {
         self.propose_steps(vec![self.step(operation)]).await
     }
 
-    /// The same for steps that are done all or none.
+    /// Like [`Self::propose`], for several steps that apply atomically.
     pub async fn propose_steps(&self, mut steps: Vec<Step>) -> Result<Answer, OperationError> {
         let is_refusal = |step: &Step| matches!(step.operation, Operation::Refuse(_));
         let refuses = steps.iter().all(is_refusal);
-        // Refusals have a limit of their own, and who operates the cluster has to be able to end this one.
+        // Denials have their own limit. `operate` is exempt, so that an operator can always intervene.
         let is_audited = steps.iter().any(|step| step.audit.is_some());
         let is_counted = self.action != Action::Operate && !refuses && is_audited;
         if is_counted {
@@ -233,13 +232,13 @@ impl<'a> Call<'a> {
         {
             first.preconditions.splice(0..0, conditions);
         }
-        // On the heap: a poll, which seldom comes here, is the smaller for it.
+        // Boxed to keep the future of a poll small, which rarely gets here.
         let answer = if refuses || self.caller.basis.is_empty() {
             Box::pin(self.propose_as_it_is(steps)).await
         } else {
             Box::pin(self.propose_as_judged(steps)).await
         };
-        // Nothing was proposed, so nothing was recorded.
+        // Nothing was proposed, so nothing was audited.
         let left_none = matches!(&answer, Err(error) if !matches!(error, OperationError::OutcomeUnknown));
         if is_counted && left_none {
             self.operations.give_record_back(self.caller);
@@ -250,7 +249,7 @@ impl<'a> Call<'a> {
         {
             match refusal {
                 Refusal::Changed => return Err(OperationError::Changing),
-                // The operation knows only conditions of its own, which come behind.
+                // Renumber: the operation knows only its own preconditions, which follow the added ones.
                 Refusal::Precondition { number } if *step == 0 => {
                     *number = number.saturating_sub(u16::try_from(added).unwrap_or(u16::MAX));
                 }
@@ -268,17 +267,17 @@ impl<'a> Call<'a> {
         propose(&self.operations.cluster, command, self.deadline).await
     }
 
-    /// An operation with the record of who asks.
+    /// Builds a step with an audit entry for this call.
     pub fn step(&self, operation: Operation) -> Step {
         self.step_as(self.action, operation)
     }
 
-    /// The same for one that its records call by another word.
+    /// Like [`Self::step`], audited as another action.
     pub fn step_as(&self, action: Action, operation: Operation) -> Step {
         self.step_saying(action, self.detail.clone(), operation)
     }
 
-    /// The same with a detail of its own.
+    /// Like [`Self::step_as`], with its own detail text.
     pub(super) fn step_saying(&self, action: Action, detail: Option<String>, operation: Operation) -> Step {
         let mut record = PlainRecord::new(self.caller, &self.operations.node_name, self.subject);
         if let Some(detail) = detail {
@@ -288,7 +287,7 @@ impl<'a> Call<'a> {
         record.step(&self.keyring, self.caller, action, operation, node)
     }
 
-    /// The same for one that is about something else than the call itself.
+    /// Like [`Self::step_as`], with another subject than the call's.
     pub fn step_about(&self, subject: Subject<'_>, action: Action, operation: Operation) -> Step {
         let record = PlainRecord::new(self.caller, &self.operations.node_name, subject);
         record.step(
@@ -300,15 +299,15 @@ impl<'a> Call<'a> {
         )
     }
 
-    /// As [`Self::propose`], and takes a refusal for an error.
+    /// As [`Self::propose`], but a rejected command is an error. Also returns the log index.
     pub async fn carry_out(&self, operation: Operation) -> Result<(Done, u64), OperationError> {
         let answer = self.propose(operation).await?;
         let index = answer.index;
         Ok((outcome(answer.outcome)??, index))
     }
 
-    /// Records a look at what lies at this place, alone or with equal ones. Answers the index from which on this look
-    /// is to be answered, and the time that it is then.
+    /// Audits a metadata read of a name key, individually or aggregated with identical reads. The result says
+    /// from which state to respond.
     pub async fn look_at(&self, place: Place, look: Look) -> Result<Looked, OperationError> {
         let shared = &self.operations.shared;
         let subject = (self.subject, place);
@@ -329,27 +328,27 @@ impl<'a> Call<'a> {
         Ok(Looked::Recorded(looked?, applied))
     }
 
-    /// Records that somebody asked for what the edge cannot do as things stand at this place: that too tells what lies
-    /// there. Returns why, or why it could not be recorded.
+    /// Audits a request that fails because of the secret's state, since the error reveals that state. Returns
+    /// `reason`, or the error that prevented auditing.
     pub async fn record_failure(&self, place: Place, reason: OperationError) -> OperationError {
         let expected = self.found.as_ref().map_or(at(place), Found::expected);
         let look = self.step_as(Action::Info, Operation::Look(Look::Secret(expected)));
         let looked = async { outcome(self.propose_steps(vec![look]).await?.outcome) };
         match looked.await {
-            // That nothing lies there is recorded as well.
+            // A lookup of a missing secret is audited too.
             Ok(Ok(_) | Err(Refusal::NotFound)) => reason,
             Ok(Err(refusal)) => refusal.into(),
             Err(error) => error,
         }
     }
 
-    /// Records a look at something that is no secret, and waits until it is applied here.
+    /// Audits a read of something other than a secret, and waits until this node has applied the entry.
     pub async fn record_look(&self, look: Look) -> Result<(), OperationError> {
         let (_, index) = self.carry_out(Operation::Look(look)).await?;
         self.wait_applied(index).await
     }
 
-    /// Waits until this node has applied what was answered.
+    /// Waits until this node has applied the log index.
     pub async fn wait_applied(&self, index: u64) -> Result<(), OperationError> {
         if self.operations.cluster.wait_applied(index, self.deadline).await {
             Ok(())
@@ -359,7 +358,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// The answer of a command with one step.
+/// The result of a command with one step.
 pub fn outcome(outcome: Outcome) -> Result<Result<Done, Refusal>, OperationError> {
     match outcome {
         Outcome::Done(mut answers) if answers.len() == 1 => Ok(Ok(answers.remove(0))),
@@ -368,12 +367,12 @@ pub fn outcome(outcome: Outcome) -> Result<Result<Done, Refusal>, OperationError
     }
 }
 
-/// The machine answered with something that the operation cannot have.
+/// The error for a result that does not fit the proposed operation.
 pub fn unexpected_answer() -> OperationError {
     OperationError::Damaged("the cluster gave an answer of another kind".to_owned())
 }
 
-/// Whatever lies at a place.
+/// Refers to whichever secret has this name key.
 pub fn at(place: Place) -> Expected {
     Expected::At(place)
 }

@@ -1,5 +1,7 @@
-//! How many audit records one caller may bring about in a day, on this node. The audit has a limit of bytes for all:
-//! without this one, a single client that is allowed anything could push everybody's records over it.
+//! The daily limit on the audit entries that one caller can cause at this node.
+//!
+//! The audit log has one size limit for all callers. Without this limit, a single authorized client could
+//! push out the entries of all others.
 
 use conclave_types::{grants::Principal, limiter_map::LimiterMap};
 use std::{
@@ -9,16 +11,16 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Counts records by caller.
+/// A token bucket of audit entries for each caller.
 pub(super) struct DailyRecords {
-    /// So many come back over a day: who brings about no more, evenly, is never refused.
+    /// The refill rate. A caller that stays evenly below it is never rejected.
     per_day: f64,
-    /// So many may come at once. So any 24 hours have at most these and those of a day.
+    /// The burst size. Any 24 hours have at most this many entries plus one day's refill.
     at_once: f64,
     callers: Mutex<LimiterMap<Principal, Spent>>,
 }
 
-/// What is not back yet of what a caller may bring about.
+/// The part of a caller's bucket that has not been refilled yet.
 struct Spent {
     records: f64,
     as_of: Instant,
@@ -26,10 +28,11 @@ struct Spent {
 
 impl DailyRecords {
     const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-    /// Callers that are remembered. Beyond, newcomers are not counted: nobody makes so many identities by himself.
+    /// The maximum number of tracked callers. Further ones are not limited: one user cannot create this many
+    /// identities.
     const REMEMBERED: usize = 65_536;
 
-    /// With so many a day, a tenth of them at once.
+    /// Allows `per_day` entries a day, in bursts of a tenth of that.
     pub(super) fn new(per_day: NonZeroU32) -> Self {
         let per_day = f64::from(per_day.get());
         Self {
@@ -39,10 +42,10 @@ impl DailyRecords {
         }
     }
 
-    /// Counts one more record of a caller.
+    /// Counts one audit entry for a caller.
     ///
     /// # Errors
-    /// It has had its share; there is room for one more after this time.
+    /// The caller is over its limit. The error is the time until the next entry is allowed.
     pub(super) fn take(&self, caller: &Principal, now: Instant) -> Result<(), Duration> {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(spent) = callers.get_mut(caller) {
@@ -66,7 +69,7 @@ impl DailyRecords {
         Ok(())
     }
 
-    /// A record that was counted was never made.
+    /// Refunds an entry that was counted but not written.
     pub(super) fn give_back(&self, caller: &Principal, now: Instant) {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(spent) = callers.get_mut(caller) {
@@ -97,7 +100,7 @@ mod tests {
         const PER_S: usize = 115;
         let records = daily(OperationLimits::default().records_per_day_per_principal);
         let (began, service) = (Instant::now(), "cn:service".parse().unwrap());
-        // Far longer than what may come at once lasts.
+        // Run far longer than the burst lasts.
         for second in 0..3 * 60 * 60 {
             let now = began + Duration::from_secs(second);
             let taken = (0..PER_S)
@@ -113,7 +116,7 @@ mod tests {
         let (began, alice) = (Instant::now(), "cn:alice".parse().unwrap());
         let minute = |number: u64| began + Duration::from_secs(60 * number);
         let minutes_of_two_days = 2 * 24 * 60;
-        // As many as it can, every minute.
+        // Every minute, take as many as possible.
         let taken: Vec<usize> = (0..minutes_of_two_days)
             .map(|number| {
                 (0..2_000)

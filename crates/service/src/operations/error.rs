@@ -1,4 +1,5 @@
-//! How an operation fails. Dialects map each case to a status; none carries a name or a value.
+//! The error type of all operations. Each API maps its variants to status codes. None contains a secret's
+//! name or value.
 
 use conclave_catalog::{
     index::IndexError,
@@ -10,7 +11,7 @@ use conclave_identity::Unjudged;
 use conclave_seal::SealedReason;
 use std::time::Duration;
 
-/// Why an operation was not done, or why that is not known.
+/// Why an operation failed, or why its outcome is unknown.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum OperationError {
     /// No such secret.
@@ -19,89 +20,89 @@ pub enum OperationError {
     /// The secret has no such version, or no active one.
     #[error("no such version")]
     VersionNotFound,
-    /// The version is there, but disabled, deleted, expired or used up.
+    /// The version exists, but is disabled, deleted, expired or used up.
     #[error("the version is not available")]
     NotAvailable,
-    /// The caller has no right to it.
+    /// The caller lacks a permission.
     #[error("access denied")]
     Denied,
-    /// The request breaks a rule that the message names.
+    /// The request is invalid. The message says why.
     #[error("{0}")]
     Invalid(String),
     /// The value has more bytes than the configured limit.
     #[error("the value has {size_bytes} bytes; at most {limit_bytes} are allowed")]
     TooLarge { size_bytes: usize, limit_bytes: usize },
-    /// The active version alone cannot be deleted.
+    /// The active version cannot be deleted on its own.
     #[error("the active version cannot be deleted")]
     ActiveVersion,
-    /// The version's number had a value before.
+    /// The version number has been used before.
     #[error("the version's number was already used")]
     VersionUsed,
     /// No number is left above the highest.
     #[error("no version number is left")]
     NumbersExhausted,
-    /// The caller takes another version for the active one.
+    /// Check-and-set failed: the active version is not the one that the caller named.
     #[error("check-and-set: another version is active")]
     CheckAndSet,
-    /// The secret, or its store, wants every write to say which version it follows.
+    /// The secret or its mount requires check-and-set for every write.
     #[error("check-and-set is required: a write has to say which version it follows")]
     CheckAndSetRequired,
-    /// What is said of the secret has more bytes than that may have.
+    /// The metadata exceeds its size limit.
     #[error("the metadata has {size_bytes} bytes; at most {limit_bytes} are allowed")]
     MetadataTooLarge { size_bytes: usize, limit_bytes: usize },
-    /// Some node still runs an earlier build.
+    /// Some node still runs an older version of Conclave.
     #[error("the cluster can do this once every node runs this version")]
     NeedsUpgrade,
     /// A condition that the request named does not hold.
     #[error("{0}")]
     PreconditionFailed(String),
-    /// What the caller may do is being changed, again and again: it could not be told in time.
+    /// The caller's permissions kept changing, so the request could not be authorized in time.
     #[error("the caller's rights are being changed; try again")]
     JudgedAnew,
     /// The secret is protected.
     #[error("the secret is protected")]
     Protected,
-    /// Something is there already.
+    /// The thing to create already exists.
     #[error("it already exists")]
     AlreadyExists,
-    /// A secret cannot come to lie where another one used some of its versions' numbers: whoever polls there would take one
-    /// value for the other.
+    /// The destination name already had versions with some of the same numbers. A client that polls it would
+    /// mistake one value for another.
     #[error("another secret had versions of the same numbers under that name")]
     NumbersOverlap,
-    /// The secret is deleted, and can be restored.
+    /// The secret is soft-deleted and can be restored.
     #[error("the secret is deleted; it can still be restored")]
     Deleted,
-    /// What was to be restored is not deleted.
+    /// The secret to restore is not deleted.
     #[error("the secret is not deleted")]
     NotDeleted,
-    /// It is too late to restore it.
+    /// The secret's recovery period is over.
     #[error("the secret can no longer be restored")]
     NotRestorable,
-    /// Others change the same secret, again and again.
+    /// A concurrent request changed the secret.
     #[error("the secret is being changed by others; try again")]
     Changing,
-    /// Disclosures are refused while the audit log is at its limit.
+    /// Secret reads are rejected while the audit log is at its limit.
     #[error("the audit log is full; `conclave audit limit` raises its limit")]
     AuditFull,
-    /// This node has no keys now.
+    /// This node is sealed.
     #[error("the node is sealed: {reason}; ask an unsealed node")]
     Sealed { reason: SealedReason },
     /// No leader was found in time; nothing was done.
     #[error("no majority of nodes answers; nothing was done")]
     NoMajority,
-    /// No majority answered in time; it may or may not have been done.
+    /// No quorum responded in time. The command may or may not have been applied.
     #[error("no majority of nodes answered in time; the outcome is unknown")]
     OutcomeUnknown,
     /// The leader's disk, or those of most voters, are below their reserve.
     #[error("no space is left on the leader's disk, or on those of most voters")]
     NoSpace,
-    /// Too much is waiting.
+    /// Too many requests are waiting.
     #[error("too many requests are waiting")]
     Overloaded,
-    /// The caller is over its limit.
+    /// The caller is over its rate or concurrency limit.
     #[error("too many requests from this caller; try again in {} s", retry_after.as_secs().max(1))]
     RateLimited { retry_after: Duration },
-    /// The caller has brought about as many audit records as it may for now.
+    /// The caller is over its daily limit of audit entries.
     #[error(
         "this caller makes more audit records a day than it may on this node \
          (limits.audit_records_per_day_per_principal); try again in {} s",
@@ -111,7 +112,7 @@ pub enum OperationError {
     /// The node is stopping.
     #[error("the node is stopping")]
     Stopping,
-    /// Local damage, or bytes that our keys do not open. The message names no secret.
+    /// Local corruption, or data that the keyring cannot decrypt. The message names no secret.
     #[error("damaged: {0}")]
     Damaged(String),
 }
@@ -138,10 +139,10 @@ impl From<ProposeError> for OperationError {
 impl From<Refusal> for OperationError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
-            // What was presented or named is as good as none.
+            // A lease that has ended is reported as missing.
             Refusal::NotFound | Refusal::LeaseEnded { .. } => Self::NotFound,
             Refusal::VersionNotFound => Self::VersionNotFound,
-            // What is destroyed never comes back: to a caller it is as if it never was.
+            // A destroyed version never comes back, so it is reported as missing.
             Refusal::NotAvailable {
                 state: VersionState::Destroyed,
                 ..

@@ -1,5 +1,5 @@
-//! The record of how this cluster was founded on the state of another. The command that did it had no keys, and left a
-//! note in the data directory.
+//! Writes the audit entry for a restore or recovery. The CLI command that did it could not, and left a note
+//! in the data directory.
 
 use super::{Caller, OperationError, Operations, call::Call};
 use conclave_audit::Subject;
@@ -9,11 +9,11 @@ use tokio::time::{Instant, sleep};
 
 const LOG_TARGET: &str = "conclave::operations::founding";
 
-/// Between two tries, and for one.
+/// The pause between attempts, and the timeout of each.
 const PAUSE: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Tries until it is written, or the last handle is dropped.
+/// Retries until the entry is written or [`Operations`] is dropped.
 pub(super) async fn record(operations: Weak<Operations>) {
     loop {
         let Some(operations) = operations.upgrade() else {
@@ -35,7 +35,7 @@ impl Operations {
         let Some(note) = self.cluster.founding_to_record()? else {
             return Ok(());
         };
-        // Whoever ran the command is not known: only that it was on this node's machine.
+        // The user who ran the command is unknown. It ran on this node's host.
         let caller = Caller::node_itself(self.cluster.name(), &self.node_name);
         let deadline = Instant::now() + PATIENCE;
         let call = Call::begin(self, &caller, Action::Operate, Subject::Other(&note), deadline).await?;

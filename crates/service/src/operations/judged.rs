@@ -1,5 +1,7 @@
-//! Calls whose caller was judged by what lies in the cluster: each command is done only while that is unchanged, and what
-//! leaves no record is answered only where it is.
+//! Reauthorizes requests whose permissions come from replicated state, such as tokens, policies and devices.
+//!
+//! Each command has preconditions on that state. If they fail, the request is authorized again and retried. A
+//! response without a command checks them after a read barrier.
 
 use super::{
     Caller, OperationError, Operations,
@@ -23,14 +25,14 @@ use std::sync::Arc;
 use std::sync::{MutexGuard, PoisonError};
 use tokio::time::Instant;
 
-/// How often a call is judged because of changes meanwhile.
+/// The number of attempts while permissions keep changing.
 const TRIES: usize = 8;
-/// From then on by the very records that decide about it.
+/// From this attempt on, preconditions name individual records instead of a namespace's change counter.
 const TRIES_BY_NAMESPACES: usize = 2;
 
 impl Operations {
-    /// Spends the use that a call is to spend of what its caller presented, for what a dialect answers without an operation.
-    /// Answers how many are left.
+    /// Spends a use of the caller's lease, for a request that the API serves without an operation. Returns
+    /// the uses left.
     pub async fn spend_use(
         &self,
         caller: &Caller,
@@ -41,13 +43,15 @@ impl Operations {
         call.spend_use().await
     }
 
-    /// Whether all that a caller was judged by is as it was, as far as this node has applied: for what goes on after its call.
+    /// Whether the caller's authorization preconditions still hold in this node's applied state. For work
+    /// that outlasts a request, such as a stream.
     pub fn still_stands(&self, caller: &Caller) -> bool {
         let view = self.cluster.view();
         stands(caller, &view, view.time_ms()).unwrap_or(false)
     }
 
-    /// Records that a dialect denied a call, by all that was committed before it said so: alone, or with others.
+    /// Audits a denial that an API decided after a read barrier, individually or aggregated. Returns the
+    /// error to send.
     pub async fn deny(
         &self,
         caller: &Caller,
@@ -63,7 +67,7 @@ impl Operations {
     }
 }
 
-/// Whether all that a caller was judged by is as it was.
+/// Whether the caller's authorization preconditions hold.
 fn stands(caller: &Caller, view: &StateView, now_ms: u64) -> io::Result<bool> {
     if caller.basis.is_empty() {
         return Ok(true);
@@ -77,7 +81,7 @@ fn stands(caller: &Caller, view: &StateView, now_ms: u64) -> io::Result<bool> {
             Precondition::StillThere { place, secret } => {
                 view.place(&place)?.and_then(|place| place.secret) == secret
             }
-            // Nobody is judged by others.
+            // Authorization uses no other kinds of precondition.
             _ => false,
         };
         if !holds {
@@ -87,7 +91,7 @@ fn stands(caller: &Caller, view: &StateView, now_ms: u64) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Why a call could not be judged, where that took operations.
+/// Converts an operation's error during authorization.
 impl From<OperationError> for Unjudged {
     fn from(error: OperationError) -> Self {
         match error {
@@ -99,7 +103,8 @@ impl From<OperationError> for Unjudged {
     }
 }
 
-/// Whether the command's guard was done: then the outcome is that of its steps alone.
+/// Whether the command's guard step succeeded. If so, it is removed from the outcome, which then describes
+/// only the steps.
 fn is_guard_done(outcome: &mut Outcome) -> bool {
     match outcome {
         Outcome::Done(answers) => {
@@ -115,9 +120,9 @@ fn is_guard_done(outcome: &mut Outcome) -> bool {
 }
 
 impl Call<'_> {
-    /// Proposes steps on the condition that the call would still be judged as it was. Where that is not sure, it is judged
-    /// again. Where the call is to spend a use of what its caller presented, that is done before, in the same command: it
-    /// stays spent, whatever becomes of the steps.
+    /// Proposes steps with the caller's authorization preconditions, and reauthorizes and retries if they
+    /// fail. If the caller's lease has limited uses, the same command first spends one, which stays spent
+    /// even if the steps are rejected.
     pub(super) async fn propose_as_judged(&self, steps: Vec<Step>) -> Result<Answer, OperationError> {
         let basis = &self.caller.basis;
         for tried in 1..=TRIES {
@@ -153,7 +158,7 @@ impl Call<'_> {
                 refusal: Refusal::Precondition { number },
             } = &mut answer.outcome
             {
-                // The operation knows only conditions of its own, which come behind.
+                // Renumber: the operation knows only its own preconditions, which follow the added ones.
                 *number = number.saturating_sub(u16::try_from(by.len()).unwrap_or(u16::MAX));
             }
             if !self.is_outdated(&answer, &by).await? {
@@ -164,7 +169,7 @@ impl Call<'_> {
         Err(OperationError::JudgedAnew)
     }
 
-    /// Spends the use that the call is to spend, for what is answered without another command. Answers how many are left.
+    /// Spends a use of the caller's lease in a command of its own. Returns the uses left.
     async fn spend_use(&self) -> Result<Option<u32>, OperationError> {
         let basis = &self.caller.basis;
         for tried in 1..=TRIES {
@@ -189,7 +194,7 @@ impl Call<'_> {
         Err(OperationError::JudgedAnew)
     }
 
-    /// What the command is told of the token that the caller presented.
+    /// Planted faults that omit the token's preconditions or its use from the command.
     #[cfg(feature = "planted-faults")]
     fn planted(
         &self,
@@ -207,14 +212,14 @@ impl Call<'_> {
         self.step_as(Action::Redeem, Operation::Redeem { lease, disclose })
     }
 
-    /// Whether a command was refused because the call was judged by what is no longer so.
+    /// Whether a command was rejected because the request's authorization is out of date.
     async fn is_outdated(&self, answer: &Answer, by: &[Precondition]) -> Result<bool, OperationError> {
         let Outcome::Refused { refusal, .. } = &answer.outcome else {
             return Ok(false);
         };
         Ok(match refusal {
             Refusal::LeaseEnded { lease } => by.contains(&Precondition::Living { lease: *lease }),
-            // So is refused as well what was sealed for something else than what is there.
+            // `Changed` has other causes too, such as data that was encrypted for another revision.
             Refusal::Changed => {
                 self.wait_applied(answer.index).await?;
                 !self.stands(&self.operations.cluster.view(), answer.time_ms)?
@@ -223,10 +228,10 @@ impl Call<'_> {
         })
     }
 
-    /// Waits until this node has applied all that was committed before this, for what is answered without a record.
+    /// A read barrier that also checks the caller's authorization, for responses without an audit entry.
     pub async fn read_barrier(&self) -> Result<Freshness, OperationError> {
         if self.caller.basis.to_spend().is_some() {
-            // On the heap: few uses are counted.
+            // Boxed to keep the future small: few leases have limited uses.
             Box::pin(self.spend_use()).await?;
         }
         for tried in 1..=TRIES {
@@ -239,7 +244,8 @@ impl Call<'_> {
         Err(OperationError::JudgedAnew)
     }
 
-    /// To be done before a caller is told that it lacks a right: another node may have given it just now.
+    /// Refreshes the caller's permissions. Call it before a denial, because another node may just have
+    /// granted the permission.
     pub(super) async fn look_at_rights_again(&self) -> Result<(), OperationError> {
         if self.caller.basis.is_empty() {
             return Ok(());
@@ -252,12 +258,12 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Whether all that the call was judged by is as it was, in this state at this time in milliseconds.
+    /// Whether the call's authorization preconditions hold in this state at `now_ms`.
     pub fn stands(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
         stands(self.caller, view, now_ms)
     }
 
-    /// Remembers what the call rests on, where that is not in the caller's grants for good.
+    /// Remembers a permission that the call needs, if the caller's permissions can change.
     pub(super) fn note_required(&self, right: Right) {
         if !self.caller.basis.is_empty() {
             self.required().push(right);
@@ -282,7 +288,7 @@ impl Call<'_> {
         if is_allowed && self.has_all_required() {
             Ok(())
         } else {
-            // On the heap: a refusal is proposed as well.
+            // Boxed because of recursion: a denial is proposed too.
             Box::pin(self.refuse(None)).await
         }
     }

@@ -1,4 +1,4 @@
-//! What the cluster can do only once every node runs a build that knows it.
+//! Waits until the state machine version supports a command, which happens once every node is upgraded.
 
 use super::{OperationError, Operations};
 use conclave_cluster::{
@@ -9,13 +9,13 @@ use conclave_cluster::{
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How often it is looked whether the rules were raised.
+/// How often the state machine version is checked.
 const PAUSE: Duration = Duration::from_millis(100);
-/// A new cluster knows everything within seconds of its first start.
+/// The short wait. A new cluster reaches the latest version within seconds of its first start.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Has a command done, once the cluster's rules know all that it asks for: its records and conditions too. By older ones
-/// it would be refused as no command at all.
+/// Proposes a command once the state machine version supports all of it, including its audit entries and
+/// preconditions. An older version would reject it as malformed.
 pub(super) async fn propose(
     cluster: &Cluster,
     command: Command,
@@ -26,8 +26,8 @@ pub(super) async fn propose(
 }
 
 impl Operations {
-    /// Waits until the cluster's rules know an operation: within seconds of its first start, and of the last
-    /// node's upgrade.
+    /// Waits until the state machine version supports an operation. The version rises within seconds of the
+    /// first start, and of the last node's upgrade.
     pub(super) async fn wait_until_known(
         &self,
         operation: &Operation,
@@ -36,7 +36,7 @@ impl Operations {
         wait(&self.cluster, first_rules(operation), deadline).await
     }
 
-    /// As [`Self::wait_until_known`], for what is asked all day: while an upgrade goes on it is refused soon.
+    /// As [`Self::wait_until_known`], for frequent requests: during an upgrade they fail after a few seconds.
     pub async fn wait_briefly_for_rules(&self, rules: u32, deadline: Instant) -> Result<(), OperationError> {
         wait_briefly(&self.cluster, rules, deadline).await
     }

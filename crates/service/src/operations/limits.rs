@@ -1,4 +1,4 @@
-//! Limits of one caller: what it may have in flight, and how much it may ask per second.
+//! Per-caller limits on concurrent requests and requests per second.
 
 use super::OperationError;
 use conclave_types::{grants::Principal, limiter_map::LimiterMap};
@@ -17,10 +17,11 @@ pub struct OperationLimits {
     pub in_flight_per_principal: usize,
     /// Requests of one principal per second on this node. Default 10,000.
     pub requests_per_second_per_principal: u32,
-    /// Refusals of one principal and action that get a record of their own, in ten seconds, and one more
-    /// in each five minutes. What is beyond shares records with a count. Default 10.
+    /// Denials of one principal and action that get their own audit entry in ten seconds, plus one every five
+    /// minutes. Further ones are aggregated into entries with a count. Default 10.
     pub refusal_records_per_ten_seconds: u32,
-    /// Audit records of one principal a day on this node, a tenth of them at once; 0: no limit. Default 10,000,000.
+    /// Audit entries of one principal per day on this node, in bursts of a tenth; 0: no limit. Default
+    /// 10,000,000.
     pub records_per_day_per_principal: u32,
 }
 
@@ -57,10 +58,10 @@ struct Allowance {
 }
 
 impl Admission {
-    /// Principals that are remembered before those that rest are forgotten.
+    /// The number of tracked principals above which idle ones are removed.
     const REMEMBERED: usize = 4096;
 
-    /// With these limits.
+    /// Creates the limiter.
     pub fn new(limits: &OperationLimits) -> Arc<Self> {
         Arc::new(Self {
             in_flight: limits.in_flight_per_principal.max(1),
@@ -103,7 +104,7 @@ impl Admission {
 }
 
 impl Permit {
-    /// Whose request it is.
+    /// The principal that made the request.
     pub fn principal(&self) -> &Principal {
         &self.principal
     }

@@ -1,4 +1,5 @@
-//! Listings: all secrets of a store, or what lies below a folder of it. One record each, whatever is shown.
+//! Lists and searches the secrets of a store. Each listing writes one audit entry, however many names it
+//! returns.
 
 use super::{
     Caller, OperationError, Operations,
@@ -18,8 +19,7 @@ use conclave_types::{
 use std::ops::Deref;
 use tokio::time::{Instant, timeout_at};
 
-/// The secrets of a store. There are only a few listings at once, so each is to be dropped as soon as its
-/// answer is written.
+/// The secrets of a store. Concurrent listings are limited, so drop it as soon as the response is written.
 pub struct Listing {
     secrets: Vec<ListedSecret>,
     _turn: Turn,
@@ -33,11 +33,11 @@ impl Deref for Listing {
     }
 }
 
-/// What lies below a folder of a store. To be dropped as soon as its answer is written, as a [`Listing`].
+/// One page of the names below a directory. Like a [`Listing`], drop it as soon as the response is written.
 pub struct Page {
-    /// Without the folder's name, in byte order.
+    /// The names relative to the directory, in byte order.
     pub entries: Vec<String>,
-    /// Whether others follow.
+    /// Whether more names follow.
     pub has_more: bool,
     _turn: Turn,
 }
@@ -45,21 +45,20 @@ pub struct Page {
 /// Which names a [`Page`] holds.
 #[derive(Clone)]
 pub enum PageQuery {
-    /// The entries below a folder. A subfolder is shown if any secret in it is.
+    /// The entries below a directory. A subdirectory is listed if any secret in it is visible.
     Section(Section),
-    /// The same without the secrets whose active version is deleted, disabled or expired. Folders stay, and so do
-    /// secrets whose active version is destroyed or missing, as in Vault.
+    /// The same without the secrets whose active version is deleted, disabled or expired. Directories stay,
+    /// and so do secrets whose active version is destroyed or missing, as in Vault.
     SectionWithoutDeleted(Section),
     /// The names that contain a substring.
     Search(Search),
-    /// The same, but only of the secrets directly in the folder `prefix`.
+    /// The same, but only of the secrets directly in the directory `prefix`.
     SearchInFolder(Search),
 }
 
 impl Operations {
-    /// Lists the secrets of a store that the caller has `info` for, in byte order of their names.
-    /// Needs no right of its own: without `info` for anything the list is empty. Denied without any
-    /// right at all.
+    /// Lists the secrets of a store on which the caller has `info`, in byte order of their names. A caller
+    /// without `info` gets an empty list, and one without any grant is denied.
     pub async fn list(
         &self,
         caller: &Caller,
@@ -126,8 +125,8 @@ impl Operations {
             .await
     }
 
-    /// Finds secrets of a store by what is said of them, a page at a time. Rights are those of [`Self::list`]: only what the
-    /// caller has `info` for counts.
+    /// Finds one page of a store's secrets by their metadata. As in [`Self::list`], only secrets on which the
+    /// caller has `info` match.
     pub async fn select(
         &self,
         caller: &Caller,
@@ -139,12 +138,13 @@ impl Operations {
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
             index.select(&asked, &selection, grants, now_ms)
         };
-        // It is no more than a page: whoever takes it slowly keeps nobody else waiting.
+        // The result is only one page, so release the permit now: a slow client must not block others.
         let (selected, _) = self.read_names(caller, store, deadline, read).await?;
         Ok(selected)
     }
 
-    /// As [`Self::select`], for what lies directly in a folder. A folder is shown where such a secret lies in it or below.
+    /// As [`Self::select`], for the direct contents of a directory. A subdirectory is listed if it contains a
+    /// matching secret.
     pub async fn browse(
         &self,
         caller: &Caller,
@@ -161,7 +161,7 @@ impl Operations {
         Ok(level)
     }
 
-    /// The tags of a store's secrets, in byte order. Rights are those of [`Self::list`].
+    /// The tags of a store's secrets, in byte order. It needs the same permissions as [`Self::list`].
     pub async fn tags(
         &self,
         caller: &Caller,
@@ -174,8 +174,8 @@ impl Operations {
         Ok(tags)
     }
 
-    /// Records the look at a store, and reads the index of names as it is then. `read` is given the rights of the caller
-    /// and the state time in milliseconds.
+    /// Audits the listing and then reads the name index. `read` gets the caller's grants and the state time
+    /// in milliseconds.
     async fn read_names<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -198,7 +198,7 @@ impl Operations {
             return Ok((found.found, turn));
         }
         drop((found, turn));
-        // Perhaps names are under a term that is newer than the keyring that is held here.
+        // Some names may be encrypted with a data key that this node has not loaded yet.
         self.sealer.keyring_as_of(index, deadline).await?;
         let (found, turn) = self.read_index(caller, now_ms, deadline, read).await?;
         Ok((found.found, turn))

@@ -1,10 +1,9 @@
-//! The one small set of operations that every dialect maps to.
+//! The operations on secrets and registry records that every API maps to.
 //!
-//! The edge admits a caller within its limits ([`Operations::admit`]) before it reads what is asked.
-//! Each operation then checks the caller's rights, turns the name into tokens, proposes one command
-//! that carries the sealed record of who asks, and opens the answer. Nothing leaves in
-//! plaintext before the cluster has recorded the disclosure. A refusal for want of rights is recorded
-//! too; a malformed request is not.
+//! An API admits a caller within its limits ([`Operations::admit`]) before it reads the request body. Each
+//! operation then checks permissions, computes the name key, proposes one command with the encrypted audit
+//! entry, and decrypts the result. No plaintext is returned before the read is committed to the audit log. A
+//! denial is audited too; a malformed request is not.
 
 mod aim;
 mod answers;
@@ -81,7 +80,7 @@ pub use write::{Imported, ImportedSecret, ImportedState, ImportedVersion, Import
 
 const LOG_TARGET: &str = "conclave::operations";
 
-/// The operations of one node's edge. Shared by all its listeners.
+/// The operations of one node, shared by all its listeners.
 pub struct Operations {
     cluster: Cluster,
     sealer: Arc<Sealer>,
@@ -90,15 +89,15 @@ pub struct Operations {
     node_name: String,
     limits: OperationLimits,
     admission: Arc<Admission>,
-    /// `None`: as many as they like.
+    /// `None`: no daily limit.
     daily_records: Option<DailyRecords>,
     shared: Shared,
     listings: Turns,
-    /// Changes that are made of what is there.
+    /// Serializes read-modify-write changes of the same secret or record.
     changes: PlaceTurns,
     /// Changes that depend on all records of a namespace. Always taken after `changes`.
     namespace_changes: PlaceTurns,
-    /// They use threads that the core uses as well.
+    /// Limits audit queries, which share blocking threads with the state machine.
     audit_readings: Turns,
     commitments: Commitments,
     background_records: Arc<Semaphore>,
@@ -106,18 +105,18 @@ pub struct Operations {
 }
 
 impl Operations {
-    /// Listings that are made, or written into answers, at once: each may hold every name. One caller has half of
-    /// them at most.
+    /// The maximum number of listings that are being built or sent. Each may hold every name. One caller gets
+    /// at most half.
     const LISTINGS: usize = 4;
-    /// Queries of the audit log at once, likewise; more wait.
+    /// The maximum number of concurrent audit queries. Further ones wait.
     const AUDIT_READINGS: usize = 4;
-    /// Records of looks at the status that may wait in the background; more share one.
+    /// The maximum number of status reads whose audit entries wait in the background. Further ones are
+    /// aggregated.
     const BACKGROUND_RECORDS: usize = 64;
-    /// Backups at once: each reads all of the disk.
+    /// The maximum number of concurrent backups. Each reads the whole state.
     const BACKUPS: usize = 1;
 
-    /// Starts the index of names and the writing of shared records, both until the last handle is
-    /// dropped.
+    /// Starts the name index and the background tasks, which run until the last handle is dropped.
     pub fn start(
         cluster: Cluster,
         sealer: Arc<Sealer>,
@@ -150,20 +149,20 @@ impl Operations {
         operations
     }
 
-    /// Admits one request of a caller within its limits, until the permit is dropped: once the
-    /// answer was sent, or nobody wants it any more. What is over the limits is counted, and shares a
-    /// record by caller and action.
+    /// Admits one request within the caller's limits. Hold the permit until the response is sent or
+    /// abandoned. Rejected requests are audited in one aggregated entry per caller and action.
     pub fn admit(&self, caller: &Caller, action: Action) -> Result<Permit, OperationError> {
         let admitted = self.admission.admit(caller.account(), Instant::now());
         admitted.inspect_err(|_| self.shared.share_over_rate(caller, action, "over the rate"))
     }
 
-    /// Under which id the log knows this node.
+    /// This node's Raft ID.
     fn raft_id(&self) -> Option<RaftId> {
         self.cluster.raft_id()
     }
 
-    /// Counts a record that a caller brings about. What is over its limit shares one, as what is over its rate.
+    /// Counts an audit entry against the caller's daily limit. Rejected requests are aggregated, as for the
+    /// rate limit.
     fn take_record(&self, caller: &Caller, action: Action) -> Result<(), OperationError> {
         let Some(daily_records) = &self.daily_records else {
             return Ok(());
@@ -176,15 +175,15 @@ impl Operations {
         })
     }
 
-    /// The record that was counted last was never made.
+    /// Refunds an audit entry that was counted but not written.
     fn give_record_back(&self, caller: &Caller) {
         if let Some(daily_records) = &self.daily_records {
             daily_records.give_back(caller.account(), Instant::now());
         }
     }
 
-    /// Writes what is still counted of refusals and looks, and says how much of it could not be
-    /// written: that ends with the process. To be called once no more requests come.
+    /// Writes the pending aggregated audit entries, and logs how many requests could not be audited. Call it
+    /// after the last request.
     pub async fn shutdown(&self, deadline: Instant) {
         self.write_shared(deadline, SharedRecords::take_all).await;
         self.write_equal_looks(deadline, SharedLooks::take_all).await;

@@ -1,4 +1,4 @@
-//! How a call opens what the cluster answered: values, names, and what callers say of secrets and versions.
+//! Decrypts the results of commands: values, names, and the metadata of secrets and versions.
 
 use super::{
     Call, OperationError, Operations, SecretFacts, SecretMetadata, Seen, VersionFacts, VersionMetadata,
@@ -14,7 +14,7 @@ use conclave_types::{grants, name::FullName, plaintext::Plaintext};
 use tokio::time::Instant;
 
 impl Call<'_> {
-    /// Opens a disclosed value, once it is sure that it is the asked secret's.
+    /// Decrypts a value, after checking that it belongs to the requested secret.
     pub async fn open(
         &self,
         name: &FullName,
@@ -29,7 +29,7 @@ impl Call<'_> {
         .await
     }
 
-    /// What callers say of a secret, as far as this one may see it: that needs `info`.
+    /// A secret's metadata, or empty metadata if the caller lacks `info`.
     pub async fn shown_metadata(
         &self,
         name: &FullName,
@@ -40,13 +40,13 @@ impl Call<'_> {
         let may_see = self.caller.rights().allows(grants::Action::Info, name);
         let sealed = sealed.filter(|_| may_see);
         match self.open_metadata(secret, sealed, index).await? {
-            // The value is there for earlier builds too.
+            // Metadata in a newer format must not stop an older node from serving the value.
             Err(MetadataError::Later(_)) => Ok(SecretMetadata::default()),
             opened => Ok(opened?),
         }
     }
 
-    /// What callers say of a secret.
+    /// Decrypts a secret's metadata without checking permissions.
     pub async fn open_metadata(
         &self,
         secret: SecretId,
@@ -54,7 +54,7 @@ impl Call<'_> {
         index: u64,
     ) -> Result<Result<SecretMetadata, MetadataError>, OperationError> {
         match sealed {
-            // Almost all have none.
+            // Most secrets have no metadata.
             None => Ok(Ok(SecretMetadata::default())),
             Some(sealed) => {
                 let open = |keyring: &Keyring| SecretMetadata::open(keyring, secret, sealed);
@@ -63,7 +63,7 @@ impl Call<'_> {
         }
     }
 
-    /// What is said of a secret and of its versions, as the cluster showed them.
+    /// Decrypts the state machine's view of a secret and its versions.
     pub(super) async fn seen(
         &self,
         name: &FullName,
@@ -85,7 +85,7 @@ impl Call<'_> {
         })
     }
 
-    /// What is said of a version, as the cluster showed it.
+    /// Decrypts the state machine's view of a version.
     pub(super) async fn version_facts(
         &self,
         name: &FullName,
@@ -100,7 +100,7 @@ impl Call<'_> {
         Ok(VersionFacts::new(view, metadata, applied.time_ms))
     }
 
-    /// What callers say of a version, as far as this one may see it: that needs `info`.
+    /// A version's metadata, or empty metadata if the caller lacks `info`.
     async fn shown_version_metadata(
         &self,
         name: &FullName,
@@ -111,20 +111,20 @@ impl Call<'_> {
         let may_see = || self.caller.rights().allows(grants::Action::Info, name);
         let sealed = sealed.filter(|_| may_see());
         match self.open_version_metadata(secret, sealed, index).await? {
-            // The value is there for earlier builds too.
+            // Metadata in a newer format must not stop an older node from serving the value.
             Err(MetadataError::Later(_)) => Ok(VersionMetadata::default()),
             opened => Ok(opened?),
         }
     }
 
-    /// What callers say of a version.
+    /// Decrypts a version's metadata without checking permissions.
     pub(super) async fn open_version_metadata(
         &self,
         secret: SecretId,
         sealed: Option<&Sealed>,
         index: u64,
     ) -> Result<Result<VersionMetadata, MetadataError>, OperationError> {
-        // Almost all have none.
+        // Most versions have no metadata.
         let Some(sealed) = sealed else {
             return Ok(Ok(VersionMetadata::default()));
         };
@@ -132,7 +132,7 @@ impl Call<'_> {
         Ok(VersionMetadata::read(&self.with_keys(index, open).await?))
     }
 
-    /// A place is no proof of what lies there; the sealed name is.
+    /// Checks a secret's encrypted name. The name key alone does not prove which secret is stored under it.
     pub async fn check_name(
         &self,
         name: &FullName,
@@ -152,7 +152,7 @@ impl Call<'_> {
         }
     }
 
-    /// Opens with this call's keys, or with those that were committed meanwhile by another node.
+    /// Decrypts with this call's keyring, or with a newer one if another node has added a data key.
     pub async fn with_keys<T>(
         &self,
         index: u64,
@@ -164,7 +164,7 @@ impl Call<'_> {
 }
 
 impl Operations {
-    /// Opens with these keys, or with those that were committed meanwhile by another node.
+    /// Decrypts with `keyring`, or with a newer one if another node has added a data key.
     pub(super) async fn open_by<T>(
         &self,
         keyring: &Keyring,

@@ -1,4 +1,4 @@
-//! Reading the audit log, and the record of operating the cluster.
+//! Queries and configures the audit log, and authorizes and audits operator actions.
 
 use super::{
     Caller, OperationError, Operations,
@@ -21,23 +21,22 @@ use tracing::Instrument;
 
 const LOG_TARGET: &str = "conclave::operations::operate";
 
-/// Whether an operation on the cluster may go on when its record cannot be written.
+/// Whether an operator action may proceed before its audit entry is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recording {
-    /// It waits until the record is written, and fails without: also on a sealed node, which cannot
-    /// write any.
+    /// The action waits for the entry and fails without it. So it always fails on a sealed node.
     Required,
-    /// The record is written in the background once that is possible, alone or shared with others: for
-    /// what changes nothing and is wanted most when nothing can be recorded, the full status of a node
-    /// and of its seal, and for trying the seal again.
+    /// The entry is written in the background when possible, individually or aggregated. This is for actions
+    /// that change nothing and are needed most during an outage: the full node status, the seal status, and
+    /// retrying to unseal.
     WhenPossible,
 }
 
-/// How long a record of the node's own is tried before it shares one.
+/// How long the node tries to write one of its own audit entries before it aggregates it.
 const OWN_PATIENCE: Duration = Duration::from_secs(10);
 
 impl Operations {
-    /// Reads the audit log. Needs `audit`; the reading is recorded, and may find itself.
+    /// Queries the audit log. Requires `audit`. The query is audited, and may find its own entry.
     pub async fn audit_list(
         &self,
         caller: &Caller,
@@ -65,7 +64,7 @@ impl Operations {
         self.read_audit(caller, deadline, read).await
     }
 
-    /// Reads records in the background, a few readings at a time.
+    /// Runs an audit query on a blocking thread, within the concurrency limit.
     pub(super) async fn read_audit<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -73,7 +72,7 @@ impl Operations {
         read: impl FnOnce(&StateView, &Keyring) -> io::Result<T> + Send + 'static,
     ) -> Result<T, OperationError> {
         let cluster = self.cluster.clone();
-        // What was recorded up to now may be under a term that became known meanwhile.
+        // Fetch the keyring again: recent entries may use a data key that was loaded during the call.
         let keyring = self.sealer.keyring()?;
         let turn = self.audit_readings.take(&caller.principal, deadline).await?;
         let reading = tokio::task::spawn_blocking(in_current_span(move || {
@@ -87,8 +86,8 @@ impl Operations {
         }
     }
 
-    /// Sets how much audit is kept, what happens at that limit, and for how many days (0: for as long as there
-    /// is room); what is left out stays as it is. Needs `operate`. Answers what holds from now on.
+    /// Sets the audit log's size limit, the behavior at that limit, and the retention in days (0: until space
+    /// runs out). `None` keeps a setting. Requires `operate`. Returns the new settings.
     pub async fn set_audit_limit(
         &self,
         caller: &Caller,
@@ -97,7 +96,7 @@ impl Operations {
         keep_days: Option<u32>,
         deadline: Instant,
     ) -> Result<(AuditRetention, u32), OperationError> {
-        // What another node was asked for just before counts as well.
+        // Include a change that was just made through another node.
         self.cluster.read_barrier(deadline).await?;
         let (present, present_days) = {
             let view = self.cluster.view();
@@ -132,8 +131,8 @@ impl Operations {
         Ok((wanted, keep_days.unwrap_or(present_days)))
     }
 
-    /// Checks the right `operate` and records its use, before the dialect operates the cluster or
-    /// the seal. `what` says which operation, for the sealed record; it names no secret.
+    /// Checks `operate` and audits its use. APIs call it before they act on the cluster or the seal. `what`
+    /// describes the action in the encrypted audit entry, and names no secret.
     pub async fn record_operate(
         &self,
         caller: &Caller,
@@ -161,8 +160,8 @@ impl Operations {
         }
     }
 
-    /// As [`Self::record_operate`] with [`Recording::Required`], for what the leader does only for the
-    /// record of it: a change of the membership or of who leads. Answers where that lies.
+    /// As [`Self::record_operate`] with [`Recording::Required`], for membership changes and leadership
+    /// transfers. Returns the key of the audit entry, which the leader requires before it acts.
     pub async fn record_change(
         &self,
         caller: &Caller,
@@ -176,7 +175,7 @@ impl Operations {
             begun => begun?,
         };
         call.require(Right::Operate, None).await?;
-        // Before the record a use of the caller's token would lie where the leader looks for it.
+        // The leader expects the entry at the first step, so a use of the caller's token is spent last.
         let call = Call {
             spends_last: true,
             ..call
@@ -185,20 +184,20 @@ impl Operations {
             let answer = call.propose(Operation::Look(Look::Other)).await?;
             outcome(answer.outcome.clone())??;
             call.wait_applied(answer.index).await?;
-            // None lies there if the outcome is that of an earlier try: once more, then.
+            // There is no entry if the outcome came from an earlier attempt. Then propose again.
             if let Some(record) = self.cluster.record_of(&answer)? {
                 return Ok(record);
             }
         }
     }
 
-    /// Counts something that a caller was refused, to be recorded with others as soon as this node has keys.
+    /// Adds a denial to an aggregated audit entry, which is written when this node is unsealed.
     pub fn note_refused(&self, caller: &Caller, what: &str) {
         self.shared
             .share_refusal(caller, Action::Operate, Subject::Other(what));
     }
 
-    /// A step in the caller's name, recorded by keys that the same command stores.
+    /// Builds an audited step with an explicit keyring, for the command that stores that keyring.
     pub fn step_under(
         &self,
         keyring: &Keyring,
@@ -210,12 +209,12 @@ impl Operations {
         record.step(keyring, caller, action, operation, self.raft_id())
     }
 
-    /// Records what this node does without being asked, once that is possible; the caller is the node itself.
+    /// Audits, in the background, an action that this node took on its own. `caller` is the node itself.
     pub fn record_own(&self, caller: &Caller, what: &str) {
         let (action, subject) = (Action::Operate, Subject::Other(what));
         let recorded = match Call::begin_now(self, caller, action, subject, Instant::now() + OWN_PATIENCE) {
             Ok(call) => self.record_in_background(&call),
-            // It is sealed.
+            // The node is sealed.
             Err(_) => self.shared.share_look(caller, action, subject),
         };
         if let Err(error) = recorded {
@@ -223,7 +222,7 @@ impl Operations {
         }
     }
 
-    /// A sealed node can make no record: whoever has the right is told so, anybody else is refused.
+    /// A sealed node cannot audit. A caller with `operate` is told that it is sealed, and others are denied.
     fn refuse_sealed(&self, caller: &Caller, what: &str, sealed: OperationError) -> OperationError {
         if caller.grants.allows_cluster(Right::Operate) {
             return sealed;
@@ -233,8 +232,7 @@ impl Operations {
         OperationError::Denied
     }
 
-    /// What need not be recorded at once goes on and is counted, to be recorded when the node has keys;
-    /// anything else is refused.
+    /// On a sealed node, allows an action whose audit entry can wait until unsealing, and rejects any other.
     fn operate_sealed(
         &self,
         caller: &Caller,
@@ -252,10 +250,10 @@ impl Operations {
         }
     }
 
-    /// Records a look without waiting for it. What cannot be recorded alone is counted into a record
-    /// that is shared; where that is not certain, twice rather than never.
+    /// Audits a read without waiting. If the entry cannot be written, the read is aggregated. After an
+    /// unknown outcome it may be audited twice, which is better than not at all.
     fn record_in_background(&self, call: &Call<'_>) -> Result<(), OperationError> {
-        // Where a disk is nearly full, nobody's looks take what is left for emptying it.
+        // On a nearly full disk, status reads must not use the space that is needed to free it.
         let has_space = !self.cluster.status().borrow().raft.out_of_space;
         let permit = self.background_records.clone().try_acquire_owned();
         let Some(permit) = permit.ok().filter(|_| has_space) else {

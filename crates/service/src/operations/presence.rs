@@ -1,5 +1,5 @@
-//! What is known of a secret before a call about it is judged: nothing of it goes to the caller, so nobody's rights are asked,
-//! and no record is left.
+//! Unaudited lookups of a secret's state, which APIs use to authorize or prepare a request. They check no
+//! permissions, so their results must not reach the caller.
 
 use super::{OperationError, Operations, SecretMetadata};
 use conclave_cluster::{
@@ -15,22 +15,21 @@ use tokio::time::Instant;
 /// The numbers of a secret's versions.
 #[derive(Default)]
 pub struct Numbers {
-    /// Those that have a value, whoever may read it now.
+    /// The versions that are not destroyed, whether or not they are readable.
     pub with_value: Vec<Version>,
-    /// The active one, also where it is deleted.
+    /// The active version, even if it is deleted.
     pub active: Option<Version>,
 }
 
 impl Operations {
-    /// Whether a secret lies there now, for dialects whose rights tell making one from changing one.
+    /// Whether the secret exists, for APIs that have separate permissions to create and update.
     pub async fn is_there(&self, name: &FullName, deadline: Instant) -> Result<bool, OperationError> {
         self.cluster.read_barrier(deadline).await?;
         let (_, _, secret) = self.lying_there(name, deadline).await?;
         Ok(secret.is_some())
     }
 
-    /// What callers say of the secret that lies there now, for whoever decides about a call by whose it is. `None`: there is
-    /// none.
+    /// The secret's metadata, for authorization by owner. `None`: the secret does not exist.
     pub async fn said_of(
         &self,
         name: &FullName,
@@ -52,14 +51,15 @@ impl Operations {
         Ok(Some(SecretMetadata::read(&opened)?))
     }
 
-    /// That the secret which lies there now, or none, still does: for whoever decides about a call by what is said of it.
+    /// A precondition that the name keeps referring to the same secret, or to none. Use it with decisions
+    /// based on metadata.
     pub async fn standing(&self, name: &FullName, deadline: Instant) -> Result<Precondition, OperationError> {
         self.cluster.read_barrier(deadline).await?;
         let (place, _, secret) = self.lying_there(name, deadline).await?;
         Ok(Precondition::StillThere { place, secret })
     }
 
-    /// The versions of the secret that lies there now, for writes that depend on which there are. None, where there is none.
+    /// The secret's version numbers, for writes that depend on them. Empty if the secret does not exist.
     pub async fn versions_of(&self, name: &FullName, deadline: Instant) -> Result<Numbers, OperationError> {
         self.cluster.read_barrier(deadline).await?;
         let (_, view, secret) = self.lying_there(name, deadline).await?;

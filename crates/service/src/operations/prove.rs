@@ -1,5 +1,5 @@
-//! Checkpoints of the audit, who signs them, its tree, and records with their proofs. All need the right `audit`, and
-//! are recorded.
+//! Serves the audit log's proofs: checkpoints, their signing keys, Merkle tree tiles and exports. Reading
+//! them requires `audit` and is audited.
 
 use super::{
     Caller, OperationError, Operations,
@@ -20,24 +20,24 @@ use std::{io, sync::Arc};
 use tlog_tiles::Tile;
 use tokio::time::Instant;
 
-/// A new checkpoint, and what is to be proven with it.
+/// A new audit checkpoint, with the requested proofs.
 pub struct NewCheckpoint {
     /// The signed note.
     pub note: String,
-    /// The nodes that have not signed it in time.
+    /// The nodes that did not sign it in time.
     pub unsigned_by: Vec<String>,
-    /// How many records its tree has.
+    /// The number of audit entries in its tree.
     pub size: u64,
-    /// What the map of places says of the secret that was asked about.
+    /// The proof for the requested secret, from the Merkle map of name keys.
     pub place_proof: Option<PlaceProof>,
-    /// That its tree begins with that of an earlier one, where that was asked.
+    /// The consistency proof from an earlier checkpoint, if one was requested.
     pub consistency: Option<Vec<[u8; 32]>>,
 }
 
 impl Operations {
-    /// Makes a checkpoint of the audit as it is now, this request's record included, and gives all nodes a while to
-    /// sign it. Where it is about a secret, that is recorded as being about it: so each one that was ever touched has a
-    /// record that shows its name, however many were pruned.
+    /// Creates a checkpoint that includes this request's audit entry, and waits briefly for all nodes to sign
+    /// it. A request about a secret is audited under that secret, so that its history has an entry with its
+    /// name even if all others were pruned.
     pub async fn audit_checkpoint(
         &self,
         caller: &Caller,
@@ -82,7 +82,7 @@ impl Operations {
         })
     }
 
-    /// Records that somebody looks at what was recorded about a secret, if anything was.
+    /// Audits a read of a secret's audit history. Fails with `NotFound` if it has none.
     async fn look_at_history(&self, call: &Call<'_>, name: &FullName) -> Result<(), OperationError> {
         let place = call.keyring.place(name);
         self.cluster.read_barrier(call.deadline).await?;
@@ -93,12 +93,12 @@ impl Operations {
         }
         let (action, subject) = (Action::AuditRead, Subject::Secret(name));
         let look = Call::begin(self, call.caller, action, subject, call.deadline).await?;
-        // That nothing lies there any more is recorded as well.
+        // The entry is written even if the secret no longer exists.
         look.propose(Operation::Look(Look::Secret(at(place)))).await?;
         Ok(())
     }
 
-    /// One page of records with their proofs.
+    /// Exports one page of audit entries with their proofs.
     pub async fn audit_export(
         &self,
         caller: &Caller,
@@ -121,8 +121,8 @@ impl Operations {
             .await
     }
 
-    /// Notes that so many records, from the first on, are archived: they may be pruned where that is required
-    /// first. Answers how many are. Needs `operate`, for who says so lets them go.
+    /// Marks the first `records` audit entries as archived, which allows pruning them if archiving is
+    /// required. Returns the number archived. Requires `operate`, because it can lead to deletion.
     pub async fn note_archived(
         &self,
         caller: &Caller,
@@ -132,7 +132,7 @@ impl Operations {
         let what = format!("{ARCHIVED}, {records} records");
         let call = Call::begin(self, caller, Action::AuditRead, Subject::Other(&what), deadline).await?;
         call.require(Right::Operate, None).await?;
-        // Another node may have signed the checkpoint that this is about.
+        // Another node may have signed the checkpoint that the archive covers.
         self.cluster.read_barrier(deadline).await?;
         let size = self.cluster.view().audit_tree()?.size();
         if records > size {
@@ -146,8 +146,8 @@ impl Operations {
         Ok(keeping.unwrap_or_default().archived)
     }
 
-    /// A tile of the audit's tree; `None` where its records were pruned, or are not there yet. A mirror reads
-    /// thousands of them, so they share records.
+    /// A tile of the audit log's Merkle tree. `None`: its entries were pruned or do not exist yet. A mirror
+    /// reads thousands of tiles, so their audit entries are aggregated.
     pub async fn audit_tile(
         &self,
         caller: &Caller,
@@ -158,7 +158,7 @@ impl Operations {
         let call = Call::begin(self, caller, Action::AuditRead, subject, deadline).await?;
         call.require(Right::Audit, None).await?;
         if !caller.basis.is_empty() {
-            // No command finds out whether what it presented lives.
+            // No command follows that would check the caller's lease.
             call.read_barrier().await?;
         }
         self.shared.share_look(caller, call.action, subject)?;
@@ -171,7 +171,7 @@ impl Operations {
         if found.is_some() {
             return Ok(found);
         }
-        // Perhaps another node signed the checkpoint, and this one has not applied as much.
+        // Another node may have signed the checkpoint, and this one may lag behind it.
         self.cluster.read_barrier(deadline).await?;
         self.read_audit(caller, deadline, read).await
     }
@@ -189,7 +189,8 @@ impl Operations {
         Ok(VerifierKeys::read(&self.cluster, &call.keyring)?)
     }
 
-    /// Keeps the roots; answers what is to be signed, and the state as it was then.
+    /// Has the state machine save the Merkle roots. Returns the checkpoint to sign and the state at that
+    /// point.
     pub(super) async fn keep_roots(
         &self,
         call: &Call<'_>,
@@ -199,7 +200,8 @@ impl Operations {
         loop {
             let (_, entry) = call.carry_out(Operation::KeepRoots).await?;
             call.wait_applied(entry).await?;
-            // None if the outcome is that of an earlier try, or others asked many times since: once more, then.
+            // There is no view if the outcome came from an earlier attempt, or many checkpoints followed.
+            // Then propose again.
             if let Some(view) = self.cluster.view_of_roots(entry) {
                 let missing = || OperationError::Damaged("the roots of the audit were not kept".to_owned());
                 let roots = view.kept_roots(entry)?.ok_or_else(missing)?;
@@ -212,7 +214,7 @@ impl Operations {
     }
 }
 
-/// Now and then those of another history.
+/// A planted fault that sometimes returns the roots of a different history.
 #[cfg(feature = "planted-faults")]
 fn forked(mut roots: conclave_cluster::audit::KeptRoots) -> conclave_cluster::audit::KeptRoots {
     if conclave_raft::planted::is_planted("forked-checkpoints") && roots.size.is_multiple_of(4) {

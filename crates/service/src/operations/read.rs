@@ -1,4 +1,4 @@
-//! Fetching, polling and looking at secrets.
+//! Reads secrets: values, conditional polls and metadata.
 
 use super::{
     Caller, Fetched, OperationError, Operations, Polled, SecretFacts, SecretInfo, SecretValue, Seen, Target,
@@ -17,10 +17,10 @@ use conclave_types::{grants::Action as Right, name::FullName};
 use tokio::time::Instant;
 
 impl Operations {
-    /// Fetches a value: the active version's, or another.
+    /// Reads the value of a version.
     ///
     /// # Errors
-    /// Denied without `get`; not found; not available when disabled, expired or used up.
+    /// `Denied` without `get`, `NotFound`, or `NotAvailable` if the version is disabled, expired or used up.
     pub async fn get(
         &self,
         caller: &Caller,
@@ -46,12 +46,12 @@ impl Operations {
         }
     }
 
-    /// Fetches a version with all that is said of it and of its secret, also where its value may not be had any more.
-    /// Needs `get`, and `info` to see what callers say of it.
+    /// Reads a version with its metadata and its secret's, even if the value is unavailable. Requires `get`,
+    /// and `info` for user-defined metadata.
     ///
     /// # Errors
-    /// Denied without `get`; no such secret, or one that is deleted and asked for by id; no such version, which includes
-    /// that none was ever active.
+    /// `Denied` without `get`, `NotFound`, `Deleted` if a soft-deleted secret is named by ID, or
+    /// `VersionNotFound`, also if no version was ever active.
     pub async fn fetch<'t>(
         &self,
         caller: &Caller,
@@ -130,8 +130,8 @@ impl Operations {
         })
     }
 
-    /// Fetches the active version's value unless that is `have`. Unchanged polls write no record, and
-    /// may be answered from a state that is as old as the staleness bound.
+    /// Reads the active version's value unless that version is `have`. An unchanged poll is not audited, and
+    /// may use a state as old as the staleness bound.
     pub async fn poll(
         &self,
         caller: &Caller,
@@ -158,7 +158,7 @@ impl Operations {
         }
     }
 
-    /// Reads a secret's metadata. Needs `info`.
+    /// Reads a secret's metadata. Requires `info`.
     pub async fn info(
         &self,
         caller: &Caller,
@@ -175,7 +175,7 @@ impl Operations {
         Ok(SecretInfo::new(name.clone(), view))
     }
 
-    /// Reads all that is said of a secret and its versions. Needs `info`.
+    /// Reads the state and metadata of a secret and its versions. Requires `info`.
     pub async fn look<'t>(
         &self,
         caller: &Caller,
@@ -204,7 +204,7 @@ impl Operations {
         call.seen(&aim.name, &view, applied).await
     }
 
-    /// What lies where the call's secret does, once the look at it is recorded, and from where that is.
+    /// Audits a metadata read, and returns the secret with the log position that it was read at.
     async fn look_at_secret(
         &self,
         call: &Call<'_>,
@@ -218,7 +218,8 @@ impl Operations {
             Looked::Again(freshness) => self.seen_now(call, place, freshness)?,
         };
         if view.place.is_none() && !call.is_about_a_deleted_one() {
-            // It was there when the look was recorded, and had left when the answer was given again.
+            // The secret existed when the read was audited, but was gone when the result was replayed for a
+            // retry.
             return Err(OperationError::NotFound);
         }
         call.check_name(name, view.secret, &view.name, applied.index)
@@ -226,7 +227,7 @@ impl Operations {
         Ok((view, applied))
     }
 
-    /// The same, once this node has applied everything up to now.
+    /// Reads the secret from local state, after a read barrier.
     fn seen_now(
         &self,
         call: &Call<'_>,
@@ -249,13 +250,13 @@ impl Operations {
         Ok((seen.ok_or(OperationError::NotFound)?, applied))
     }
 
-    /// Whether this node led when it last looked.
+    /// Whether this node believes that it is the leader.
     #[cfg(feature = "planted-faults")]
     pub(super) fn believes_to_lead(&self) -> bool {
         self.cluster.status().borrow().raft.role == conclave_raft::node::Role::Leader
     }
 
-    /// A value as this node happens to have it, without asking anybody and without a record.
+    /// A planted fault: reads a value from local state, without a quorum or an audit entry.
     #[cfg(feature = "planted-faults")]
     fn value_here(
         &self,
@@ -287,7 +288,7 @@ impl Operations {
         Ok((disclosed, view.applied_index().unwrap_or(0)))
     }
 
-    /// The value of a version that can still be disclosed, as far as this node happens to know.
+    /// A planted fault: reads a value with reads left from local state, before the read is counted.
     #[cfg(feature = "planted-faults")]
     fn value_before_it_is_counted(
         &self,
@@ -305,7 +306,7 @@ impl Operations {
         })
     }
 
-    /// Metadata as this node happens to have it, without a record.
+    /// A planted fault: reads metadata from local state, without an audit entry.
     #[cfg(feature = "planted-faults")]
     fn look_locally(&self, call: &Call<'_>, name: &FullName) -> Result<SecretInfo, OperationError> {
         let view = self.cluster.view();
@@ -328,7 +329,7 @@ impl Operations {
         let freshness = self.cluster.poll_barrier(call.deadline).await?;
         let view = self.cluster.view();
         let now_ms = view.time_ms().max(freshness.time_ms);
-        // Where the caller is to be judged again, a command decides.
+        // If the caller must be reauthorized, fall back to a command.
         if !call.stands(&view, now_ms.max(freshness.now_ms()))? {
             return Ok(false);
         }
@@ -352,7 +353,7 @@ async fn secret_value(
     })
 }
 
-/// The number that is meant, where it is said.
+/// The version number, if the request names one.
 pub(super) fn number(which: Which) -> Option<Version> {
     match which {
         Which::Number(version) => Some(version),

@@ -1,4 +1,5 @@
-//! Changing the records of our own that decide rights, or say who somebody is.
+//! Reads and changes registry records: policies, roles, mounts, identities and other data that authorization
+//! depends on.
 
 use super::{
     Caller, OperationError, Operations,
@@ -20,21 +21,21 @@ use conclave_types::{grants::Action as Right, name::NamespacePath};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// The most records that decide every call in one namespace: every node holds them in memory.
+/// The maximum number of cached records in one namespace. Every node holds them in memory.
 const RECORDS_MAX: usize = 65_536;
 
-/// What becomes of a record, made of what is there.
+/// Computes a record's new value from its current one. `None` deletes it.
 pub type ChangeRecord<'a, R> =
     dyn Fn(Result<Option<Arc<R>>, DamagedRecord>) -> Result<Option<R>, OperationError> + Send + Sync + 'a;
 
 impl Operations {
-    /// What decides rights in the cluster, to judge by.
+    /// The registry, for authorization decisions.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
 
-    /// Records that somebody is to be shown records, namely `what`, and waits until this node has applied all that was
-    /// committed before. Needs `operate`.
+    /// Audits a read of the records described by `what`, and waits until this node has applied the entry.
+    /// Requires `operate`.
     pub async fn look_at_records(
         &self,
         caller: &Caller,
@@ -46,7 +47,7 @@ impl Operations {
         call.record_look(Look::Other).await
     }
 
-    /// The same, and answers the records that decide every call of a namespace.
+    /// Like [`Self::look_at_records`], and returns the cached records of a namespace.
     pub async fn see_records(
         &self,
         caller: &Caller,
@@ -58,8 +59,7 @@ impl Operations {
         Ok(self.registry.records(namespace, deadline).await?)
     }
 
-    /// Makes, replaces or takes away one record, as [`Self::change_records`] does. `change` is given the present one and
-    /// returns what is to be there, or nothing.
+    /// Creates, replaces or deletes one record, as [`Self::change_records`] does.
     pub async fn change_record<R: Record>(
         &self,
         caller: &Caller,
@@ -83,9 +83,9 @@ impl Operations {
         self.change_records(caller, &what, drafted, deadline).await
     }
 
-    /// Changes records in one command, all or none. `change` looks at what is there and drafts what is to be; it is asked
-    /// again where somebody else changed any of it meanwhile. `what` it is about is recorded where the caller may not do
-    /// it: this needs `operate`. Whatever is judged from then on, on any node, is judged by the new ones.
+    /// Changes records atomically. `change` reads the current records and drafts the new ones, and is called
+    /// again after a conflict. Requires `operate`; `what` is the audit subject of a denial. The change
+    /// applies to every later request on every node.
     pub async fn change_records<T: Send>(
         &self,
         caller: &Caller,
@@ -118,7 +118,7 @@ impl Operations {
                 },
             ) = drafted?;
             if steps.is_empty() {
-                // No command finds out whether the caller still may.
+                // No command follows that would check the caller's authorization.
                 call.read_barrier().await?;
                 return Ok(result);
             }
@@ -147,14 +147,14 @@ impl Operations {
             let answer = call.propose_steps(steps.collect()).await?;
             let applied = Applied::from(&answer);
             match answer.outcome {
-                // Whoever asks here next is judged by it.
+                // Wait, so that this node's next request sees the change.
                 Outcome::Done(_) => {
                     let applied = call.wait_applied(applied.index).await;
                     return applied
                         .map(|()| result)
                         .map_err(|_| OperationError::OutcomeUnknown);
                 }
-                // There was none to be taken away: that somebody tried is recorded.
+                // The record to delete did not exist. The attempt has been audited.
                 Outcome::Refused {
                     refusal: Refusal::NotFound,
                     ..
@@ -173,7 +173,8 @@ impl Operations {
         }
     }
 
-    /// What is to be done to the records that are there now, and whether some were sealed with keys that are not known here.
+    /// Runs `change` against a state. Also returns whether it met records whose data key this node has not
+    /// loaded.
     fn draft<T>(
         &self,
         view: &StateView,

@@ -1,4 +1,4 @@
-//! What tells one kind of write from another. Each dialect has one such set of rules.
+//! The options of a write. Each API chooses the [`Rules`] that match its semantics.
 
 use super::OperationError;
 use conclave_catalog::metadata::{SecretMetadata, VersionMetadata};
@@ -8,30 +8,30 @@ use conclave_cluster::{
 };
 use conclave_types::plaintext::Plaintext;
 
-/// What is written.
+/// The value to write.
 pub enum New<'a> {
-    /// This.
+    /// This value.
     Value(Plaintext),
-    /// What the caller makes of the active version's value, of which nothing leaves the node. The secret has to have one.
-    /// It is asked again where another version became active meanwhile.
+    /// A function of the active version's value, which must exist and does not leave the node. It is called
+    /// again if another version becomes active concurrently.
     Of(&'a (dyn Fn(Plaintext) -> Result<Plaintext, OperationError> + Send + Sync)),
 }
 
-/// A version that is written, with what is said of it.
+/// A new version and its metadata.
 pub struct NewVersion<'a> {
     /// Its value.
     pub value: New<'a>,
-    /// What is said of it.
+    /// Its user-defined metadata.
     pub metadata: VersionMetadata,
-    /// Looks at what is said of its secret, of which nothing leaves, and may refuse the write or change it: that is written
-    /// in the same command. It is asked again where somebody else changed the secret meanwhile.
+    /// Inspects the secret's metadata, and may reject the write or change the metadata in the same command.
+    /// It is called again after a conflict. The metadata does not reach the caller.
     pub about: Option<&'a AboutSecret<'a>>,
     /// Sets the secret's initial metadata, only if this write creates the secret. An owner is set here, because permission
     /// to write one field of an existing secret must not be enough to own it and read the rest.
     pub on_creation: Option<&'a AboutSecret<'a>>,
 }
 
-/// Looks at what is said of a secret, and may change it.
+/// Inspects a secret's metadata and may change it.
 pub type AboutSecret<'a> = dyn Fn(&mut SecretMetadata) -> Result<(), OperationError> + Send + Sync + 'a;
 
 impl<'a> From<New<'a>> for NewVersion<'a> {
@@ -50,44 +50,44 @@ impl<'a> From<New<'a>> for NewVersion<'a> {
 pub struct Rules {
     /// The new version's number.
     pub number: NumberChoice,
-    /// Whether it becomes the active one.
+    /// Whether it becomes the active version.
     pub activation: Activation,
-    /// What happens to a value that is there already.
+    /// What happens if an existing version has the same value.
     pub same_value: SameValue,
-    /// Check-and-set: which version the caller takes for the active one.
+    /// Check-and-set: the version that the caller expects to be active.
     pub follows: Follows,
-    /// Whether what the store sets for its secrets always applies ([`super::StoreSettings`]). Otherwise it applies only
-    /// if the store opted in.
+    /// Whether the store's settings ([`super::StoreSettings`]) always apply. Otherwise they apply only if the
+    /// store opted in.
     pub obeys_store: bool,
-    /// With that: how many versions a secret keeps that such a write makes, where nobody says it.
+    /// If the store's settings apply: the default version limit of a secret that this write creates.
     pub keep_versions: Option<u32>,
-    /// Whether the version with the highest number until now is disabled, if there is one.
+    /// Whether to disable the previous highest version, if there is one.
     pub disable_previous: bool,
-    /// For how many milliseconds the version lives; `None`: for as long as the secret's do.
+    /// The version's TTL in milliseconds. `None`: the secret's default.
     pub lifetime_ms: Option<u64>,
-    /// How often it can be disclosed; `None`: as often as the secret's can.
+    /// How often it can be read. `None`: the secret's default.
     pub disclosures: Option<u32>,
-    /// What the end of either does; `None`: what it does to the secret's.
+    /// What happens when it expires or has no reads left. `None`: the secret's default.
     pub on_end: Option<EndAction>,
 }
 
-/// What has to be active for a write to be done, also where it is deleted or expired.
+/// The check-and-set condition on the active version, which counts even if it is deleted or expired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Follows {
-    /// Anything. Refused where check-and-set is required.
+    /// No condition. Rejected if check-and-set is required.
     Anything,
-    /// Nothing: no secret lies there, or none of its versions is active.
+    /// The secret does not exist or has no active version.
     Nothing,
-    /// This version.
+    /// This version is active.
     Version(Version),
 }
 
 impl Rules {
-    /// So many versions of a secret are kept by an API that keeps only some, where nobody says how many.
+    /// The default version limit of APIs that have one.
     pub const KEEP_VERSIONS: u32 = 10;
 
-    /// Those of setec's put: the first version is activated, later ones are not, and a value that the active or else the
-    /// latest version has already is not stored again.
+    /// The rules of setec's put: only the first version is activated, and a value that the active or the
+    /// latest version already has is not stored again.
     pub const fn setec() -> Self {
         Self {
             number: NumberChoice::Next,
@@ -103,8 +103,8 @@ impl Rules {
         }
     }
 
-    /// Those of an API whose users know no other version than the newest: each write makes one, and activates it. So many
-    /// versions of a secret are kept where nobody says how many.
+    /// The rules of APIs that always serve the newest version: each write creates and activates one.
+    /// `keep_versions` is the default version limit.
     pub const fn activating(keep_versions: Option<u32>) -> Self {
         Self {
             activation: Activation::Always,
@@ -115,7 +115,7 @@ impl Rules {
         }
     }
 
-    /// Those of a version whose number is chosen.
+    /// The rules for creating a version with a given number.
     pub(super) const fn of_creation(version: Version, activation: Activation) -> Self {
         Self {
             number: NumberChoice::Exactly(version),
@@ -125,7 +125,7 @@ impl Rules {
         }
     }
 
-    /// The same, and only if this is active.
+    /// These rules with a check-and-set condition.
     pub const fn following(self, follows: Follows) -> Self {
         Self { follows, ..self }
     }

@@ -1,7 +1,8 @@
-//! Requests that share a record: refusals and equal looks beyond a rate, and looks at the status that could not be
-//! recorded when they were served. They are written in the background, and before the node stops.
-//! Until then they are in this process's memory alone: what a crash takes of them is gone, and so is
-//! what a sealed node counted if it stops before it has keys.
+//! Aggregated audit entries, which stand for several requests: denials and identical reads above a rate, and
+//! status reads that could not be audited immediately.
+//!
+//! They are written in the background and at shutdown. Until then they exist only in memory, so a crash loses
+//! them, and so does stopping a node that is still sealed.
 
 use super::{
     Caller, OperationError, Operations,
@@ -25,11 +26,11 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::operations::shared";
 
-/// How often what shares a record is looked through, and how long writing it may take.
+/// How often due entries are written, and the timeout for writing them.
 const PAUSE: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What shares records, by what the records say. Cheap to clone; clones share the counts.
+/// The pending aggregated entries, by kind. Clones share the counts.
 #[derive(Clone)]
 pub(super) struct Shared {
     refusals: Arc<Mutex<SharedRecords>>,
@@ -40,18 +41,18 @@ pub(super) struct Shared {
     anonymous_budget: Arc<Mutex<AnonymousBudget>>,
 }
 
-/// What the records say.
+/// The kinds of aggregated entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
-    /// For want of a right.
+    /// Requests that lacked a permission.
     Refusals,
-    /// Over the caller's limits, before anything else was looked at.
+    /// Requests over one of the caller's limits.
     OverRate,
     Looks,
 }
 
 impl Shared {
-    /// With so many refusals of one caller and action that get a record of their own at once.
+    /// `own_refusal_records` is the burst of denials per caller and action that get their own entries.
     pub(super) fn new(own_refusal_records: u32) -> Self {
         Self {
             refusals: Arc::new(Mutex::new(SharedRecords::new(own_refusal_records))),
@@ -65,7 +66,7 @@ impl Shared {
         }
     }
 
-    /// Counts a refusal, unless it gets a record of its own.
+    /// Counts a denial, unless it gets its own entry.
     pub(super) fn count_refusal(&self, caller: &Caller, action: Action, subject: Subject<'_>) -> Verdict {
         let (mut refusals, now) = (self.of(Kind::Refusals), Instant::now());
         if AnonymousBudget::applies_to(caller) {
@@ -76,22 +77,21 @@ impl Shared {
         }
     }
 
-    /// Counts a refusal that cannot have a record of its own now. Beyond the callers that are counted
-    /// at once it is only in the node's log.
+    /// Counts a denial that cannot get its own entry now. If too many callers are tracked, it is only logged.
     pub(super) fn share_refusal(&self, caller: &Caller, action: Action, subject: Subject<'_>) {
         if !self.share(Kind::Refusals, caller, action, subject) {
             tracing::warn!(target: LOG_TARGET, "a refusal could not be counted: too many callers are refused");
         }
     }
 
-    /// Counts a request over one of its caller's limits. Beyond the callers that are counted at once it is
-    /// only in the metrics.
+    /// Counts a request over one of its caller's limits. If too many callers are tracked, it appears only in
+    /// the metrics.
     pub(super) fn share_over_rate(&self, caller: &Caller, action: Action, limit: &str) {
         let subject = Subject::Other(limit);
         self.share(Kind::OverRate, caller, action, subject);
     }
 
-    /// Counts a look. Refused beyond the callers that are counted at once.
+    /// Counts a read. Fails if too many callers are tracked.
     pub(super) fn share_look(
         &self,
         caller: &Caller,
@@ -108,12 +108,12 @@ impl Shared {
         }
     }
 
-    /// Looks at a secret's metadata or a store's list: equal ones beyond a rate share a record.
+    /// The counts of identical metadata reads and listings, which are aggregated above a rate.
     pub(super) fn equal_looks(&self) -> MutexGuard<'_, SharedLooks> {
         self.equal_looks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many requests are counted and not yet recorded.
+    /// The number of requests that are counted but not yet audited.
     pub(super) fn attempts(&self) -> u64 {
         let counted = [Kind::Refusals, Kind::OverRate, Kind::Looks].map(|kind| self.of(kind).attempts());
         counted.iter().sum::<u64>() + self.equal_looks().attempts()
@@ -146,14 +146,14 @@ impl Shared {
     }
 }
 
-/// Writes shared records as their windows end, until the last handle is dropped.
+/// Writes aggregated entries as their windows end, until [`Operations`] is dropped.
 pub(super) async fn keep_writing(operations: Weak<Operations>) {
     loop {
         tokio::time::sleep(PAUSE).await;
         let Some(operations) = operations.upgrade() else {
             return;
         };
-        // A sealed node counts on until it has keys.
+        // A sealed node keeps counting until it is unsealed.
         if operations.sealer.keyring().is_err() {
             continue;
         }
@@ -179,7 +179,7 @@ impl Operations {
             .share(Kind::Looks, caller, action, Subject::Other(detail));
     }
 
-    /// Writes what `take` takes. What cannot be written is kept for the next time.
+    /// Writes the entries that `take` returns. Those that fail are kept for the next time.
     pub(super) async fn write_shared(
         &self,
         deadline: Instant,
@@ -196,7 +196,7 @@ impl Operations {
         }
     }
 
-    /// The same for equal looks.
+    /// Like [`Self::write_shared`], for identical reads.
     pub(super) async fn write_equal_looks(
         &self,
         deadline: Instant,
@@ -237,8 +237,8 @@ impl Operations {
         self.record_shared(shared, record, operation, deadline).await
     }
 
-    /// It lies with the records of what was looked at, as each of these looks would. Their count is sealed, for there
-    /// is no such command with a count in clear.
+    /// Writes the entry under the name key that was read, like the reads that it stands for. The count is in
+    /// the encrypted part, because this operation has no unencrypted count.
     async fn write_look(
         &self,
         SharedLook {
@@ -257,7 +257,7 @@ impl Operations {
             .record_shared(shared, record, Operation::Look(look), deadline)
             .await
         {
-            // That nothing lies there is recorded as well.
+            // A lookup of a missing secret is audited too.
             Err(OperationError::NotFound) => Ok(()),
             recorded => recorded,
         }

@@ -1,5 +1,7 @@
-//! What a store sets for its secrets that set nothing themselves. It lies in the clear, as what a secret sets does, with a
-//! secret without versions in the system's namespace, so that no API can name it.
+//! The settings that a KV mount applies to its secrets: version limit, TTL and required check-and-set.
+//!
+//! Like a secret's own settings they are unencrypted. They are stored on a secret without versions in the
+//! system namespace, which no API can name.
 
 use super::{
     Caller, OperationError, Operations, Rules, SecretMetadata,
@@ -22,16 +24,17 @@ use conclave_types::{
 use std::io;
 use tokio::time::Instant;
 
-/// What a store sets for its secrets. Every write obeys it, except that setec's do so only with
-/// [`Self::applies_to_setec`] and that an import copies versions as they are.
+/// A store's settings. Every write obeys them, except that setec's do so only with [`Self::applies_to_setec`]
+/// and that an import copies versions as they are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreSettings {
-    /// The most versions kept with a value; older ones are destroyed by a write. Where the secret sets a number too, the
-    /// greater counts.
+    /// The version limit. A write destroys older versions. If the secret has a limit too, the greater one
+    /// applies.
     pub keep_versions: Option<u32>,
-    /// Whether a write must name the version that it follows, also where the secret does not want it.
+    /// Whether every write needs check-and-set, even if the secret does not require it.
     pub check_and_set_required: bool,
-    /// After so many milliseconds a version is deleted, recoverably. Where the secret sets a time too, the shorter counts.
+    /// The TTL in milliseconds after which a version is soft-deleted. If the secret has one too, the shorter
+    /// one applies.
     pub lifetime_ms: Option<u64>,
     /// Whether writes without [`super::Rules::obeys_store`] obey these settings too. Opt-in, because setec's clients
     /// cannot send check-and-set and do not expect versions to expire.
@@ -39,7 +42,8 @@ pub struct StoreSettings {
 }
 
 impl Operations {
-    /// What a store sets. Needs any right at all, and leaves no record: it says nothing of anybody's secret.
+    /// Reads a store's settings. Any grant is enough, and it is not audited, because it reveals nothing about
+    /// a secret.
     pub async fn store_settings(
         &self,
         caller: &Caller,
@@ -52,9 +56,9 @@ impl Operations {
         Ok(Stored::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
     }
 
-    /// Changes what a store sets: `change` is given that, and asked again where somebody else changed it meanwhile. Needs
-    /// `operate`. The settings make later writes destroy values, so a caller who is not an administrator also needs `put`
-    /// and `delete` on every secret of the store.
+    /// Updates a store's settings. `change` gets the current ones, and is called again after a conflict.
+    /// Requires `operate`. The settings make later writes destroy values, so a caller who is not an
+    /// administrator also needs `put` and `delete` on every secret of the store.
     pub async fn configure_store(
         &self,
         caller: &Caller,
@@ -77,7 +81,7 @@ impl Operations {
             let stored = Stored::read(&self.cluster.view(), &place)?;
             let settings = change(stored.settings())?;
             if settings.applies_to_setec {
-                // A node of an earlier release would ignore the option.
+                // A node that predates this state machine version would ignore the option.
                 self.wait_briefly_for_rules(CHECKED_RETENTION, deadline).await?;
             }
             let settings = SecretSettings::from(settings);
@@ -86,7 +90,7 @@ impl Operations {
                     place,
                     secret: SecretId(random_bytes()),
                     create: Create {
-                        // The place says all: there is no name to hide.
+                        // The name key identifies the record, so it has no name to encrypt.
                         name: Sealed::nothing(),
                         metadata: None,
                         settings,
@@ -104,7 +108,7 @@ impl Operations {
             let answer = call.propose_steps(vec![step]).await?;
             let applied = Applied::from(&answer);
             match outcome(answer.outcome)? {
-                // Whoever writes here next obeys it.
+                // Wait, so that this node's next write obeys the new settings.
                 Ok(_) => {
                     return call
                         .wait_applied(applied.index)
@@ -118,7 +122,8 @@ impl Operations {
         }
     }
 
-    /// What a store sets, for a write in it: by a number from before it was raised, values would be destroyed.
+    /// Reads a store's settings for a write, after a read barrier. A stale, lower version limit would destroy
+    /// values.
     pub(super) async fn obeyed_settings(
         &self,
         call: &Call<'_>,
@@ -154,13 +159,13 @@ impl Operations {
     }
 }
 
-/// Whether a caller who has `operate` may set the rules for all secrets of a store.
+/// Whether a caller who has `operate` may change the settings for all secrets of a store.
 fn may_set_rules(grants: &Grants, store: &StorePath) -> bool {
     let covers_store = |right| grants.reach(right, store) == Reach::All;
     grants.allows_every_secret() || (covers_store(Right::Put) && covers_store(Right::Delete))
 }
 
-/// What is stored for a store.
+/// The stored settings of a store, if any.
 enum Stored {
     Nothing,
     Settings {
@@ -223,20 +228,20 @@ impl From<&SecretSettings> for StoreSettings {
     }
 }
 
-/// What a write does because of what its store and its secret set.
+/// The effect of a store's and a secret's settings on one write.
 #[derive(Default)]
 pub(super) struct Obeyed {
-    /// A lifetime that is shorter than the secret's own.
+    /// The store's TTL, if it is shorter than the secret's own.
     pub(super) lifetime_ms: Option<u64>,
-    /// What the secret's settings have to be, where they are others; and the revision at which they are.
+    /// New settings for the secret, if they must change, and the revision that they are based on.
     pub(super) settings: Option<(SecretSettings, u64)>,
 }
 
 impl Obeyed {
-    /// Of a write to a secret that is there, about which a caller said this.
+    /// For a write to an existing secret with this metadata.
     ///
-    /// A secret that has versions and keeps all of them goes on doing so until somebody says how many: no write of an API
-    /// with a default destroys what others stored.
+    /// A secret that has versions and no limit stays unlimited until a user sets one. So an API's default
+    /// limit never destroys versions that another API stored.
     pub(super) fn new(
         store: &StoreSettings,
         rules: &Rules,
@@ -258,7 +263,8 @@ impl Obeyed {
         }
     }
 
-    /// Of a write that sets nothing, where so many versions are kept by now: only a smaller number makes way for that.
+    /// For a write that does not apply the store's settings. It only raises the secret's existing limit to
+    /// `kept`.
     pub(super) fn raising(kept: Option<u32>, present: &SecretRecord) -> Self {
         let own = &present.settings;
         let settings = SecretSettings {
@@ -279,12 +285,12 @@ impl StoreSettings {
         !self.applies_to_setec && *self != Self::default()
     }
 
-    /// How many versions are kept of a secret that itself sets this. The greater number counts.
+    /// The effective version limit of a secret whose own limit is `own`: the greater of the two.
     pub(super) fn keep(&self, own: Option<u32>) -> Option<u32> {
         own.max(self.keep_versions)
     }
 
-    /// After how long versions of a secret are deleted that itself sets this.
+    /// The effective TTL of a secret whose own TTL is `own_ms`: the shorter of the two.
     pub(super) fn lifetime_ms(&self, own_ms: Option<u64>) -> Option<u64> {
         own_ms.into_iter().chain(self.lifetime_ms).min()
     }

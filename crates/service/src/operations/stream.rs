@@ -1,4 +1,4 @@
-//! Opening and closing streams of what is recorded: who may, and the records of it.
+//! Authorizes and audits the opening and closing of audit and change streams.
 
 use super::{Caller, OperationError, Operations, call::Call};
 use conclave_audit::Subject;
@@ -11,12 +11,13 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::operations::stream";
 
-/// What a stream tells.
+/// The kinds of stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Streamed {
-    /// Audit records. Needs `audit`.
+    /// Audit entries. Requires `audit`.
     Audit,
-    /// Changes of the secrets that the caller has `info` for. Needs no right of its own, as a list.
+    /// Changes of the secrets on which the caller has `info`. As for a listing, any grant is enough to open
+    /// it.
     Changes,
 }
 
@@ -29,7 +30,7 @@ impl Streamed {
         }
     }
 
-    /// As what its opening and closing are recorded.
+    /// The audit action for opening and closing it.
     pub fn action(self) -> Action {
         match self {
             Self::Audit => Action::AuditRead,
@@ -37,7 +38,7 @@ impl Streamed {
         }
     }
 
-    /// Whether a caller with these grants may have it.
+    /// Whether a caller with these grants may open it.
     pub fn is_allowed(self, grants: &Grants) -> bool {
         match self {
             Self::Audit => grants.allows_cluster(Right::Audit),
@@ -47,8 +48,8 @@ impl Streamed {
 }
 
 impl Operations {
-    /// Checks the right to a stream, and records that it is opened. Once this returns, this node has applied
-    /// everything that was committed before, and the audit has its tree.
+    /// Authorizes and audits the opening of a stream. Once this returns, this node has applied everything
+    /// that was committed before, and the audit log has its Merkle tree.
     pub async fn open_stream(
         &self,
         caller: &Caller,
@@ -65,12 +66,12 @@ impl Operations {
             Streamed::Changes => call.require_any().await?,
         }
         call.record_look(Look::Other).await?;
-        // Before there are roots, records have no numbers.
+        // Audit entries have sequence numbers only from the state machine version that added the tree.
         self.wait_until_known(&Operation::KeepRoots, deadline).await
     }
 
-    /// Has something recorded, for whose stream may be at its end. Answers the time in milliseconds that everything from
-    /// now on will have at least.
+    /// Writes an audit entry to advance state time, for a stream that may have reached its end time. Returns
+    /// a lower bound in milliseconds for the times of all later entries.
     pub async fn record_time(
         &self,
         caller: &Caller,
@@ -86,7 +87,7 @@ impl Operations {
         Ok(self.cluster.view().time_ms())
     }
 
-    /// Records that a stream has ended, with others of the caller that end about then.
+    /// Audits the closing of a stream, aggregated with the caller's other recent ones.
     pub fn record_stream_end(&self, caller: &Caller, streamed: Streamed) {
         let subject = Subject::Other(match streamed {
             Streamed::Audit => "audit stream closed",

@@ -1,7 +1,8 @@
-//! Destroying what was deleted recoverably and can no longer be restored: whole secrets, and single versions. It is never in
-//! a hurry: the leader looks through all secrets now and then, destroys a little, and lets others go first. Where it has no
-//! keys, other nodes do it a day later. Two that do it at once do no harm: each command is done only to what is as it was
-//! found.
+//! The background job that destroys soft-deleted secrets and versions after their recovery period.
+//!
+//! It is not urgent, so the leader scans all secrets periodically and works in small batches with pauses. If
+//! the leader is sealed, other nodes do it a day later. Concurrent runs are harmless, because each command
+//! has a precondition on the secret's revision.
 
 use super::{Caller, OperationError, Operations, call::Call};
 use conclave_audit::Subject;
@@ -23,26 +24,26 @@ use tokio::{
 
 const LOG_TARGET: &str = "conclave::operations::sweep";
 
-/// Between two looks whether something is due.
+/// The interval between runs.
 pub const PAUSE: Duration = Duration::from_secs(600);
-/// After what was destroyed together.
+/// The pause after a batch of deletions.
 pub const BREATH: Duration = Duration::from_millis(100);
-/// After secrets that were only looked at: there may be a hundred thousand, with many versions each.
+/// The pause after scanning a page. There may be 100,000 secrets with many versions each.
 const GLANCE: Duration = Duration::from_millis(10);
-/// How long one command may take.
+/// The timeout of one command.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 /// The timing of clean-up jobs. Nothing in them is urgent, so other nodes leave them to the leader for a day.
 pub(crate) const CLEAN_UP: JobSchedule = JobSchedule {
     interval: PAUSE,
     takeover_delay: Duration::from_secs(24 * 60 * 60),
 };
-/// Secrets that are looked at together, and those that are destroyed without a pause.
+/// The number of secrets per scanned page, and per batch of deletions.
 const LOOKED_AT: usize = 512;
 const AT_ONCE: usize = 32;
-/// As audit records say why.
+/// The detail text of the audit entries.
 const OVERDUE: &str = "it could no longer be restored";
 
-/// How much longer than others this node waits until it destroys what is due.
+/// How long this node waits after something is due before destroying it. The leader does not wait.
 pub fn patience(cluster: &Cluster) -> Duration {
     CLEAN_UP.delay(cluster.status().borrow().raft.role == Role::Leader)
 }
@@ -57,7 +58,7 @@ impl JobOwner for Operations {
     }
 }
 
-/// Destroys what is due while this node has keys, until the last handle is dropped.
+/// Runs the job while this node is unsealed, until [`Operations`] is dropped.
 pub async fn sweep(operations: Weak<Operations>) {
     let mut runner = JobRunner::new(operations, CLEAN_UP);
     while let Some(run) = runner.next_run().await {
@@ -67,17 +68,18 @@ pub async fn sweep(operations: Weak<Operations>) {
     }
 }
 
-/// What can no longer be restored of one secret.
+/// The part of one secret that is due for destruction.
 struct Overdue {
     secret: SecretId,
     revision: u64,
     at: Expected,
-    /// `None`: all of it.
+    /// `None`: the whole secret.
     versions: Option<Vec<Version>>,
 }
 
 impl Operations {
-    /// Destroys all that could no longer be restored so long ago, and answers of how many secrets that was something.
+    /// Destroys everything whose recovery period ended at least `patience` ago. Returns the number of secrets
+    /// affected.
     pub async fn destroy_overdue(&self, patience: Duration) -> Result<usize, OperationError> {
         let caller = Caller::node_itself(self.cluster.name(), &self.node_name);
         let now_ms = self
@@ -96,13 +98,13 @@ impl Operations {
             for overdue in page {
                 match self.destroy_one(&caller, &overdue).await {
                     Ok(()) => destroyed += 1,
-                    // Somebody restored it, or destroyed it.
+                    // It was restored or destroyed concurrently.
                     Err(OperationError::Changing | OperationError::NotFound) => {}
-                    // That one keeps nothing else.
+                    // This error concerns one secret and must not block the others.
                     Err(error @ (OperationError::Damaged(_) | OperationError::Protected)) => {
                         failed = Some(error)
                     }
-                    // Nor would the others be destroyed now.
+                    // Any other error would affect the remaining secrets too.
                     Err(error) => return Err(error),
                 }
                 if destroyed % AT_ONCE == 0 {
@@ -158,7 +160,7 @@ impl Operations {
     }
 }
 
-/// What is due of some secrets after this one, and which was the last of them; `None`: no others follow.
+/// Scans one page of secrets after `after`. Returns what is due, and the last ID, or `None` at the end.
 fn overdue(
     view: &StateView,
     after: Option<SecretId>,

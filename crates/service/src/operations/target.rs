@@ -1,7 +1,7 @@
-//! Secrets that are asked for by name or by id.
+//! Resolves the target of a request, which is a secret's name or its ID.
 //!
-//! Rights are judged by the name that a secret has. So where one is asked for by id, its name is looked up first, and the
-//! command is done only if the secret still lies there: after a rename in between it is looked up anew.
+//! Permissions apply to names. So for an ID, the current name is looked up first, and the command applies
+//! only if the secret still has it. After a concurrent rename, it is looked up again.
 
 use super::{
     Caller, OperationError, Operations,
@@ -18,16 +18,16 @@ use conclave_types::name::{FullName, StorePath};
 use std::borrow::Cow;
 use tokio::time::Instant;
 
-/// Which secret is meant.
+/// The secret that a request refers to.
 #[derive(Clone, Copy)]
 pub enum Target<'a> {
-    /// The one that has this name.
+    /// The secret with this name.
     Named(&'a FullName),
-    /// The one with this id, whatever its name is, also while it is deleted recoverably.
+    /// The secret with this ID, even if it is soft-deleted.
     Id {
-        /// Its id.
+        /// Its ID.
         secret: SecretId,
-        /// Where it has to lie: from elsewhere it is as good as none.
+        /// The store that it must be in. A secret in another store is reported as missing.
         store: &'a StorePath,
     },
 }
@@ -38,7 +38,7 @@ impl<'a> From<&'a FullName> for Target<'a> {
     }
 }
 
-/// Tries to do something to a target.
+/// Resolves a target for each attempt of an operation.
 pub(super) struct Aiming<'a> {
     operations: &'a Operations,
     caller: &'a Caller,
@@ -63,7 +63,7 @@ impl<'a> Aiming<'a> {
         }
     }
 
-    /// Finds the target, the second time after a pause.
+    /// Resolves the target. Retries start with a backoff.
     pub(super) async fn next(&mut self) -> Result<Aim<'a>, OperationError> {
         let is_again = self.tries.is_some();
         match &mut self.tries {
@@ -73,7 +73,7 @@ impl<'a> Aiming<'a> {
         let (name, found) = match self.target {
             Target::Named(name) => (Cow::Borrowed(name), None),
             Target::Id { secret, store } => {
-                // On the heap: most are asked for by name.
+                // Boxed to keep the future small: most requests use names.
                 let (caller, deadline) = (self.caller, self.deadline);
                 let finding = self.operations.find(caller, secret, store, is_again, deadline);
                 let (name, found) = Box::pin(finding).await?;
@@ -83,15 +83,15 @@ impl<'a> Aiming<'a> {
         Ok(Aim { name, found })
     }
 
-    /// Whether somebody else changed the target meanwhile: nothing was done, and it is to be tried again.
+    /// Whether the attempt failed because the target changed concurrently, and must be retried.
     pub(super) fn missed<T>(answer: &Result<T, OperationError>) -> bool {
         matches!(answer, Err(OperationError::Changing))
     }
 }
 
 impl Operations {
-    /// Looks up what has this id. Almost always this node knows it: the command finds out whether it is still so, and only
-    /// that there is none has to be sure. That is recorded, as it is of a name.
+    /// Looks up a secret by ID. A hit may come from stale local state, because the command verifies it. A
+    /// miss needs a read barrier and is audited, as for a name.
     async fn find(
         &self,
         caller: &Caller,
@@ -110,12 +110,12 @@ impl Operations {
             Err(Missing::Nowhere) => {
                 let look = Operation::Look(Look::Secret(Expected::Id(secret)));
                 Err(match call.carry_out(look).await {
-                    // It was made just now.
+                    // It was just created.
                     Ok(_) => OperationError::Changing,
                     Err(error) => error,
                 })
             }
-            // Whoever asks for what lies elsewhere has no right to it, and is not told that it is there.
+            // The secret is in another store. Audit a denial, but do not reveal that it exists.
             Err(Missing::Here) => Err(match call.refuse(None).await {
                 Err(OperationError::Denied) | Ok(()) => OperationError::NotFound,
                 Err(error) => error,
@@ -137,22 +137,22 @@ impl Operations {
         };
         let index = view.applied_index().unwrap_or(0);
         let opening = call.with_keys(index, |keyring| keyring.open_name(secret, &record.name));
-        // What is no client's has no such name, and a name is no proof of what lies at its place.
+        // Internal records have no valid name in the store, and the name must match the name key.
         let name = opening.await.ok().filter(|name| store.contains(name));
         let name = name.filter(|name| call.keyring.place(name) == found.place);
         Ok(name.map(|name| (name, found)).ok_or(Missing::Here))
     }
 }
 
-/// Where a secret was not found.
+/// Why a secret was not found.
 enum Missing {
-    /// Anywhere.
+    /// No secret has this ID.
     Nowhere,
-    /// In the store where it has to lie.
+    /// It is not in the required store.
     Here,
 }
 
-/// A name, as the sealed part of records says where a secret went or came from.
+/// How audit entries write the source or destination of a move or copy.
 pub(super) fn told(name: &FullName) -> String {
     let store = name.store_path().told();
     let name = name.name.as_str();

@@ -1,5 +1,7 @@
-//! Changes that are made of what is there, and tried again when somebody else was faster. On one node they take turns at
-//! a place, for each try in vain leaves a record; those of several nodes wait a random while.
+//! Locks and backoff for compare-and-swap changes.
+//!
+//! Each failed attempt writes an audit entry, so changes of the same secret are serialized within a node.
+//! Conflicts between nodes are retried after a random delay.
 
 use super::OperationError;
 use conclave_cluster::model::Place;
@@ -13,7 +15,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-/// Turns at places. A few places share one.
+/// Striped locks by name key.
 pub(super) struct PlaceTurns([Mutex<()>; 64]);
 
 impl Default for PlaceTurns {
@@ -23,17 +25,17 @@ impl Default for PlaceTurns {
 }
 
 impl PlaceTurns {
-    /// Waits for one.
+    /// Locks a name key.
     pub(super) async fn take(
         &self,
         place: &Place,
         deadline: Instant,
     ) -> Result<MutexGuard<'_, ()>, OperationError> {
-        // Tokens are as good as random.
+        // The key is an HMAC, so its first byte is uniformly distributed.
         self.take_one(usize::from(place.name.0[0]), deadline).await
     }
 
-    /// The same for whatever else is changed.
+    /// Locks any other subject, identified by a string.
     pub(super) async fn take_for(
         &self,
         what: &str,
@@ -60,18 +62,18 @@ impl PlaceTurns {
     }
 }
 
-/// Tries of one change.
+/// The backoff state of one change.
 #[derive(Default)]
 pub(super) struct Tries(u32);
 
 impl Tries {
-    /// The longest pause, in milliseconds, is two to the power of this.
+    /// The longest delay is two to this power, in milliseconds.
     const PAUSE_EXPONENT_MAX: u32 = 6;
 
-    /// Waits before the next one.
+    /// Waits before the next attempt, with exponential backoff and jitter.
     ///
     /// # Errors
-    /// There is no time left for it. Nothing was done.
+    /// `Overloaded`: the deadline would pass. Nothing was changed.
     pub(super) async fn again(&mut self, deadline: Instant) -> Result<(), OperationError> {
         let most_ms = 1 << self.0.min(Self::PAUSE_EXPONENT_MAX);
         self.0 += 1;

@@ -1,5 +1,5 @@
-//! Turns at something of which only a few go on at once. One caller has half of them at most, so that whoever asks for
-//! much, or is slow, keeps nobody else waiting for ever.
+//! A semaphore that gives one caller at most half of its permits, so that a busy or slow caller cannot starve
+//! the others.
 
 use super::OperationError;
 use conclave_types::grants::Principal;
@@ -12,23 +12,23 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// A few turns, shared among callers.
+/// A semaphore with a limit per caller.
 pub struct Turns {
     all: Arc<Semaphore>,
-    /// How many one caller has.
+    /// The maximum number of permits per caller.
     share: usize,
-    /// The shares of those that have a turn or wait for one.
+    /// The semaphores of the callers that hold or await a permit.
     callers: Mutex<BTreeMap<Principal, Weak<Semaphore>>>,
 }
 
-/// One turn, until dropped.
+/// A permit, released on drop.
 pub struct Turn {
     _of_all: OwnedSemaphorePermit,
     _of_caller: OwnedSemaphorePermit,
 }
 
 impl Turns {
-    /// So many at once.
+    /// Creates a semaphore with this many permits.
     pub fn new(turns: usize) -> Self {
         Self {
             all: Arc::new(Semaphore::new(turns)),
@@ -37,9 +37,10 @@ impl Turns {
         }
     }
 
-    /// Waits for a turn.
+    /// Waits for a permit.
     pub async fn take(&self, caller: &Principal, deadline: Instant) -> Result<Turn, OperationError> {
-        // In this order: who waits for its own share keeps no turn from others, and stands in nobody's way.
+        // Take the caller's permit first, so that a caller at its limit neither holds nor queues for a shared
+        // one.
         let own = self.share_of(caller);
         let of_caller = wait(own, deadline).await?;
         let of_all = wait(self.all.clone(), deadline).await?;
@@ -83,7 +84,7 @@ mod tests {
             held.push(turn);
         }
         assert_eq!(held.len(), 2);
-        // Nor do those that it still waits for.
+        // Its waiting requests do not block others either.
         let (waiting, taken) = tokio::join!(turns.take(&greedy, soon()), turns.take(&other, soon()));
         assert!(matches!(waiting, Err(OperationError::Overloaded)));
         assert!(taken.is_ok());

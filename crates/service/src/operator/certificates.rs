@@ -1,4 +1,4 @@
-//! Certificates: which are revoked, which callers and nodes showed, and revoking one.
+//! Lists revoked and recently presented certificates, and revokes certificates.
 
 use super::{Operator, OperatorError};
 use crate::operations::{Caller, OperationError, Recording};
@@ -8,30 +8,30 @@ use conclave_raft::transport::certificates::{Fingerprint, ShownBy, ShownCertific
 use rustls_pki_types::CertificateDer;
 use std::collections::BTreeMap;
 
-/// Filters of the log know these lines by this name.
+/// The log target. Operators' log filters depend on it.
 const LOG_TARGET: &str = "conclave::api::conclave::certificates";
 
-/// Those that this node knows.
+/// The certificates that this node knows.
 pub struct KnownCertificates {
     pub revoked: Vec<Revoked>,
     pub shown: BTreeMap<Fingerprint, ShownCertificate>,
 }
 
-/// A certificate that is to be revoked.
+/// A request to revoke a certificate.
 pub struct Revoking<'a> {
     pub fingerprint: Fingerprint,
-    /// Whom it names, where that is known.
+    /// Its subject, if known.
     pub name: Option<String>,
-    /// The certificate and its issuers, where they were given.
+    /// The certificate and its issuers, if the caller sent them.
     pub chain: Vec<CertificateDer<'static>>,
-    /// The one that the caller calls with.
+    /// The caller's own certificate.
     pub own: Option<&'a Fingerprint>,
-    /// Also if it is used now by a node, or by the caller.
+    /// Revoke it even if a node or the caller is using it.
     pub although_in_use: bool,
 }
 
 impl Operator {
-    /// Which certificates are revoked, and which were shown.
+    /// Lists the revoked certificates and those presented to this node.
     pub async fn certificates(&self, caller: &Caller) -> Result<KnownCertificates, OperationError> {
         self.record(caller, "certificates list", Recording::WhenPossible)
             .await?;
@@ -45,7 +45,7 @@ impl Operator {
         })
     }
 
-    /// Revokes a certificate. Answers whom it names, and whether it was revoked before.
+    /// Revokes a certificate. Returns its subject, and whether it was already revoked.
     pub async fn revoke(
         &self,
         caller: &Caller,
@@ -69,7 +69,7 @@ impl Operator {
             .map_or_else(String::new, |name| format!(" of {name}"));
         let what = format!("certificate revoke {fingerprint}{named}");
         if let Some(reason) = held_back {
-            // Whether it is in use is not for everybody either.
+            // Even the fact that it is in use requires `operate`.
             self.record(caller, &format!("{what}, held back"), Recording::Required)
                 .await?;
             return Err(OperatorError::Conflict(format!(
@@ -88,7 +88,7 @@ impl Operator {
     }
 }
 
-/// Why it had better not be revoked yet.
+/// The reason to hold back a revocation, if the certificate is in use.
 fn in_use(is_own: bool, shown: Option<&ShownCertificate>) -> Option<&'static str> {
     if is_own {
         return Some("this is the certificate that you call with: you will be refused from then on");

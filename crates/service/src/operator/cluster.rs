@@ -1,4 +1,4 @@
-//! Members and their changes, leadership, verification.
+//! Lists and changes cluster membership, transfers leadership and verifies replicas.
 
 use super::{Operator, OperatorError};
 use crate::operations::{Caller, OperationError, Recording};
@@ -10,31 +10,32 @@ use conclave_raft::{
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
-/// How long a look waits for what was changed through other nodes: it is wanted most when these do not answer.
+/// How long a status read waits for other nodes. It is short, because the status is needed most when they are
+/// down.
 const LOOK_TIME: Duration = Duration::from_secs(1);
 
-/// How long whoever leads is waited for, where only the leader knows what is asked.
+/// How long to wait for information that only the leader has.
 const LEADER_TIME: Duration = Duration::from_secs(5);
 
-/// The members, as this node knows them.
+/// The members as this node knows them.
 pub struct Members {
     pub raft: RaftStatus,
-    /// Whether every change is among them that was committed before the call.
+    /// Whether the list includes every change committed before the request.
     pub are_confirmed: bool,
-    /// How far the snapshots are that it sends.
+    /// The progress of the snapshots that this node is sending.
     pub snapshots: BTreeMap<RaftId, SnapshotProgress>,
     /// Known to the leader only.
     pub disks: BTreeMap<RaftId, MemberDisk>,
 }
 
-/// The members, and how they stand by the word of whoever leads.
+/// The members, with their health as the leader reports it.
 pub struct StandingMembers {
     pub raft: RaftStatus,
     pub standing: BTreeMap<RaftId, MemberStanding>,
 }
 
 impl Operator {
-    /// Who belongs to the cluster, and how each of them stands: the same at every node.
+    /// Lists the members and their health. Every node gives the same result.
     pub async fn standing_members(&self, caller: &Caller) -> Result<StandingMembers, OperatorError> {
         self.record(caller, "cluster list", Recording::WhenPossible)
             .await?;
@@ -46,11 +47,11 @@ impl Operator {
         })
     }
 
-    /// Who belongs to the cluster.
+    /// Lists the members.
     pub async fn members(&self, caller: &Caller) -> Result<Members, OperationError> {
         self.record(caller, "cluster list", Recording::WhenPossible)
             .await?;
-        // So that a command sees what the one before it did, through whichever node.
+        // The barrier lets a CLI command see the previous one's change, whichever node served that.
         let deadline = Instant::now() + LOOK_TIME;
         let barrier = self.cluster.read_barrier(deadline).await;
         let raft = self.raft_status(deadline).await;
@@ -74,7 +75,8 @@ impl Operator {
         raft
     }
 
-    /// Each member's name, and the newest state machine version that it supports: `None` if it does not answer.
+    /// Each member's name, and the newest state machine version that it supports: `None` if it does not
+    /// respond.
     pub async fn supported_versions(
         &self,
         caller: &Caller,
@@ -84,7 +86,7 @@ impl Operator {
         Ok(self.cluster.supported_rules(Instant::now() + LOOK_TIME).await)
     }
 
-    /// Adds a node that waits with an empty directory, within `patience`.
+    /// Adds a node that is waiting with an empty data directory. `patience` is the timeout.
     pub async fn add_member(
         &self,
         caller: &Caller,
@@ -94,7 +96,7 @@ impl Operator {
         let record = self.record_change(caller, &format!("cluster add {name}")).await?;
         let deadline = Instant::now() + patience;
         let id = self.cluster.add_member(name, record, deadline).await?;
-        // The leader says so once it proposed that, and then nobody else need know of it yet.
+        // The leader responds as soon as it has proposed the change, so wait for the commit.
         let mut status = self.cluster.status();
         let is_committed =
             status.wait_for(|status| status.raft.members_committed && status.raft.members.contains_key(&id));
@@ -103,7 +105,7 @@ impl Operator {
         Ok(id)
     }
 
-    /// Lets a member vote.
+    /// Promotes a learner to a voter.
     pub async fn promote_member(
         &self,
         caller: &Caller,
@@ -131,7 +133,7 @@ impl Operator {
         Ok(self.cluster.remove_member(id, record, deadline).await?)
     }
 
-    /// Puts the same node's next incarnation in a member's place, and answers which that is.
+    /// Replaces a member with the same node's new incarnation, and returns the new Raft ID.
     pub async fn replace_member(
         &self,
         caller: &Caller,
@@ -145,7 +147,7 @@ impl Operator {
         Ok(self.cluster.replace_member(id, record, deadline).await?)
     }
 
-    /// Hands leadership to a member, or to the voter that is furthest, and answers who leads.
+    /// Transfers leadership to a member, or to the most up-to-date voter. Returns the new leader.
     pub async fn transfer_leadership(
         &self,
         caller: &Caller,
@@ -166,7 +168,7 @@ impl Operator {
         Ok(self.cluster.transfer_leadership(to, record, deadline).await?)
     }
 
-    /// As [`Self::promote_member`], for whoever knows a name.
+    /// As [`Self::promote_member`], by name or ID.
     pub async fn promote_member_called(
         &self,
         caller: &Caller,
@@ -177,7 +179,7 @@ impl Operator {
         self.promote_member(caller, id, patience).await
     }
 
-    /// As [`Self::remove_member`], for whoever knows a name.
+    /// As [`Self::remove_member`], by name or ID.
     pub async fn remove_member_called(
         &self,
         caller: &Caller,
@@ -188,8 +190,7 @@ impl Operator {
         self.remove_member(caller, id, patience).await
     }
 
-    /// The member that somebody calls so, by all changes that were made before: by its name where only one bears it, or by
-    /// its id.
+    /// Resolves a member's name or ID after a read barrier.
     async fn member_called(&self, called: &str) -> Result<RaftId, OperatorError> {
         let deadline = self.deadline();
         let barrier = self.cluster.read_barrier(deadline).await;
@@ -197,14 +198,14 @@ impl Operator {
         meant(&self.cluster.raft_status_now(deadline).await.members, called)
     }
 
-    /// Lets every node rescan what it stores.
+    /// Has every node verify its stored data.
     pub async fn verify(&self, caller: &Caller, patience: Duration) -> Result<Verification, OperatorError> {
         self.record(caller, "cluster verify", Recording::Required).await?;
         Ok(self.cluster.verify(Instant::now() + patience).await?)
     }
 }
 
-/// The one of these that somebody calls so.
+/// The only member with this name or ID.
 fn meant(members: &BTreeMap<RaftId, Member>, called: &str) -> Result<RaftId, OperatorError> {
     let of_id = called.parse().ok().map(RaftId);
     let is_meant = |(id, member): &(&RaftId, &Member)| member.record.name == called || of_id == Some(**id);
@@ -239,7 +240,7 @@ mod tests {
             };
             (RaftId(id), member)
         };
-        // Nodes that are called by numbers, one of which is another member's id.
+        // Some nodes have numeric names, and one of those is another member's ID.
         let members = [(1, "a"), (2, "b"), (3, "b"), (4, "2"), (5, "5")].map(member);
         let members = BTreeMap::from(members);
         for (called, expected) in [

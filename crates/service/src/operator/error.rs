@@ -1,16 +1,16 @@
-//! Why something was not done.
+//! The error type of operator actions.
 
 use crate::operations::OperationError;
 use conclave_cluster::node::OperateError;
 use conclave_seal::{KeyFileError, SealError};
 
-/// The reasons, by whose they are.
+/// Why an operator action failed.
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
-    /// The caller may not do it, or it could not be recorded.
+    /// It was denied or could not be audited.
     #[error(transparent)]
     Operation(#[from] OperationError),
-    /// The cluster refused it, or did not answer.
+    /// The cluster rejected it or did not respond.
     #[error(transparent)]
     Cluster(#[from] OperateError),
     /// The keys could not be changed.
@@ -19,7 +19,7 @@ pub enum OperatorError {
     /// The caller named a key file that cannot be used.
     #[error(transparent)]
     KeyFile(#[from] KeyFileError),
-    /// As things stand, it must not be.
+    /// It conflicts with the current state.
     #[error("{0}")]
     Conflict(String),
 }

@@ -6,7 +6,7 @@ use conclave_types::grants::{ConfiguredGrants, RuleScope};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
-/// The status has to answer without a quorum too, so the search gives up early.
+/// The status must be available without a quorum too, so the search gives up early.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Further rules are only counted.
 const NAMED_RULES_MAX: usize = 20;

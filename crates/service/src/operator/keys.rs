@@ -1,4 +1,4 @@
-//! Keys of APIs: making, listing and deleting them.
+//! Creates, lists and deletes Scaleway and Tailscale API keys.
 
 use super::Operator;
 use crate::{
@@ -18,38 +18,38 @@ use tokio::time::Instant;
 /// The operation's name in the audit log.
 const CREATE_SCALEWAY: &str = "keys create-scaleway";
 
-/// A key for Scaleway's API that is to be.
+/// The parameters of a new Scaleway key.
 pub struct NewScalewayKey {
-    /// `None`: the default one.
+    /// Its project. `None`: the default project.
     pub project: Option<Uuid>,
-    /// What may be done.
+    /// The allowed actions.
     pub permission: Permission,
-    /// With the secrets in this folder and below it.
+    /// The directory, with its subdirectories, to which it is limited.
     pub folder: Folder,
-    /// `None`: it has no end.
+    /// Its TTL. `None`: it does not expire.
     pub lifetime: Option<Duration>,
 }
 
-/// A key of Tailscale's API that is to be.
+/// The parameters of a new Tailscale key.
 pub struct NewTailnetKey {
-    /// What people say of it.
+    /// A free-form description.
     pub description: String,
-    /// To enrol machines, or to call APIs.
+    /// Whether it enrolls devices or calls APIs, and with which permissions.
     pub allows: Allowed,
-    /// `None`: as long as one may live.
+    /// Its TTL. `None`: the maximum.
     pub lifetime: Option<Duration>,
 }
 
-/// Some of the keys.
+/// A listing of API keys.
 pub struct ApiKeys {
-    /// In an order that says nothing.
+    /// In no meaningful order.
     pub keys: Vec<Lease<ApiKey>>,
-    /// Whether there are more.
+    /// Whether the listing was truncated.
     pub has_more: bool,
 }
 
 impl Operator {
-    /// So many keys are listed.
+    /// The maximum number of keys in a listing.
     pub const API_KEYS_LISTED: usize = 10_000;
 
     /// Creates a key for Scaleway's API and returns it with its project. The caller is an administrator, or has `operate`
@@ -79,7 +79,7 @@ impl Operator {
         let only_mounts = self.mounts_of_key(caller, &namespace, new.permission, deadline);
         let only_mounts = only_mounts.await?;
         let (root, names) = (NamespacePath::root(), ApiKey::scaleway_names());
-        // It dies with its namespace.
+        // The key is revoked when its namespace is deleted.
         let mut parent = found.namespace.anchor;
         if let Some(lifetime) = new.lifetime {
             let reminder = ending(parent, Some(lifetime + Reminder::OUTLIVES), Reminder {});
@@ -136,7 +136,7 @@ impl Operator {
                 namespace: namespace.clone(),
                 path: format!("{}/", region.as_str()),
             };
-            // Scaleway's API reaches the default store under this name even after it was moved.
+            // Scaleway's API reaches the default mount under this name even after it was moved.
             let setec = StorePath::setec();
             let store = if *namespace == setec.namespace && *region == setec.store {
                 Some(setec)
@@ -163,8 +163,8 @@ impl Operator {
         Ok(Some(held))
     }
 
-    /// Makes a key of Tailscale's API, which belongs to the caller. Beside the right `operate` it needs all others on all
-    /// secrets, where the key can be used to read some: what is granted to tags is not for everybody who operates.
+    /// Creates a Tailscale key that the caller owns. If the key can lead to reading secrets, the caller needs
+    /// all permissions on all secrets besides `operate`, because the key's tags may have any grants.
     pub async fn make_tailnet_key(
         &self,
         caller: &Caller,
@@ -191,7 +191,7 @@ impl Operator {
         self.leases.make_key(caller, key, lifetime, self.deadline()).await
     }
 
-    /// The keys that live.
+    /// Lists the valid keys.
     pub async fn api_keys(&self, caller: &Caller) -> Result<ApiKeys, OperationError> {
         self.record(caller, "keys list", Recording::Required).await?;
         let (root, deadline) = (NamespacePath::root(), self.deadline());
@@ -202,11 +202,11 @@ impl Operator {
         Ok(ApiKeys { keys, has_more })
     }
 
-    /// Deletes a key by its id. From the answer on no node lets its holder do anything. `with_devices`: nor the machines that
-    /// joined with it, also where the key itself has ended already; how many these were is answered.
+    /// Deletes a key by ID. Once this returns, no node accepts it. `with_devices` also deletes the devices
+    /// that joined with it, even if the key has expired. Returns the number of deleted devices.
     ///
     /// # Errors
-    /// Not found: there is no such key, or no longer.
+    /// `NotFound`: the key does not exist.
     pub async fn delete_api_key(
         &self,
         caller: &Caller,
@@ -217,7 +217,7 @@ impl Operator {
         let deadline = self.deadline();
         let Some(known) = self.leases.known_key(id, deadline).await? else {
             return match self.delete_scaleway_key(caller, id, deadline).await {
-                // Machines outlive what is known of the key that let them in.
+                // Devices can outlive the trace of their auth key.
                 Err(missing @ OperationError::NotFound) if with_devices => {
                     let devices = self.devices.delete_of_key(caller, id, self.deadline());
                     let deleted = devices.await?;
@@ -231,7 +231,7 @@ impl Operator {
         } else if !with_devices {
             return Err(OperationError::NotFound);
         }
-        // No machine can join with it any more.
+        // The key is deleted, so no further device can join with it.
         if with_devices {
             self.devices.delete_of_key(caller, id, self.deadline()).await
         } else {
@@ -248,7 +248,7 @@ impl Operator {
         let root = NamespacePath::root();
         let found = self.leases.find::<ApiKey>(&root, By::Handle(id), 0, deadline);
         let key = found.await?.ok_or(OperationError::NotFound)?;
-        // What it hangs on is told apart from its namespace by what is kept of it.
+        // The parent is a reminder or a namespace's anchor. The lookup by kind tells them apart.
         let reminder = match key.parent {
             Some(parent) => {
                 let found = self.leases.find::<Reminder>(&root, By::Id(parent), 0, deadline);
@@ -263,7 +263,7 @@ impl Operator {
     }
 }
 
-/// A lease that ends after so long, if it does.
+/// A lease with a fixed TTL, or without an expiry.
 fn ending<T>(parent: Option<LeaseId>, lifetime: Option<Duration>, content: T) -> NewLease<T> {
     let lifetime_ms = lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX));
     NewLease {

@@ -1,18 +1,18 @@
-//! What operators do with a cluster, its keys and certificates. Each method checks the right `operate`, records who does
-//! what, and does it: none of the three is there without the others.
+//! Operator actions on the cluster, its seal, certificates and API keys. Authorization (`operate`), auditing
+//! and the action itself are always done by one method, so an API cannot skip one of them.
 //!
-//! | file           | idea                                                  |
-//! |----------------|--------------------------------------------------------|
-//! | `cluster`      | members and their changes, leadership, verification    |
-//! | `seal`         | the seal, and the keys behind it                       |
-//! | `certificates` | which are revoked, and revoking one                    |
-//! | `root_token`   | the first token of Vault's API                         |
-//! | `shares`       | what people do with their shares of the seal key       |
-//! | `keys`         | keys of other APIs                                     |
-//! | `grants`       | configured grants that match nothing                   |
-//! | `error`        | why something was not done                             |
+//! | module | purpose |
+//! |---|---|
+//! | `cluster` | membership, leadership and verification |
+//! | `seal` | seal status, sealing and key rotation |
+//! | `certificates` | listing and revoking certificates |
+//! | `root_token` | creating a Vault root token |
+//! | `shares` | init, unseal, rekey and generate-root with Shamir shares |
+//! | `keys` | Scaleway and Tailscale API keys |
+//! | `grants` | configured grants that match nothing |
+//! | `error` | the error type |
 //!
-//! Backups, and how much audit is kept, are operations on what is stored: `src/operations`.
+//! Backups and audit retention are in [`crate::operations`].
 
 mod certificates;
 mod cluster;
@@ -47,7 +47,7 @@ use conclave_seal::{KeyFiles, Sealer};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// One node, for those who operate it.
+/// The operator actions of a node.
 pub struct Operator {
     pub operations: Arc<Operations>,
     pub leases: Arc<Leases>,
@@ -58,13 +58,13 @@ pub struct Operator {
     pub key_files: Arc<KeyFiles>,
     pub revocations: Arc<Revocations>,
     pub scaleway: Arc<ScalewaySection>,
-    /// What a record may take, and each step that is no change of the cluster.
+    /// The timeout for an audit entry, and for each step other than a membership change.
     pub patience: Duration,
 }
 
 impl Operator {
-    /// Whoever wants to know everything about this node. It is wanted most when no majority answers, and then it cannot
-    /// be recorded at once.
+    /// Authorizes and audits a read of the full node status. The entry may be written later, because the
+    /// status is needed most when there is no quorum.
     pub async fn look_at_status(&self, caller: &Caller) -> Result<(), OperationError> {
         self.record(caller, "status", Recording::WhenPossible).await
     }
@@ -75,7 +75,7 @@ impl Operator {
             .await
     }
 
-    /// Goes on only for somebody who may do everything with all secrets: for what can be used to open any.
+    /// Requires all permissions on all secrets, for actions that can give access to any of them.
     async fn require_every_secret(&self, caller: &Caller, what: &str) -> Result<(), OperationError> {
         if caller.rights().allows_every_secret() {
             return Ok(());
@@ -87,7 +87,7 @@ impl Operator {
         Err(denied.await)
     }
 
-    /// Records a change of the membership or of who leads. Answers where the record lies, for the leader.
+    /// Audits a membership change or leadership transfer. Returns the entry's key, which the leader requires.
     async fn record_change(&self, caller: &Caller, what: &str) -> Result<AuditKey, OperationError> {
         self.operations.record_change(caller, what, self.deadline()).await
     }

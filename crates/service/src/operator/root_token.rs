@@ -1,4 +1,4 @@
-//! The first token of Vault's API in a cluster, with which its users make all others.
+//! Creates Vault root tokens for administrators.
 
 use super::Operator;
 use crate::{
@@ -8,8 +8,8 @@ use crate::{
 use conclave_types::name::NamespacePath;
 
 impl Operator {
-    /// Makes a token that may do everything, and has no end: until somebody revokes it. Beside the right `operate` it needs
-    /// all rights on all secrets, which it gives.
+    /// Creates a root token without an expiry. Besides `operate`, the caller needs all permissions on all
+    /// secrets, because the token has them.
     pub async fn make_root_token(&self, caller: &Caller) -> Result<Granted<Token>, OperationError> {
         self.record(caller, "vault root-token", Recording::Required)
             .await?;
@@ -21,7 +21,7 @@ impl Operator {
     }
 }
 
-/// A token that may do everything until somebody revokes it.
+/// The lease of a root token without an expiry.
 pub(super) fn unending() -> NewLease<Token> {
     NewLease {
         parent: None,

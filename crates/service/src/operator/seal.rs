@@ -1,4 +1,5 @@
-//! The seal. On a sealed node only looking at it and trying again are possible, and recorded once it is unsealed.
+//! Seal status, sealing, and rotation of the data key and the seal key. A sealed node allows only reading the
+//! status and retrying to unseal, and audits both once it is unsealed.
 
 use super::{Operator, OperatorError};
 use crate::operations::{Caller, OperationError, Recording};
@@ -6,43 +7,43 @@ use conclave_raft::node::RaftStatus;
 use conclave_seal::SealStatus;
 use std::path::PathBuf;
 
-/// How a node's seal stands.
+/// A node's seal status.
 pub struct SealStanding {
     pub seal: SealStatus,
-    /// What it waits for, if it is in no cluster yet.
+    /// The Raft status, which shows what a node without a cluster is waiting for.
     pub raft: RaftStatus,
 }
 
 impl Operator {
-    /// How the seal stands.
+    /// Returns the seal status.
     pub async fn seal(&self, caller: &Caller) -> Result<SealStanding, OperationError> {
         self.record(caller, "seal status", Recording::WhenPossible)
             .await?;
         Ok(self.seal_standing())
     }
 
-    /// Tries the seal key again. What came of it, a node that stays sealed included, is what the answer says.
+    /// Tries the seal key again. The returned status shows the result; staying sealed is not an error.
     pub async fn retry_seal(&self, caller: &Caller) -> Result<SealStanding, OperationError> {
         self.record(caller, "seal retry", Recording::WhenPossible).await?;
         let _ = self.sealer.retry_and_wait(self.deadline()).await;
         Ok(self.seal_standing())
     }
 
-    /// Drops this node's keys. It stays closed until shares open it or, where it has a key file, somebody tries again.
+    /// Seals this node. It stays sealed until it gets enough shares or, with a key file, until a retry.
     pub async fn close(&self, caller: &Caller) -> Result<(), OperationError> {
         self.record(caller, "seal close", Recording::Required).await?;
         self.sealer.close().await;
         Ok(())
     }
 
-    /// Begins a new term of the data key, and says which.
+    /// Rotates the data key, and returns the new term.
     pub async fn rotate_keys(&self, caller: &Caller) -> Result<(u32, SealStanding), OperatorError> {
         self.record(caller, "seal rotate", Recording::Required).await?;
         let key_term = self.sealer.rotate(self.deadline()).await?;
         Ok((key_term, self.seal_standing()))
     }
 
-    /// As [`Self::rotate_keys`], and replaces the other keys too that can be.
+    /// As [`Self::rotate_keys`], and also replaces every other key that can be replaced.
     pub async fn rotate_keys_after_leak(
         &self,
         caller: &Caller,
@@ -53,7 +54,7 @@ impl Operator {
         Ok((key_term, self.seal_standing()))
     }
 
-    /// Wraps the keyring under the key in another file of this node.
+    /// Wraps the keyring with the seal key in another file on this node.
     pub async fn rekey(&self, caller: &Caller, key_file: PathBuf) -> Result<SealStanding, OperatorError> {
         self.record(caller, "seal rekey", Recording::Required).await?;
         if self.shared_seal().is_some() {

@@ -1,8 +1,8 @@
-//! What people do with their shares of the seal key: make the cluster's first keys, open a node, replace the seal key, and get
-//! another root token.
+//! Operations with Shamir shares of the seal key: initialize, unseal, rekey and generate a root token.
 //!
-//! Whoever brings enough shares needs no other right, for they open everything. Only what begins or ends something for others
-//! needs `operate`. Whatever is done while there are no keys is recorded once there are.
+//! Entering a share needs no permission, because enough shares unlock everything anyway. Starting or
+//! cancelling a procedure requires `operate`. What happens while the node is sealed is audited once it is
+//! unsealed.
 
 use super::{Operator, root_token};
 use crate::{
@@ -22,51 +22,52 @@ use conclave_seal::{
 use conclave_types::name::NamespacePath;
 use zeroize::Zeroizing;
 
-/// A root token has so many characters at least, of which nobody guesses any but the first two.
+/// The minimum length of a root token. All but the two characters of its prefix are random.
 const CHARACTERS_MIN: usize = 26;
 const CHARACTERS_MAX: usize = 256;
 const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz";
 
-/// A cluster that has keys now.
+/// The result of initializing a cluster.
 pub struct Initialised {
-    /// The shares of its seal key, which are kept nowhere.
+    /// The shares of its seal key. They are not stored.
     pub shares: Vec<Given<Share>>,
-    /// The first token of Vault's API. It may do everything, and has no end.
+    /// The initial root token, which does not expire.
     pub root_token: Given<Zeroizing<String>>,
 }
 
-/// What entering a share for a new root token came to.
+/// The result of entering a share to generate a root token.
 pub enum RootToken {
-    /// More are needed.
+    /// More shares are needed.
     Progress(Gathering),
-    /// Here it is, for whoever knows this one-time password of the same length.
+    /// The token, and the one-time password of the same length with which to encode it.
     HiddenBy {
         token: Zeroizing<String>,
         password: Zeroizing<String>,
     },
-    /// Here it is, for the holder of a PGP key.
+    /// The token, encrypted with a PGP key.
     Encrypted(Encrypted),
 }
 
-/// Why something was not done by shares.
+/// Why an operation with shares failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SharesError {
-    /// The share, or what it was for.
+    /// The share is wrong, or the procedure failed.
     #[error(transparent)]
     Share(#[from] ShareError),
-    /// The caller may not do it, or it could not be recorded.
+    /// It was denied or could not be audited.
     #[error(transparent)]
     Operation(#[from] OperationError),
 }
 
 impl Operator {
-    /// How the node stands with the shares; `None`: a key file opens it.
+    /// The node's Shamir seal status. `None`: it uses a key file.
     pub fn shared_seal(&self) -> Option<SharedSeal> {
         self.sealer.shared_seal()
     }
 
-    /// Makes the cluster's first keys, which so many shares open, and its first root token, all or nothing. Every node stays
-    /// sealed until enough shares were entered there. The token is encrypted for a PGP key, if one is given.
+    /// Atomically creates the cluster's keyring and first root token, and splits the seal key into shares.
+    /// Every node stays sealed until enough shares are entered there. The token is encrypted for `token_for`,
+    /// if that is given.
     pub async fn initialise(
         &self,
         caller: &Caller,
@@ -77,7 +78,7 @@ impl Operator {
             return Err(ShareError::NotShared.into());
         }
         let deadline = self.deadline();
-        // A new cluster knows tokens within seconds.
+        // A new cluster reaches a state machine version with tokens within seconds.
         self.operations.wait_briefly_for_rules(FETCH, deadline).await?;
         let (what, names) = (
             format!("seal init, {} shares", dealing.sharing()),
@@ -110,7 +111,7 @@ impl Operator {
         Ok(Initialised { shares, root_token })
     }
 
-    /// Takes a share to open this node.
+    /// Enters a share to unseal this node.
     pub async fn enter_share(&self, caller: &Caller, share: Share) -> Result<SharedSeal, SharesError> {
         let was_open = matches!(self.shared_seal(), Some(SharedSeal::Open(_)));
         let entered = self.sealer.enter_share(share, caller.remote.ip()).await;
@@ -121,24 +122,24 @@ impl Operator {
         Ok(entered)
     }
 
-    /// Forgets the shares that came from the caller's address to open this node.
+    /// Discards the unseal shares that were entered from the caller's address.
     pub fn forget_shares(&self, caller: &Caller) {
         self.sealer.forget_shares(caller.remote.ip());
     }
 
-    /// Has the seal key replaced, once enough shares of the present one came in.
+    /// Starts a rekey, which completes when enough current shares are entered.
     pub async fn begin_rekey(&self, caller: &Caller, new: NewRekey) -> Result<Rekeying, SharesError> {
         let what = format!("seal rekey to {} shares", new.dealing.sharing());
         self.record(caller, &what, Recording::Required).await?;
         Ok(self.sealer.begin_rekey(new, self.deadline()).await?)
     }
 
-    /// How far that is, if it was begun at this node.
+    /// The progress of a rekey that was started at this node.
     pub fn rekeying(&self) -> Option<Rekeying> {
         self.sealer.rekeying()
     }
 
-    /// Takes a share of the present seal key to replace it.
+    /// Enters a current share for a rekey.
     pub async fn rekey_with(
         &self,
         caller: &Caller,
@@ -162,7 +163,7 @@ impl Operator {
         Ok(rekeyed)
     }
 
-    /// Takes a share of the new seal key, which counts once enough of them came back.
+    /// Enters a new share for verification. The new seal key takes effect when enough have been entered.
     pub async fn verify_rekey(
         &self,
         caller: &Caller,
@@ -182,21 +183,21 @@ impl Operator {
         Ok(verified)
     }
 
-    /// Has the new shares come back from the first on.
+    /// Restarts the verification of the new shares.
     pub async fn restart_verification(&self, caller: &Caller) -> Result<Gathering, SharesError> {
         self.record(caller, "seal rekey, verified anew", Recording::Required)
             .await?;
         Ok(self.sealer.restart_verification()?)
     }
 
-    /// Leaves the seal key as it is.
+    /// Cancels a rekey.
     pub async fn cancel_rekey(&self, caller: &Caller) -> Result<(), SharesError> {
         self.record(caller, "seal rekey, cancelled", Recording::Required)
             .await?;
         Ok(self.sealer.cancel_rekey(self.deadline()).await?)
     }
 
-    /// Has a root token made, once enough shares came in.
+    /// Starts generating a root token, which completes when enough shares are entered.
     pub async fn begin_root_token(
         &self,
         caller: &Caller,
@@ -213,12 +214,12 @@ impl Operator {
         Ok(self.sealer.begin_proof(new, self.deadline()).await?)
     }
 
-    /// How far that is, if it was begun at this node.
+    /// The progress of a root token generation that was started at this node.
     pub fn making_root_token(&self) -> Option<(Gathering, NewRootToken)> {
         self.sealer.proof()
     }
 
-    /// Takes a share for it.
+    /// Enters a share to generate a root token.
     pub async fn root_token_with(
         &self,
         caller: &Caller,
@@ -233,7 +234,7 @@ impl Operator {
             let (gathering, _) = self.sealer.proof().ok_or(ShareError::NotBegun)?;
             return Ok(RootToken::Progress(gathering));
         };
-        // Nobody would ever have a token that was made and could not be given out.
+        // Prepare the response first, so that no token is created that cannot be delivered.
         let (names, made) = match new {
             NewRootToken::HiddenBy(password) => {
                 let longer = random_characters(LETTERS, password.len() - CHARACTERS_MIN);
@@ -255,7 +256,7 @@ impl Operator {
         Ok(made)
     }
 
-    /// Has none made.
+    /// Cancels a root token generation.
     pub async fn cancel_root_token(&self, caller: &Caller) -> Result<(), SharesError> {
         self.record(
             caller,
@@ -267,7 +268,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Who brings wrong shares is found in the audit.
+    /// Audits a wrong share.
     fn note_guess(&self, caller: &Caller, error: &ShareError) {
         if matches!(error, ShareError::WrongShare) {
             self.operations

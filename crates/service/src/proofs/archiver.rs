@@ -1,7 +1,7 @@
-//! Archives the audit, on the node on duty: whatever the nodes signed is in the archive soon after.
+//! The background job that writes the audit log to the archive directory, soon after each signed checkpoint.
 //!
-//! The node that leads is on duty. Where that does not archive, because it is sealed or cannot write the folder,
-//! another one goes on after a while. Two at once do no harm.
+//! The leader does it. If the leader cannot, because it is sealed or cannot write the directory, another node
+//! takes over after a delay. Concurrent runs are harmless.
 
 use crate::operations::OperationError;
 use conclave_audit::{
@@ -26,7 +26,7 @@ use tokio::{runtime::Handle, task::spawn_blocking, time::Instant};
 
 const LOG_TARGET: &str = "conclave::proofs::archiver";
 
-/// One node's part in archiving.
+/// One node's archiving job.
 pub struct Archiver {
     cluster: Cluster,
     sealer: Arc<Sealer>,
@@ -37,16 +37,16 @@ pub struct Archiver {
     schedule: JobSchedule,
 }
 
-/// The audit as this node has it.
+/// This node's audit log, as the source of an archive.
 struct OwnAudit {
     archiver: Arc<Archiver>,
     keyring: Arc<Keyring>,
     runtime: Handle,
 }
 
-/// So many records may tell of archiving and pruning alone: each node may note the same.
+/// The most unarchived entries that count as idle. Several nodes may audit the same archiving.
 const RESTING_RECORDS: usize = 16;
-/// How long the cluster may take for one step.
+/// The timeout of one cluster operation.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl JobOwner for Archiver {
@@ -60,7 +60,7 @@ impl JobOwner for Archiver {
 }
 
 impl Archiver {
-    /// The archiver of the node that is configured so, if it has an archive.
+    /// Creates the archiver. `None`: no archive is configured.
     pub fn new(cluster: Cluster, sealer: Arc<Sealer>, config: &Config) -> Option<Arc<Self>> {
         let folder = config.audit.archive.clone()?;
         let two_checkpoints = 2 * Duration::from_millis(config.audit.checkpoint_every_ms);
@@ -87,7 +87,7 @@ impl Archiver {
         });
         let mut runner = JobRunner::new(Arc::downgrade(&self), self.schedule).triggered_by(checkpoints);
         runner.run_next_in(Duration::ZERO);
-        // How much is archived, and since when that has been all although there was more.
+        // The number of archived entries, and since when it has stalled while more were waiting.
         let mut waiting: Option<(u64, Instant)> = None;
         while let Some(run) = runner.next_run().await {
             let Ok(keyring) = self.sealer.keyring() else {
@@ -110,7 +110,7 @@ impl Archiver {
         }
     }
 
-    /// How much is archived, if the nodes signed more that is worth a bundle.
+    /// The number of archived entries, if further signed ones are worth a bundle.
     fn unarchived_after(&self, keyring: &Keyring) -> io::Result<Option<u64>> {
         let view = self.cluster.view();
         let archived = view.audit_keeping()?.unwrap_or_default().archived;
@@ -119,8 +119,8 @@ impl Archiver {
         Ok(has_more.then_some(archived))
     }
 
-    /// Whether what is not archived only tells of archiving and pruning: for that alone nothing is written, or it would
-    /// never end. It is before it would be pruned for its age.
+    /// Whether the unarchived entries are only about archiving and pruning. Archiving those would create more
+    /// of them forever, so they wait until they are halfway to being pruned by age.
     fn is_at_rest(&self, view: &StateView, keyring: &Keyring, archived: u64) -> io::Result<bool> {
         let keep_ms = view.audit_keeping()?.unwrap_or_default().keep_ms;
         let wall_ms = SystemClocks::default().wall_ms();
@@ -145,7 +145,7 @@ impl Archiver {
         )
     }
 
-    /// Archives all that is signed.
+    /// Archives everything that is signed.
     async fn archive(self: &Arc<Self>, keyring: Arc<Keyring>) {
         let own = OwnAudit {
             archiver: self.clone(),
@@ -183,7 +183,7 @@ impl ArchiveSource for OwnAudit {
     fn checkpoint(&self, previous_size: Option<u64>) -> Result<SignedCheckpoint, OperationError> {
         let cluster = &self.archiver.cluster;
         let deadline = Instant::now() + PATIENCE;
-        // What another node archived before may be newer than what this one has.
+        // Another node may have archived more than this one has applied.
         self.runtime.block_on(cluster.read_barrier(deadline))?;
         let view = cluster.view();
         let missing = || OperationError::Damaged("the roots of the audit are gone".to_owned());
@@ -212,7 +212,7 @@ impl ArchiveSource for OwnAudit {
     }
 
     fn records(&self, first: u64, size: u64) -> Result<Vec<ProvenRecord>, OperationError> {
-        // The node may have been closed meanwhile.
+        // The node may have been sealed since the run began.
         self.archiver.sealer.keyring()?;
         let export = AuditExport {
             size,

@@ -1,7 +1,8 @@
-//! Signs every checkpoint with this node's own key, and looks whether the other nodes signed the same history.
+//! The background job that signs each audit checkpoint with this node's key, and checks that the other nodes
+//! signed the same history.
 //!
-//! A node signs the roots of its own tree and nothing else: nobody can ask it to sign anything. So a history that one
-//! node made up has that node's signature alone.
+//! A node signs only the roots of its own tree, never data on request. So a history that one node forged has
+//! only that node's signature.
 
 use crate::{metric_definitions as metrics, operations::OperationError};
 use conclave_audit::{Checkpoint, Cosigned, Log, NodeKey, NodeSignatures, PlainRecord, SignError, Subject};
@@ -21,23 +22,23 @@ use tokio::{
 
 const LOG_TARGET: &str = "conclave::proofs::cosigner";
 
-/// One node's part in signing checkpoints.
+/// One node's signing job.
 pub struct Cosigner {
     cluster: Cluster,
     sealer: Arc<Sealer>,
     data_dir: PathBuf,
     node_name: String,
-    /// The node itself, for the record of its key.
+    /// This node as a caller, for the audit entry about its key.
     itself: Caller,
 }
 
-/// How long signing may take, and after how long it is tried again.
+/// The timeout for signing, and the delay before a retry.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The same while the audit takes no records.
+/// The delay before a retry while the audit log is full.
 const PAUSE_WHILE_FULL: Duration = Duration::from_secs(600);
 
 impl Cosigner {
-    /// The cosigner of the node that is configured so.
+    /// Creates the cosigner.
     pub fn new(cluster: Cluster, sealer: Arc<Sealer>, config: &Config) -> Arc<Self> {
         Arc::new(Self {
             cluster,
@@ -51,7 +52,7 @@ impl Cosigner {
     /// Signs for as long as the node runs.
     pub async fn run(self: Arc<Self>) {
         let (mut kept, mut seal) = (self.cluster.roots_kept(), self.sealer.status());
-        // A sealed node cannot open its key.
+        // A sealed node cannot decrypt its signing key.
         while seal.wait_for(|seal| seal.sealed.is_none()).await.is_ok() {
             kept.mark_unchanged();
             let signed = self.sign().await;
@@ -64,7 +65,7 @@ impl Cosigner {
                     Ok(()) => pending().await,
                     Err(error) => {
                         tracing::warn!(target: LOG_TARGET, %error, "the audit's newest checkpoint could not be signed or compared yet");
-                        // Each try is an entry of the log.
+                        // Each attempt adds an entry to the Raft log.
                         let is_full = matches!(error, OperationError::AuditFull);
                         sleep(if is_full { PAUSE_WHILE_FULL } else { PATIENCE }).await;
                     }
@@ -77,10 +78,10 @@ impl Cosigner {
         }
     }
 
-    /// Signs what this node has not signed yet, and stores that.
+    /// Signs the checkpoints that this node has not signed yet, and stores the signatures.
     async fn sign(self: &Arc<Self>) -> Result<(), OperationError> {
         let deadline = Instant::now() + PATIENCE;
-        // Else a node that was away would not find what it stored before.
+        // Without the barrier, a node that was down would not find its own stored signatures.
         self.cluster.read_barrier(deadline).await?;
         let (cosigner, keyring) = (self.clone(), self.sealer.keyring()?);
         let signing = spawn_blocking(move || cosigner.sign_newest(&keyring)).await;
@@ -94,7 +95,7 @@ impl Cosigner {
         }
     }
 
-    /// The command that stores what is newly signed, if anything is.
+    /// The command that stores new signatures, if there are any.
     fn sign_newest(&self, keyring: &Keyring) -> Result<Option<Command>, OperationError> {
         let mut signed = self.sign_with_key(keyring);
         if let Err(error @ SignError::Forgotten { .. }) = &signed {
@@ -156,7 +157,7 @@ impl Cosigner {
         }))
     }
 
-    /// The record of a new key, in the tree that the other nodes sign.
+    /// The audit entry that announces a new key. It goes into the tree that the other nodes sign.
     fn introduce(&self, key: &NodeKey, keyring: &Keyring) -> Step {
         let what = format!("new audit key {}", key.verifier_key());
         let record = PlainRecord::new(&self.itself, &self.node_name, Subject::Other(&what));
@@ -164,7 +165,7 @@ impl Cosigner {
         record.step(keyring, &self.itself, Action::Operate, look, node)
     }
 
-    /// Says so where another node signed another history at the newest checkpoint.
+    /// Logs an error if another node signed a different history at the newest checkpoint.
     async fn compare(&self) -> Result<(), OperationError> {
         let view = self.cluster.view();
         let newest = view.newest_roots(1)?.pop();

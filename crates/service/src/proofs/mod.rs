@@ -1,4 +1,4 @@
-//! What a node does by itself so that the audit can be proven: it signs checkpoints, and writes the archive.
+//! The background jobs that make the audit log verifiable: signing checkpoints and writing the archive.
 
 mod archiver;
 mod cosigner;

@@ -1,4 +1,4 @@
-//! Records with consecutive numbers, as they are shown.
+//! A batch of consecutive audit entries, decrypted and rendered as events.
 
 use super::{
     event::{self, Numbered},
@@ -12,33 +12,33 @@ use conclave_seal::Keyring;
 use conclave_types::name::FullName;
 use std::{io, ops::Range};
 
-/// Some records, one after the other.
+/// Consecutive audit entries.
 pub(super) struct Batch {
-    /// How many there are before the first.
+    /// The number of entries before the first.
     pub(super) after: u64,
     pub(super) records: Vec<Record>,
-    /// Whether there were no more when they were read.
+    /// Whether no more entries followed when it was read.
     pub(super) is_all: bool,
-    /// The newest key term that one of them is sealed under.
+    /// The newest data key term among the entries.
     pub(super) key_term: u32,
-    /// What streams say of them, one after the other. It is made once, and sent by all streams as it is.
+    /// The concatenated events. They are rendered once and shared by all streams.
     audit_events: Bytes,
     change_events: Bytes,
 }
 
-/// One record, opened.
+/// One decrypted audit entry.
 pub(super) struct Record {
     pub(super) entry: AuditEntry,
-    /// The secret that it is about, if it is about one.
+    /// The secret that it is about, if any.
     pub(super) name: Option<FullName>,
-    /// Where the batch has what an audit stream says of it.
+    /// The range of its event in the batch's audit events.
     pub(super) audit_event: Range<usize>,
-    /// Where it has what a stream of changes says of it, if it changed a secret.
+    /// The range of its event in the batch's change events, if it changed a secret.
     pub(super) change_event: Option<Range<usize>>,
 }
 
 impl Batch {
-    /// Says only that everything up to this number was before.
+    /// An empty batch that only marks a position.
     pub(super) fn nothing_after(position: u64) -> Self {
         Self {
             after: position,
@@ -50,7 +50,7 @@ impl Batch {
         }
     }
 
-    /// What streams of a kind say of all records, which name their parts of it.
+    /// The concatenated events for one kind of stream.
     pub(super) fn events(&self, streamed: Streamed) -> &Bytes {
         match streamed {
             Streamed::Audit => &self.audit_events,
@@ -58,13 +58,13 @@ impl Batch {
         }
     }
 
-    /// How many there are up to the last.
+    /// The number of entries up to and including the last.
     pub(super) fn through(&self) -> u64 {
         self.after + self.records.len() as u64
     }
 
-    /// The records after so many, at most so many. Where the first of them were pruned, it begins with the
-    /// first that is left.
+    /// Reads at most `most` entries after position `after`. If those were pruned, it starts at the oldest
+    /// remaining entry.
     pub(super) fn read(
         view: &StateView,
         (keyring, commitments): (&Keyring, &Commitments),
@@ -118,7 +118,7 @@ impl Batch {
     }
 }
 
-/// Answers where it is then.
+/// Appends an event and returns its range.
 fn append(events: &mut String, event: &str) -> Range<usize> {
     let start = events.len();
     events.push_str(event);

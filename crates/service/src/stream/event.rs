@@ -1,4 +1,4 @@
-//! Records and the stream's own words as server-sent events, with CloudEvents in them.
+//! Renders audit entries and control messages as server-sent events that contain CloudEvents.
 
 use super::vault_entries;
 use conclave_audit::{AuditEntry, action_word};
@@ -10,21 +10,21 @@ use jiff::Timestamp;
 use serde::Serialize;
 use std::{ops::RangeInclusive, time::Duration};
 
-/// When a client that lost its stream is to ask again, if it does not know better.
+/// The reconnection delay that is suggested to clients.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Where a record stands.
+/// The position of an audit entry.
 #[derive(Clone, Copy)]
 pub(super) struct Numbered<'l> {
-    /// The log's name.
+    /// The audit log's name.
     pub(super) log: &'l str,
-    /// Its leaf in the tree.
+    /// Its leaf index in the Merkle tree.
     pub(super) leaf: u64,
-    /// The number that its events have.
+    /// The ID of its events.
     pub(super) number: u64,
 }
 
-/// What an audit stream says of a record.
+/// The audit event for an entry.
 pub(super) fn of_record(Numbered { log, leaf, number }: Numbered<'_>, entry: &AuditEntry) -> String {
     let record = entry.into();
     let mut event = CloudEvent::new(
@@ -38,7 +38,7 @@ pub(super) fn of_record(Numbered { log, leaf, number }: Numbered<'_>, entry: &Au
     numbered(number, &event)
 }
 
-/// What an audit stream says of a record to whoever knows Vault's audit devices.
+/// The audit event for an entry, in the format of Vault's audit devices.
 pub(super) fn of_record_for_vault(
     Numbered { log, number, .. }: Numbered<'_>,
     keyring: &Keyring,
@@ -54,7 +54,7 @@ pub(super) fn of_record_for_vault(
     numbered(number, &event)
 }
 
-/// What a stream of changes says of a record, if it is that of a change.
+/// The change event for an entry, if it changed a secret.
 pub(super) fn of_change(Numbered { log, number, .. }: Numbered<'_>, entry: &AuditEntry) -> Option<String> {
     let became = became(entry.action).filter(|_| entry.outcome == OutcomeKind::Done)?;
     // Creating a secret without a version is audited as a write, but no value was stored.
@@ -62,7 +62,7 @@ pub(super) fn of_change(Numbered { log, number, .. }: Numbered<'_>, entry: &Audi
         return None;
     }
     let record = entry.plain.as_ref().ok()?.as_ref()?;
-    // Whoever hears that a version was created takes it for the active one.
+    // Clients assume that a `version-created` version is active.
     let became = if record.leaves_inactive() { "put" } else { became };
     let secret = record.name.clone()?;
     let mut event = CloudEvent::new(
@@ -80,7 +80,7 @@ pub(super) fn of_change(Numbered { log, number, .. }: Numbered<'_>, entry: &Audi
     Some(numbered(number, &event))
 }
 
-/// What became of a secret by an action that changes one.
+/// The change event type of an action, if it changes a secret.
 fn became(action: Action) -> Option<&'static str> {
     match action {
         Action::Put => Some("put"),
@@ -107,7 +107,7 @@ fn became(action: Action) -> Option<&'static str> {
     }
 }
 
-/// Records that would have followed are gone.
+/// The event that reports pruned entries.
 pub(super) fn pruned(source: &str, numbers: RangeInclusive<u64>) -> String {
     let (first, last) = numbers.into_inner();
     let event = CloudEvent::new(
@@ -120,7 +120,7 @@ pub(super) fn pruned(source: &str, numbers: RangeInclusive<u64>) -> String {
     numbered(last, &event)
 }
 
-/// The stream ends. Has no number, so that a client goes on where it was.
+/// The last event of a stream. It has no ID, so that the client resumes from its previous position.
 pub(super) fn closing(source: &str, request_id: &str, reason: ClosingReason) -> String {
     let event = CloudEvent::new(
         format!("closing-{request_id}"),
@@ -132,12 +132,13 @@ pub(super) fn closing(source: &str, request_id: &str, reason: ClosingReason) -> 
     format!("data: {}\n\n", json(&event))
 }
 
-/// The stream's first words.
+/// The first message of a stream.
 pub(super) fn opening(position: u64) -> String {
     format!("retry: {}\n{}", RETRY.as_millis(), heartbeat(position))
 }
 
-/// Says that the stream lives, and how far it is: a client whose events are rare does not begin far back.
+/// A keep-alive with the current position, so that a client with few matching events does not resume far
+/// back.
 pub(super) fn heartbeat(position: u64) -> String {
     format!(": \nid: {position}\n\n")
 }
@@ -146,7 +147,7 @@ fn numbered(number: u64, event: &impl Serialize) -> String {
     format!("id: {number}\ndata: {}\n\n", json(event))
 }
 
-/// On one line, as a server-sent event needs it.
+/// Serializes an event on one line, as server-sent events require.
 fn json(event: &impl Serialize) -> String {
     serde_json::to_string(event).expect("our events always have a JSON form")
 }

@@ -1,8 +1,9 @@
-//! What is recorded now, read and opened once for all streams of this node, while there are any.
+//! Broadcasts new audit entries to this node's streams, so that each is read and decrypted only once. It runs
+//! only while a stream is open.
 //!
-//! Invariant: batches follow each other without a gap, from the first on, which only says where they begin.
-//! Who subscribes first and reads the state then has, with what follows here, every record. Who takes them
-//! too slowly loses the oldest, is told so, and holds up nobody.
+//! Invariant: batches are contiguous, and the first only marks the starting position. A stream that
+//! subscribes and then reads the state therefore sees every entry. A slow subscriber loses the oldest
+//! batches, is notified, and blocks no other.
 
 use super::{batch::Batch, source::Source};
 use std::{
@@ -14,24 +15,24 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Tells what is recorded.
+/// The broadcast of new audit entries.
 pub(super) struct Feed {
     source: Source,
-    /// Of the task that tells, while it runs.
+    /// The broadcasting task's sender, while that runs.
     batches: Mutex<broadcast::WeakSender<Arc<Batch>>>,
 }
 
-/// How many batches a stream may be behind before it has to read the state.
+/// How many batches a stream may lag before it has to read the state.
 const BATCHES: usize = 32;
-/// The most records of a batch.
+/// The maximum number of entries in a batch.
 const RECORDS: usize = 256;
-/// Between two batches, unless there are more records than one takes.
+/// The pause between batches, unless there is a backlog.
 const PAUSE: Duration = Duration::from_millis(50);
-/// It is longer by so much for each stream, up to a limit: each of them pays for a batch, and whoever puts and gets
-/// needs the processors too.
+/// The pause grows by this for each stream, up to a limit. Every batch costs CPU time per stream, which reads
+/// and writes need too.
 const PAUSE_PER_STREAM: Duration = Duration::from_micros(100);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// How often it is looked whether anybody listens while nothing is recorded.
+/// How often an idle feed checks whether it still has subscribers.
 const LOOK: Duration = Duration::from_secs(10);
 
 impl Feed {
@@ -43,7 +44,7 @@ impl Feed {
         }
     }
 
-    /// Batches from now on. Where they end, the state says why, or there are others.
+    /// Subscribes to future batches. If the channel closes, read the state and subscribe again.
     pub(super) fn subscribe(&self) -> broadcast::Receiver<Arc<Batch>> {
         let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(running) = batches.upgrade() {
@@ -56,11 +57,12 @@ impl Feed {
     }
 }
 
-/// Tells until nobody listens, or the state cannot be read: then each stream finds out why by itself.
+/// Broadcasts until there are no subscribers or the state cannot be read. Each stream then gets the error
+/// from its own read.
 async fn tell(source: Source, batches: broadcast::Sender<Arc<Batch>>) {
     let newest = source.view().audit_tree().map(|tree| tree.size());
     let Ok(mut position) = newest else { return };
-    // Who listened before this task looked at the state may have read an older one.
+    // An early subscriber may have read an older state than this task did.
     let _ = batches.send(Arc::new(Batch::nothing_after(position)));
     while batches.receiver_count() > 0 {
         let streams = u32::try_from(batches.receiver_count()).unwrap_or(u32::MAX);
@@ -71,11 +73,11 @@ async fn tell(source: Source, batches: broadcast::Sender<Arc<Batch>>) {
             return;
         };
         let (applied_index, is_all) = (view.applied_index(), batch.is_all);
-        // It holds a snapshot of the storage.
+        // The view holds a storage snapshot.
         drop(view);
         position = batch.through();
         if !batch.records.is_empty() {
-            // Nobody may listen any more.
+            // There may be no subscribers left.
             let _ = batches.send(Arc::new(batch));
         }
         if is_all {

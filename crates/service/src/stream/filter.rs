@@ -1,4 +1,4 @@
-//! What of the records a stream shows, and to whom.
+//! Selects the events of a stream, by the caller's filter and permissions.
 
 use super::batch::Record;
 use crate::operations::{Dialect, Streamed};
@@ -10,31 +10,31 @@ use conclave_types::{
 };
 use std::ops::Range;
 
-/// Which events are wanted; what is left open matches all.
+/// The caller's filter. An unset field matches everything.
 #[derive(Clone)]
 pub struct Filter {
-    /// Audit records, or changes of secrets.
+    /// Audit entries or changes of secrets.
     pub streamed: Streamed,
-    /// Before this time, in milliseconds since 1970.
+    /// Only events before this time, in milliseconds since 1970.
     pub until_ms: Option<u64>,
-    /// About secrets of setec's store with such names.
+    /// Only secrets of the default mount whose names match.
     pub secret: Option<Pattern>,
-    /// Of this action.
+    /// Only this action.
     pub action: Option<Action>,
-    /// With this outcome.
+    /// Only this outcome.
     pub outcome: Option<OutcomeKind>,
-    /// By this caller, as records name it.
+    /// Only this principal, as audit entries name it.
     pub principal: Option<String>,
-    /// By this API.
+    /// Only this API.
     pub api: Option<Dialect>,
-    /// Of these accesses.
+    /// Only these kinds of access.
     pub access: AccessFilter,
-    /// Whether records are told as Vault's audit devices write them.
+    /// Whether entries use the format of Vault's audit devices.
     pub is_for_vault: bool,
 }
 
 impl Filter {
-    /// Everything of this kind.
+    /// A filter that matches everything.
     pub fn of(streamed: Streamed) -> Self {
         Self {
             streamed,
@@ -49,13 +49,13 @@ impl Filter {
         }
     }
 
-    /// Whether a record, and so all that follow, is too late: time never goes back.
+    /// Whether an entry is at or after the end time. All later ones are too, because state time is monotonic.
     pub(super) fn ends_before(&self, record: &Record) -> bool {
         self.until_ms
             .is_some_and(|until_ms| record.entry.time_ms >= until_ms)
     }
 
-    /// What a caller with these grants is told of a record: a part of the batch's events.
+    /// The range of an entry's event in its batch, if it matches and the caller may see it.
     pub(super) fn event(&self, record: &Record, grants: &Grants) -> Option<Range<usize>> {
         if !self.wants(record) {
             return None;
@@ -70,7 +70,7 @@ impl Filter {
         }
     }
 
-    /// Whether it wants this record, whoever may know it.
+    /// Whether an entry matches, regardless of permissions.
     pub(super) fn wants(&self, record: &Record) -> bool {
         let entry = &record.entry;
         let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
@@ -91,7 +91,7 @@ impl Filter {
     }
 }
 
-/// Whether a pattern means this secret. A name without its store is one of setec's, as in lists of the audit.
+/// Whether a pattern matches a secret. As in audit queries, a name without a store is in the default mount.
 fn means(pattern: &Pattern, name: &FullName) -> bool {
     pattern.matches(name.name.as_str()) && StorePath::setec().contains(name)
 }

@@ -1,23 +1,21 @@
-//! Streams: what is recorded, told to whoever may know it, as it happens.
+//! Live streams of audit entries and secret changes.
 //!
-//! A record's number is the same on every node, and greater than that of each one before it. So a client that says
-//! which number it saw last goes on there at any node. The invariant: a stream shows each record once and in order, and
-//! only what a majority has committed and this node has applied.
+//! An event's ID is the same on every node and increases with each entry, so a client can resume from its
+//! last ID at any node. Invariant: a stream sends each entry once and in order, and only after it is
+//! committed and this node has applied it.
 //!
-//! | file           | idea                                                                     |
-//! |----------------|--------------------------------------------------------------------------|
-//! | `source`       | reads records from this node's state, and opens them                     |
-//! | `batch`        | records with consecutive numbers                                         |
-//! | `record`       | a record as it is told                                                   |
-//! | `event`        | a record as an event                                                     |
-//! | `vault_entries` | the same as Vault's audit devices write it                              |
-//! | `messages`     | what streams take and send, shared with the client                       |
-//! | `numbering`    | which number each has, also after a restore                              |
-//! | `feed`         | what is recorded now, read once for all streams                          |
-//! | `reader`       | a stream's place: from the state where it is behind, else from the feed  |
-//! | `filter`       | what of it is shown to whom                                              |
-//! | `telling`      | one stream from its first part to its last                               |
-//! | `open_streams` | how many there are at once                                               |
+//! | module | purpose |
+//! |---|---|
+//! | `source` | reads and decrypts entries from this node's state |
+//! | `batch` | consecutive entries with their rendered events |
+//! | `event` | renders server-sent events |
+//! | `vault_entries` | renders entries in the format of Vault's audit devices |
+//! | `numbering` | event IDs, also across a restore |
+//! | `feed` | broadcasts new entries to all streams |
+//! | `reader` | a stream's cursor, over the state and then the feed |
+//! | `filter` | selects the events for a caller |
+//! | `telling` | one stream's session, from opening to closing |
+//! | `open_streams` | the limit on concurrent streams |
 
 mod batch;
 mod event;
@@ -54,16 +52,16 @@ pub struct Streams {
     source: Source,
     feed: Arc<Feed>,
     open: Arc<OpenStreams>,
-    /// They record that streams end.
+    /// Audits the closing of streams.
     operations: Arc<Operations>,
-    /// Whether a caller is still who it was.
+    /// Reauthenticates the callers of open streams.
     identifier: Arc<Identifier>,
     sealer: Arc<Sealer>,
     stop: CancellationToken,
 }
 
 impl Streams {
-    /// They end when `stop` is cancelled.
+    /// All streams close when `stop` is cancelled.
     pub fn new(
         cluster: Cluster,
         sealer: Arc<Sealer>,
@@ -85,33 +83,33 @@ impl Streams {
         })
     }
 
-    /// Opens one for a principal, if there are not too many.
+    /// Takes a stream slot for a principal, unless a limit is reached.
     pub fn open(&self, principal: &Principal) -> Result<OpenStream, TooManyStreams> {
         self.open.open(principal)
     }
 
-    /// Where a stream begins, in the state that this node has applied.
+    /// The position at which a stream starts, in this node's applied state.
     pub fn position(&self, beginning: Beginning) -> Result<u64, OperationError> {
         self.source.position(beginning)
     }
 
-    /// Whether nothing that was recorded before a time follows a beginning, and nothing ever will.
+    /// Whether no entry between `beginning` and `until_ms` exists or ever will.
     pub fn is_over(&self, beginning: Beginning, until_ms: u64) -> Result<bool, OperationError> {
         self.source.is_over(beginning, until_ms)
     }
 
-    /// How many are open.
+    /// The number of open streams.
     pub fn count(&self) -> usize {
         self.open.count()
     }
 
-    /// How many records the slowest of them has not taken yet.
+    /// The number of entries by which the slowest stream lags.
     pub fn lag_records(&self) -> u64 {
         let newest = self.source.view().audit_tree().map_or(0, |tree| tree.size());
         self.open.lag_records(newest)
     }
 
-    /// Reads from a position on.
+    /// Creates a reader that starts after a position.
     fn read_after(&self, position: u64) -> Reader {
         Reader::new(self.source.clone(), self.feed.clone(), position)
     }

@@ -1,36 +1,36 @@
-//! The numbers of events. A record's is that of its leaf in the audit's tree, and one more.
+//! Maps positions in the audit log to event IDs. An entry's ID is its Merkle leaf index plus one.
 //!
-//! Where a cluster was founded on the state of another, by a restore or a recovery, numbers jump: those that were given
-//! out and whose records are lost are never given to others. The invariant: a later record has a greater number, on
-//! every node the same, and whoever goes on after a lost one is told all that was recorded since the founding.
+//! After a restore or recovery the IDs jump, so that the IDs of lost entries are never reused. Invariant: IDs
+//! increase, are the same on every node, and a client that resumes from a lost ID gets everything since the
+//! restore.
 
 use conclave_cluster::state::{FoundedOn, StateView};
 use std::io;
 
-/// Which number each record has.
+/// The mapping between positions and event IDs.
 #[derive(Clone, Debug, Default)]
 pub struct Numbering(Vec<FoundedOn>);
 
 impl Numbering {
-    /// That of a state.
+    /// The mapping of a state.
     pub fn of(view: &StateView) -> io::Result<Self> {
         view.foundings().map(Self)
     }
 
-    /// The number of the last of so many records.
+    /// The event ID of the entry at this position, counted from 1.
     pub fn number(&self, records: u64) -> u64 {
         let founded = self.0.iter().rfind(|founded| founded.records < records);
         founded.map_or(records, |founded| founded.time_us + (records - founded.records))
     }
 
-    /// After how many records somebody goes on who saw this number last.
+    /// The position at which a client resumes that last saw this ID.
     pub fn records(&self, number: u64) -> u64 {
         let next = self.0.partition_point(|founded| founded.time_us < number);
         let records = match next.checked_sub(1).map(|last| self.0[last]) {
             Some(founded) => founded.records + (number - founded.time_us),
             None => number,
         };
-        // What came after that was lost.
+        // Entries after that position were lost.
         self.0
             .get(next)
             .map_or(records, |founded| records.min(founded.records))
@@ -55,7 +55,7 @@ mod tests {
             [4, 5, 6, 7].map(|records| restored.number(records)),
             [4, 5, 1_001, 1_002]
         );
-        // Of 6 to 8 nobody knows any more.
+        // Entries 6 to 8 were lost.
         assert_eq!(
             [4, 5, 6, 8, 1_000, 1_001].map(|number| restored.records(number)),
             [4, 5, 5, 5, 5, 6]

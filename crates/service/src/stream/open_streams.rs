@@ -1,7 +1,6 @@
-//! How many streams there are at once. Each costs memory and processor time for as long as it lives.
+//! Limits the number of concurrent streams, each of which costs memory and CPU time.
 //!
-//! Invariant: there are at most as many as configured, and at most a quarter of them are one principal's,
-//! who has always room for one.
+//! One principal may have a quarter of the configured limit, or one stream if that is more.
 
 use conclave_types::grants::Principal;
 use std::{
@@ -20,20 +19,20 @@ pub(super) struct OpenStreams {
 
 #[derive(Default)]
 struct Open {
-    /// How far each is.
+    /// The position of each stream.
     positions: Vec<Arc<AtomicU64>>,
-    /// Only principals who have some.
+    /// The counts of the principals that have a stream.
     by_principal: BTreeMap<Principal, usize>,
 }
 
-/// One stream, until dropped.
+/// One stream's slot, released on drop.
 pub struct OpenStream {
     streams: Arc<OpenStreams>,
     principal: Principal,
     position: Arc<AtomicU64>,
 }
 
-/// No more can be opened now.
+/// A stream limit is reached.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many streams are open (limits.streams)")]
 pub struct TooManyStreams;
@@ -52,7 +51,7 @@ impl OpenStreams {
         if open.positions.len() >= self.limit || own >= (self.limit / 4).max(1) {
             return Err(TooManyStreams);
         }
-        // Until it has begun nothing is before it.
+        // A stream that has not started has no lag.
         let position = Arc::new(AtomicU64::new(u64::MAX));
         open.positions.push(position.clone());
         open.by_principal.insert(principal.clone(), own + 1);
@@ -63,12 +62,12 @@ impl OpenStreams {
         })
     }
 
-    /// How many there are.
+    /// The number of open streams.
     pub(super) fn count(&self) -> usize {
         self.state().positions.len()
     }
 
-    /// How many records the one that is farthest behind has not taken, where the last has this number.
+    /// The number of entries by which the slowest stream lags behind position `newest`.
     pub(super) fn lag_records(&self, newest: u64) -> u64 {
         let open = self.state();
         let positions = open.positions.iter();
@@ -82,7 +81,7 @@ impl OpenStreams {
 }
 
 impl OpenStream {
-    /// Notes the number of the last record that it took.
+    /// Records the stream's position.
     pub(super) fn reached(&self, position: u64) {
         self.position.store(position, Ordering::Relaxed);
     }

@@ -1,9 +1,8 @@
-//! A stream's place among the records. Where it is behind, it reads the state page by page; once it has
-//! caught up, it takes what is told to all. So a slow stream keeps nothing in memory, and costs nobody else
-//! anything.
+//! A stream's cursor in the audit log. While it lags, it reads the state page by page. Once it has caught up,
+//! it follows the shared feed. So a slow stream buffers nothing and delays no other.
 //!
-//! Invariant: what it gives follows what it gave before, without a gap but for what was pruned, which it
-//! tells, and without a double.
+//! Invariant: it returns entries in order, without duplicates, and without gaps other than pruned entries,
+//! which it reports.
 
 use super::{
     batch::{Batch, Record},
@@ -18,27 +17,27 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// Reads every record after so many.
+/// Reads every audit entry after a position.
 pub(super) struct Reader {
     source: Source,
     feed: Arc<Feed>,
-    /// How many records were given or passed over, from the log's first on.
+    /// The number of entries returned or skipped, from the start of the log.
     position: u64,
-    /// Subscribed to before the state is read, so that nothing falls between.
+    /// Subscribed before the state is read, so that no entry is missed.
     live: Receiver<Arc<Batch>>,
     is_behind: bool,
 }
 
-/// What follows.
+/// The next entries of a stream.
 pub(super) struct Following {
-    /// How many records were pruned before the first.
+    /// The number of entries that were pruned before the first.
     pub(super) pruned: u64,
     batch: Arc<Batch>,
-    /// Records at its beginning that were given before.
+    /// The number of entries at the batch's start that were already returned.
     known: usize,
 }
 
-/// Records that are read from the state at once.
+/// The number of entries that are read from the state together.
 const PAGE: usize = 128;
 
 impl Reader {
@@ -52,17 +51,17 @@ impl Reader {
         }
     }
 
-    /// How many records were given or passed over, from the log's first on.
+    /// The number of entries returned or skipped, from the start of the log.
     pub(super) fn position(&self) -> u64 {
         self.position
     }
 
-    /// Has the state read again for what follows, instead of waiting to be told.
+    /// Makes the next call read the state instead of waiting for the feed.
     pub(super) fn look_again(&mut self) {
         self.is_behind = true;
     }
 
-    /// What follows, or nothing if there is none until a time.
+    /// The next entries, or `None` if there are none by `until`.
     pub(super) async fn next(&mut self, until: Instant) -> Result<Option<Following>, OperationError> {
         loop {
             if self.is_behind {
@@ -101,7 +100,7 @@ impl Reader {
 }
 
 impl Following {
-    /// How many there are before the first.
+    /// The number of entries before the first.
     pub(super) fn after(&self) -> u64 {
         self.batch.after + self.known as u64
     }
@@ -110,20 +109,20 @@ impl Following {
         &self.batch.records[self.known..]
     }
 
-    /// Of which the records name their parts.
+    /// The batch's concatenated events, into which the entries' ranges point.
     pub(super) fn events(&self, streamed: Streamed) -> &Bytes {
         self.batch.events(streamed)
     }
 }
 
-/// How a batch stands to a position.
+/// How a batch relates to a position.
 #[derive(PartialEq, Eq, Debug)]
 enum Continues {
-    /// It has the next record.
+    /// It contains the next entry.
     Here,
-    /// There are others between.
+    /// There is a gap before it.
     Later,
-    /// It has nothing new.
+    /// It contains nothing new.
     Known,
 }
 

@@ -1,4 +1,4 @@
-//! Reads records from this node's state, and opens them.
+//! Reads and decrypts audit entries from this node's state.
 
 use super::{batch::Batch, numbering::Numbering};
 use crate::operations::OperationError;
@@ -15,30 +15,30 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// Where records come from. Clones share the limit.
+/// The source of audit entries. Clones share the concurrency limit.
 #[derive(Clone)]
 pub(super) struct Source {
     cluster: Cluster,
     sealer: Arc<Sealer>,
-    /// They use threads that the core uses as well.
+    /// Limits catch-up reads, which share blocking threads with the state machine.
     readings: Arc<Semaphore>,
     commitments: Commitments,
 }
 
-/// Where a stream begins.
+/// Where a stream starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Beginning {
-    /// With what is recorded from now on.
+    /// With the next new entry.
     Now,
-    /// After the record with this number; 0: with the first.
+    /// After the event with this ID. 0: with the first entry.
     After(u64),
-    /// With the first record from this time on, in milliseconds since 1970.
+    /// With the first entry at or after this time, in milliseconds since 1970.
     Since(u64),
 }
 
-/// Streams that read from the state at once, because they are behind; more wait.
+/// The maximum number of concurrent catch-up reads. Further ones wait.
 const READINGS: usize = 4;
-/// How long one waits for that, before it is ended.
+/// How long a stream waits for such a read before it is closed.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Source {
@@ -51,30 +51,30 @@ impl Source {
         }
     }
 
-    /// The state as it is now.
+    /// The current state.
     pub(super) fn view(&self) -> Arc<StateView> {
         self.cluster.view()
     }
 
-    /// Waits until something was applied that the state did not have.
+    /// Waits until an index after `applied_index` is applied.
     pub(super) async fn wait_beyond(&self, applied_index: Option<u64>, deadline: Instant) {
         let next = applied_index.map_or(0, |index| index + 1);
         self.cluster.wait_applied(next, deadline).await;
     }
 
-    /// After how many records a stream begins.
+    /// The number of entries before a stream's start.
     pub(super) fn position(&self, beginning: Beginning) -> Result<u64, OperationError> {
         position(&self.view(), beginning)
     }
 
-    /// Whether nothing that was recorded before a time follows a beginning, and nothing ever will: time never goes back.
+    /// Whether no entry between `beginning` and `until_ms` exists or ever will. State time is monotonic.
     pub(super) fn is_over(&self, beginning: Beginning, until_ms: u64) -> Result<bool, OperationError> {
         let view = self.view();
         let is_past = view.time_ms() >= until_ms;
         Ok(is_past && position(&view, beginning)? >= position(&view, Beginning::Since(until_ms))?)
     }
 
-    /// The records after a number, for a stream that is behind.
+    /// Reads the entries after a position, for a lagging stream.
     pub(super) async fn catch_up(&self, after: u64, most: usize) -> Result<Batch, OperationError> {
         let permit = timeout_at(Instant::now() + PATIENCE, self.readings.acquire())
             .await
@@ -85,7 +85,7 @@ impl Source {
         batch
     }
 
-    /// The records after a number that a state has.
+    /// Reads the entries after a position from the given state.
     pub(super) async fn read(
         &self,
         view: &Arc<StateView>,
@@ -97,7 +97,7 @@ impl Source {
         if batch.key_term <= keyring.key_term() {
             return Ok(batch);
         }
-        // Another node began a term that is not known here yet.
+        // Another node added a data key that this one has not loaded yet.
         let index = view.applied_index().unwrap_or(0);
         let deadline = Instant::now() + PATIENCE;
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
@@ -119,7 +119,7 @@ impl Source {
     }
 }
 
-/// After how many records a stream begins.
+/// The number of entries before a stream's start.
 fn position(view: &StateView, beginning: Beginning) -> Result<u64, OperationError> {
     let tree = view.audit_tree()?;
     let (newest, numbering) = (tree.size(), Numbering::of(view)?);
@@ -140,7 +140,7 @@ fn position(view: &StateView, beginning: Beginning) -> Result<u64, OperationErro
                 ..AuditFilter::default()
             };
             match view.audit(&filter, None, 1, false)?.records.first() {
-                // One that is older than the tree has no number: the first follows it.
+                // An entry older than the Merkle tree has no ID, so start at the first leaf.
                 Some((first, _)) => Ok(tree.leaf_of(*first)?.unwrap_or(0)),
                 None => Ok(newest),
             }

@@ -1,8 +1,8 @@
-//! One stream from its first part to its last: events, heartbeats in between, and why it ends.
+//! One stream's session: its opening message, events, heartbeats and closing reason.
 //!
-//! A part is made once the client has room for it. Before one is sent, and at most once a second, it is
-//! looked whether the caller is still who it was and still has the right. Where that lies in the cluster, nothing is told
-//! that was recorded after it changed.
+//! A chunk is built only when the client can take it. Before one is sent, the caller is authenticated and
+//! authorized again, at most once a second. If its permissions come from replicated state, no entry written
+//! after they changed is sent under the old ones.
 
 use super::{
     Filter, OpenStream, Reader, Streams,
@@ -33,20 +33,20 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::stream::telling";
 
-/// A stream that was opened, until dropped; then its end is recorded.
+/// An open stream. Dropping it audits the closing.
 pub struct Telling {
     streams: Arc<Streams>,
     connection: Arc<ConnectionIdentity>,
-    /// With the rights that it had when it was looked last.
+    /// The caller, with its permissions as of the last check.
     caller: Caller,
     /// Resolves the caller's `mount` rules. Without it they match nothing once the grants are read again.
     mounts: Option<Arc<Mounts>>,
     filter: Filter,
-    /// As events name it.
+    /// The `source` attribute of its events.
     source: String,
     reader: Reader,
     numbering: Numbering,
-    /// When it may be `until_ms`, if the stream is to end there.
+    /// When to check whether `until_ms` has been reached, if the stream has an end time.
     asks_time: Option<Instant>,
     phase: Phase,
     heartbeat_due: Instant,
@@ -61,16 +61,16 @@ enum Phase {
     Ended(ClosingReason),
 }
 
-/// Something is sent at least so often.
+/// The longest time without a message.
 const HEARTBEAT: Duration = Duration::from_secs(15);
-/// The caller is looked at again after so long.
+/// How often the caller is checked again.
 const LOOK: Duration = Duration::from_secs(1);
 const A_YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// For a record to be made, and until it is tried again.
+/// The timeout for writing an audit entry, and the delay before a retry.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Telling {
-    /// Tells what was recorded after so many records. That it was opened is recorded already.
+    /// Creates a stream of the entries after `position`. Its opening must already be audited.
     pub fn new(
         streams: &Arc<Streams>,
         connection: Arc<ConnectionIdentity>,
@@ -105,7 +105,7 @@ impl Telling {
         self
     }
 
-    /// What is sent.
+    /// The chunks of the response body.
     pub fn parts(self) -> BoxStream<'static, Bytes> {
         let parts = stream::unfold(self, |mut telling| async move {
             let part = telling.part().await?;
@@ -152,7 +152,7 @@ impl Telling {
         }
     }
 
-    /// What was recorded next, or nothing if it is time for something else.
+    /// The next entries, or `None` if a heartbeat or another check is due.
     async fn following(&mut self) -> Result<Option<Following>, OperationError> {
         let due = self
             .asks_time
@@ -164,7 +164,7 @@ impl Telling {
         if following.is_some() || Instant::now() < asks {
             return Ok(following);
         }
-        // Only what is recorded says what time it is. If that is late enough, this record ends the stream.
+        // State time advances only with a write. If it has passed the end time, this entry closes the stream.
         let deadline = Instant::now() + PATIENCE;
         let asked = self
             .streams
@@ -182,13 +182,13 @@ impl Telling {
         self.reader.next(due).await
     }
 
-    /// The number of the last record that was told or passed over.
+    /// The ID of the last entry that was sent or skipped.
     fn number(&self) -> u64 {
         self.numbering.number(self.reader.position())
     }
 
-    /// What of it this caller is told. Most of it in one piece is shared with other streams; less than that would
-    /// keep all of it in memory for as long as the caller takes to read it.
+    /// The chunk for this caller. If it is one range with at least half of the batch, it shares the batch's
+    /// buffer. Less is copied, so that a slow client does not keep the whole batch in memory.
     fn told(&mut self, following: &Following) -> Bytes {
         let ends_at = following
             .records()
@@ -223,7 +223,7 @@ impl Telling {
             part.extend_from_slice(&events[piece]);
         }
         if ends_at.is_some() {
-            // Whoever comes back after this number is told that it was all.
+            // A client that resumes from this ID is told that the stream is finished.
             let last = self.numbering.number(following.after() + wanted as u64);
             part.extend(event::heartbeat(last).into_bytes());
             part.extend(self.close(ClosingReason::Finished).into_bytes());
@@ -231,7 +231,7 @@ impl Telling {
         part.into()
     }
 
-    /// Which parts of the events that all streams share this caller is told.
+    /// The ranges of the shared events that this caller gets.
     fn pieces(&self, records: &[Record]) -> Vec<Range<usize>> {
         let mut pieces = Vec::<Range<usize>>::new();
         for record in records {
@@ -246,7 +246,7 @@ impl Telling {
         pieces
     }
 
-    /// The first so many records as Vault's audit devices write them: for this stream alone, for few want them so.
+    /// Renders the first `wanted` entries in Vault's format. Few streams use it, so it is not shared.
     fn events_for_vault(&self, following: &Following, wanted: usize) -> Result<Bytes, SealedReason> {
         let keyring = self.streams.sealer.keyring()?;
         let (log, mut events) = (log_name(&keyring), String::new());
@@ -287,7 +287,7 @@ impl Telling {
         }
         let grants = match self.caller.basis.grants_now() {
             Some(grants) => self.still_known(now + LOOK).await.map(|()| grants),
-            // The connection says nothing of whoever presents a provider's token: the stream ends with that.
+            // The connection does not identify a JWT caller. Its stream closes when the JWT expires.
             None if self.caller.principal.kind() == PrincipalKind::Jwt => Ok(self.caller.grants.clone()),
             None => self.recognised(now + LOOK).await,
         }?;
@@ -298,17 +298,17 @@ impl Telling {
         Ok(())
     }
 
-    /// Whether what the caller presented still lives.
+    /// Checks that the caller's credential is still valid.
     async fn still_known(&self, deadline: Instant) -> Result<(), ClosingReason> {
         match self.caller.basis.judge_again(By::Records, deadline).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(ClosingReason::Denied),
-            // Its client may ask a node that can tell.
+            // The client can retry at a node that can check it.
             Err(_) => Err(ClosingReason::Unavailable),
         }
     }
 
-    /// What the caller may do that the connection names.
+    /// Authenticates the connection again and returns the caller's grants.
     async fn recognised(&mut self, deadline: Instant) -> Result<Arc<Grants>, ClosingReason> {
         match self
             .streams
@@ -343,7 +343,7 @@ impl Drop for Telling {
     }
 }
 
-/// Has ends counted from zero, so that the first for each reason is seen as an increase.
+/// Exports the counters from zero, so that the first closing for each reason shows as an increase.
 pub(super) fn count_ends() {
     for reason in [
         None,
@@ -357,7 +357,7 @@ pub(super) fn count_ends() {
     }
 }
 
-/// Streams that ended for a reason; `None`: their clients did not take them any more.
+/// The counter of streams that closed for this reason. `None`: the client disconnected or stopped reading.
 fn ended(reason: Option<ClosingReason>) -> Counter {
     metric_definitions::ended_streams(match reason {
         None => "disconnected",
@@ -369,15 +369,15 @@ fn ended(reason: Option<ClosingReason>) -> Counter {
     })
 }
 
-/// How long it is until a time in milliseconds since 1970.
+/// The time left until a moment in milliseconds since 1970.
 fn until(time_ms: u64) -> Duration {
     let time = UNIX_EPOCH.checked_add(Duration::from_millis(time_ms));
     let left = time.and_then(|time| time.duration_since(SystemTime::now()).ok());
-    // What is far away need not be exact.
+    // A distant time need not be exact.
     left.unwrap_or_default().min(A_YEAR)
 }
 
-/// Why a stream ends whose records cannot be read.
+/// The closing reason for a read error.
 fn reason(error: &OperationError) -> ClosingReason {
     match error {
         OperationError::Sealed { .. } => ClosingReason::Sealed,

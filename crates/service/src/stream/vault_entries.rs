@@ -1,5 +1,5 @@
-//! An audit record as Vault's audit devices write it: what was asked for, and what became of it. The fields are those of
-//! OpenBao's `AuditRequestEntry` and `AuditResponseEntry`. What no record says is left out.
+//! Renders an audit entry as the request and response lines of Vault's audit devices. The fields are those of
+//! OpenBao's `AuditRequestEntry` and `AuditResponseEntry`. Fields that Conclave does not log are omitted.
 
 use conclave_audit::{AuditEntry, PlainRecord};
 use conclave_cluster::model::{Action, LeaseId, OutcomeKind};
@@ -8,7 +8,7 @@ use conclave_types::{name::StorePath, time::saturating_timestamp};
 use serde::Serialize;
 use std::{borrow::Cow, net::SocketAddr};
 
-/// What stands for a text in these entries: whoever has the text finds them by it.
+/// The HMAC that represents a text in these lines. A user who knows the text can search for it.
 pub fn hashed(keyring: &Keyring, text: &str) -> String {
     written(keyring.audit_hash(text.as_bytes()))
 }
@@ -17,7 +17,7 @@ fn written(hash: [u8; 32]) -> String {
     format!("hmac-sha256:{}", hex::encode(hash))
 }
 
-/// One line.
+/// One log line.
 #[derive(Serialize)]
 pub(super) struct Entry<'e> {
     time: String,
@@ -33,7 +33,7 @@ pub(super) struct Entry<'e> {
     error: Option<Cow<'e, str>>,
 }
 
-/// Who asked, or who got a token.
+/// The caller, or the token that was issued.
 #[derive(Clone, Default, Serialize)]
 struct Auth<'e> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -78,7 +78,7 @@ struct Request<'e> {
     remote_port: Option<u16>,
 }
 
-/// What answers at the path.
+/// The mount that serves the path.
 #[derive(Clone, Default, Serialize)]
 struct Mount<'e> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -105,14 +105,14 @@ struct Response<'e> {
     mount: Mount<'e>,
 }
 
-/// What was refused for want of a right, as the two lines say it.
+/// The error texts of a denial, for the request line and the response line.
 const DENIED: [&str; 2] = [
     "permission denied",
     "1 error occurred:\n\t* permission denied\n\n",
 ];
 
-/// The lines of a record: what was asked for, and the answer. Of what nobody asked for there is one, and of what cannot be opened
-/// or is not to be believed, with the reason.
+/// The request and response lines of an entry. An entry without a request has one line. So does one that
+/// cannot be decrypted or appears forged, with the reason.
 pub(super) fn of_record<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entry<'e>> {
     let line = |kind| Entry {
         time: saturating_timestamp(entry.time_ms).to_string(),
@@ -143,16 +143,16 @@ pub(super) fn of_record<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Ent
     let auth = who(keyring, entry, plain);
     let request = what(entry, plain, &auth);
     let [refused, answered] = match entry.outcome {
-        // Nothing lay there: no error to Vault.
+        // Vault does not log a missing secret as an error.
         OutcomeKind::Done | OutcomeKind::NotFound => [None; 2],
-        // Who may log in shows only then.
+        // A failed login shows only in the response line.
         OutcomeKind::Denied if entry.action == Action::Login => [None, Some(DENIED[1])],
         OutcomeKind::Denied => DENIED.map(Some),
         OutcomeKind::Refused => [None, Some("refused")],
         OutcomeKind::Abandoned => [None, Some("abandoned")],
     };
     let new_token = new_token(keyring, entry, plain, &auth);
-    // Whoever logs in is from then on the holder of the token.
+    // The response to a login names the new token as the caller.
     let is_login = entry.action == Action::Login;
     let answered_to = new_token.clone().filter(|_| is_login);
     let response = Response {
@@ -176,10 +176,10 @@ pub(super) fn of_record<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Ent
     ]
 }
 
-/// Who asked. Tokens are named after their holder, and by their accessor.
+/// The caller. A token's principal consists of its display name and accessor.
 fn who<'e>(keyring: &Keyring, entry: &AuditEntry, plain: &'e PlainRecord) -> Auth<'e> {
     let (kind, name) = plain.principal.split_once(':').unwrap_or(("", &plain.principal));
-    // Whoever logs in has none yet, and may be called as he likes.
+    // A caller who logs in has no token yet, and can choose any name.
     let has_token = kind == "token" && entry.action != Action::Login;
     let (display_name, accessor) = match name.rsplit_once('/').filter(|_| has_token) {
         Some((display_name, accessor)) => (display_name, Some(accessor)),
@@ -202,7 +202,7 @@ fn who<'e>(keyring: &Keyring, entry: &AuditEntry, plain: &'e PlainRecord) -> Aut
     }
 }
 
-/// The token that somebody got: its record says the accessor.
+/// The token that the request issued. The entry's detail has its accessor.
 fn new_token<'e>(
     keyring: &Keyring,
     entry: &AuditEntry,
@@ -217,14 +217,14 @@ fn new_token<'e>(
             .lease
             .map(|LeaseId(id)| written(keyring.audit_hash_of_lease(id))),
         accessor: Some(hashed(keyring, accessor)),
-        // Another token than the own one is called as somebody likes.
+        // The display name is known only for a login. A created token can have any.
         display_name: auth.display_name.filter(|_| entry.action == Action::Login),
         token_type: Some("service"),
         ..Auth::default()
     })
 }
 
-/// Where that was another API than Vault's, as its clients ask for the same.
+/// The request. One made through another API is shown as its Vault equivalent.
 fn what<'e>(entry: &AuditEntry, plain: &'e PlainRecord, auth: &Auth<'e>) -> Request<'e> {
     let remote = plain.remote.parse::<SocketAddr>().ok();
     let asked = plain.asked.as_ref();
@@ -268,12 +268,12 @@ fn operation(action: Action) -> Option<&'static str> {
         | Action::Renew
         | Action::Refill
         | Action::Revoke => Some("update"),
-        // The cluster does it by itself.
+        // The cluster does these automatically.
         Action::Reseal | Action::Prune => None,
     }
 }
 
-/// By which path Vault's clients find the secret, whichever API it was asked for by: there is one for those of `secret/`.
+/// The Vault path of a secret, whichever API was used. It is known only for the default mount.
 fn path(action: Action, plain: &PlainRecord) -> Option<String> {
     let name = plain.name.as_ref().filter(|_| is_setecs(plain))?;
     let part = match action {
@@ -289,7 +289,7 @@ fn path(action: Action, plain: &PlainRecord) -> Option<String> {
 }
 
 const SECRET: &str = "secret/";
-/// What is at the same path in each namespace, and cannot move.
+/// The built-in mounts, which have the same path in every namespace.
 const FIXED: [(&str, &str); 4] = [
     ("auth/token/", "token"),
     ("cubbyhole/", "cubbyhole"),
@@ -300,11 +300,11 @@ const FIXED: [(&str, &str); 4] = [
 fn mount(plain: &PlainRecord) -> Mount<'_> {
     let asked = plain.asked.as_ref();
     let fixed = asked.and_then(|asked| {
-        // It may be about all that is there.
+        // The request may name the mount itself.
         let path = format!("{}/", asked.path);
         FIXED.iter().find(|(mount, _)| path.starts_with(mount))
     });
-    // Unless it is mounted elsewhere.
+    // The default mount may have been moved.
     let is_secret = is_setecs(plain) && asked.is_none_or(|asked| asked.path.starts_with(SECRET));
     let known = fixed.copied().or(is_secret.then_some((SECRET, "kv")));
     if let Some((path, kind)) = known {
@@ -314,7 +314,7 @@ fn mount(plain: &PlainRecord) -> Mount<'_> {
             mount_accessor: None,
         };
     }
-    // A mount's store has the name of its accessor, which begins with what it is.
+    // A mount's store is named after its accessor, which starts with its type.
     let accessor = plain.store.as_deref().filter(|store| store.starts_with("kv_"));
     Mount {
         mount_point: None,
@@ -330,7 +330,7 @@ fn is_setecs(plain: &PlainRecord) -> bool {
 }
 
 impl Namespace {
-    /// `None`: the root.
+    /// The namespace with this path. `None`: the root namespace.
     fn at(path: Option<&str>) -> Self {
         Self {
             id: path.is_none().then_some("root"),
@@ -338,7 +338,7 @@ impl Namespace {
         }
     }
 
-    /// The one whose secrets are stored there: at `team/app~`, and then its random id.
+    /// The namespace with this storage path, such as `team/app~UUID`.
     fn stored_at(home: &str) -> Self {
         Self::at(home.split_once('~').map(|(path, _)| path))
     }
@@ -350,7 +350,7 @@ mod tests {
     use conclave_cluster::model::AuditKey;
     use serde_json::{Value, json};
 
-    /// What is written of a record with these fields.
+    /// The lines for an entry with these fields.
     fn written_of(keyring: &Keyring, action: Action, outcome: OutcomeKind, fields: Value) -> Vec<Value> {
         let mut plain = json!({
             "api": "vault", "format": 2, "node": "n1", "principal": "token:ci/acc1", "remote": "[::ffff:192.0.2.7]:4711",
@@ -411,7 +411,7 @@ mod tests {
         );
     }
 
-    /// Who asks for one stays who he is; who logs in becomes its holder.
+    /// A caller who creates a token keeps its identity. One who logs in becomes the new token.
     #[test]
     fn whoever_gets_a_token_is_found_by_it() {
         let keyring = Keyring::generate();

@@ -1,4 +1,4 @@
-//! What nodes signed, as the cluster stores it.
+//! Tests of the nodes' stored checkpoint signatures.
 
 use super::fixture::{OneNode, deadline};
 use conclave_audit::{Checkpoint, CheckpointKey, Cosigned, Log, NodeSignatures};
@@ -9,14 +9,14 @@ use conclave_cluster::{
 use conclave_seal::Key;
 use tokio::time::Instant;
 
-/// Nobody signs here but this test, in the place of a node that lies.
+/// Only the test signs here, in the role of a dishonest node.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_signs_another_history_is_found() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let keyring = edge.sealer.keyring().expect("it is unsealed");
     let mut kept = node.cluster.roots_kept();
-    // A leader keeps them by itself once there is a record.
+    // The leader saves the roots automatically once there is an audit entry.
     let (entry, roots) = loop {
         let newest = node.cluster.view().newest_roots(1);
         match newest.expect("the state can be read").pop() {

@@ -1,4 +1,4 @@
-//! What a machine may do while that changes: its calls are judged by what holds when they are done.
+//! Tests that a device's request in flight is authorized by the permissions that apply when it is executed.
 
 use super::{
     devices::{Joins, key_pair, often},
@@ -93,7 +93,7 @@ async fn a_call_goes_on_by_the_rights_that_its_machine_has_by_then() {
     tag("tag:web").await;
     assert!(matches!(reads(&lost, "ci/a").await, Err(OperationError::Denied)));
     assert!(reads(&gained, "web/a").await.is_ok());
-    // It acts with rights that are nobody's to change.
+    // A renewal runs with its own permissions, which do not change.
     let renewed = devices.renew(&renewing, &key_pair(), deadline()).await.unwrap();
     let renewed = Machine::new(&machine.id, &renewed.certificate_pem);
     let by_both = [begin().await, renewed.begins_a_call(&identifier).await.unwrap()];

@@ -1,4 +1,4 @@
-//! Machines that join: let in once, approved, left alone while they call, and gone for good.
+//! Tests of devices: joining, approval, expiry and deletion.
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, root};
 use crate::lone_node;
@@ -34,7 +34,7 @@ use x509_parser::pem::parse_x509_pem;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
-/// One node's devices.
+/// One node's device operations.
 pub(super) struct Joins {
     pub(super) edge: Edge,
     leases: Arc<Leases>,
@@ -70,7 +70,7 @@ impl Joins {
         }
     }
 
-    /// A key that lets machines in like this, and its id.
+    /// Creates an auth key, and returns it with its ID.
     pub(super) async fn key(&self, enrols: EnrolsMachines) -> (String, String) {
         let key = ApiKey {
             owner: Some("cn:root".to_owned()),
@@ -125,12 +125,12 @@ impl Joins {
     }
 }
 
-/// Nobody knows who it is yet.
+/// An unauthenticated caller.
 fn somebody() -> Caller {
     caller("address:192.0.2.7", json!([]))
 }
 
-/// The public key of somebody who has the private one.
+/// A new public key, with proof of possession.
 pub(super) fn key_pair() -> RequestedKey {
     let request = CertificateParams::default().serialize_request(&KeyPair::generate().unwrap());
     RequestedKey::of_request(&request.unwrap().pem().unwrap()).unwrap()
@@ -173,7 +173,7 @@ async fn a_key_lets_one_in_and_whoever_was_let_in_hears_it_again_from_every_edge
     };
     assert_eq!(in_vain, 15);
     for edge in &edges {
-        // By its key and public key: what it calls itself now does not matter.
+        // The device is found by auth key and public key, whatever name it requests now.
         assert_eq!(
             edge.admitted(&key, &machines[*winner], "other").await,
             *certificate
@@ -182,7 +182,7 @@ async fn a_key_lets_one_in_and_whoever_was_let_in_hears_it_again_from_every_edge
         assert!(edge.may_do_something(&certificate.device).await);
     }
 
-    // The records name the key and the device.
+    // The audit entries name the key and the device.
     let records = audit(&edges[0].edge, AuditQuery::default()).await;
     let is_told = |action: Action, parts: &[&str]| {
         records
@@ -194,10 +194,10 @@ async fn a_key_lets_one_in_and_whoever_was_let_in_hears_it_again_from_every_edge
     assert!(is_told(Action::Login, &[&key_id]), "who came too late");
 }
 
-/// Whoever lost the answer for longer is the same machine still, and gets another certificate.
+/// A device that retries after more than an hour keeps its identity and gets a new certificate.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_certificate_is_given_for_an_hour() {
-    /// Clocks that go ahead.
+    /// Clocks that run ahead.
     struct Ahead(Arc<AtomicU64>);
     impl Clocks for Ahead {
         fn wall_ms(&self) -> u64 {
@@ -215,7 +215,7 @@ async fn the_same_certificate_is_given_for_an_hour() {
     let first = joins.admitted(&key, &machine, "a").await;
     let pass = async |minutes: u64| {
         ahead_ms.store(minutes * 60_000, Ordering::SeqCst);
-        // The state's own time goes on with what is written.
+        // State time advances with writes.
         joins
             .edge
             .put(&root(), "any", &minutes.to_string())
@@ -258,7 +258,7 @@ async fn a_name_that_is_taken_burns_no_key() {
     let known = joins.leases.known_key(&second_id, deadline()).await.unwrap();
     assert!(known.is_some_and(|KnownKey { living, .. }| living.is_some()));
 
-    // Once the other is deleted, its name is free and nobody serves it.
+    // Once the other device is deleted, its name is free and it is rejected.
     joins
         .devices
         .delete(&root(), &there.device, deadline())
@@ -360,7 +360,7 @@ async fn whoever_waits_for_approval_has_no_rights_until_then() {
         .unwrap();
     assert_eq!(withdrawn.device.approval, Approval::Withdrawn);
     assert!(!joins.may_do_something(&device).await);
-    // It does not come back as a new one, whichever key it brings.
+    // It cannot rejoin as a new device, whichever key it presents.
     let preauthorized = EnrolsMachines {
         preauthorized: true,
         ..once()
@@ -372,7 +372,8 @@ async fn whoever_waits_for_approval_has_no_rights_until_then() {
     joins.devices.delete(&root(), &device, deadline()).await.unwrap();
     each_has_a_record_of_its_own(&joins, &device, &key_id).await;
 
-    // A preauthorized key needs nobody. Whoever is never approved is removed, and has burnt his key.
+    // A preauthorized key needs no approval. A device that is never approved is removed, and its key stays
+    // used.
     joins.admitted(&unused, &key_pair(), "b").await;
     let impatient = DeviceSettings {
         awaited_ms: 500,
@@ -392,7 +393,8 @@ async fn whoever_waits_for_approval_has_no_rights_until_then() {
     assert_eq!(joins.all().await.len(), 1);
 }
 
-/// What befell a device whose key was refused to another one, `b`: told apart, with the ids of both.
+/// Checks that the device's events, and the rejection of `b` with the same key, each have an audit entry with
+/// the IDs.
 async fn each_has_a_record_of_its_own(joins: &Joins, device: &str, key_id: &str) {
     let records = audit(&joins.edge, AuditQuery::default()).await;
     let count = |action: Action, outcome: OutcomeKind, told: &str| {
@@ -425,7 +427,7 @@ async fn each_has_a_record_of_its_own(joins: &Joins, device: &str, key_id: &str)
 async fn an_ephemeral_one_lives_while_it_calls() {
     let node = OneNode::start().await;
     let settings = DeviceSettings {
-        // A machine that is busy may stop for seconds.
+        // A loaded host can stall for seconds.
         ephemeral_ms: 8_000,
         ..DeviceSettings::default()
     };
@@ -450,22 +452,22 @@ async fn an_ephemeral_one_lives_while_it_calls() {
     until(async || {
         assert!(joins.may_do_something(&calls.device).await, "it has just called");
         joins.devices.renew_called(&root(), deadline()).await;
-        // Nobody else asks for the others: that would be a call.
+        // Do not look up the others, because that would count as their request.
         joins.all().await.len() == 2
     })
     .await;
     assert!(!joins.may_do_something(&silent.device).await);
-    // One that may not call cannot live by that: it stays until somebody decides.
+    // An unapproved device cannot renew its lease, so it stays until an operator decides.
     joins.refuses_withdrawn(&key, &key_pair(), "withdrawn").await;
     approve(true).await;
     assert!(joins.may_do_something(&withdrawn).await);
     let deleted = joins.devices.delete(&root(), &withdrawn, deadline()).await;
     deleted.unwrap();
-    // It may come back, also with the same key pair: as another one, to which the name belongs at once.
+    // It can rejoin, even with the same key pair, as a new device that gets the name immediately.
     let back = joins.admitted(&key, &machine, "silent").await;
     assert!(back.name == "silent" && back.device != silent.device);
     assert!(joins.may_do_something(&back.device).await);
-    // While the former of a name still lives, the next one gets another.
+    // While the previous device of a name is valid, the next one gets another name.
     let second = joins.admitted(&key, &key_pair(), "calls.example").await;
     let third = joins.admitted(&key, &key_pair(), "calls.example").await;
     assert_eq!(second.name, "calls.example");
@@ -474,7 +476,7 @@ async fn an_ephemeral_one_lives_while_it_calls() {
         "{}",
         third.name
     );
-    // What is left of others goes later, with a record.
+    // The other expired devices are removed later, with an audit entry.
     assert_eq!(joins.devices.remove_ended(&root()).await.unwrap(), 1);
     let deleted = AuditQuery {
         actions: vec![Action::Delete],
@@ -507,11 +509,11 @@ async fn there_are_not_endlessly_many() {
         .delete(&root(), &first.device, deadline())
         .await
         .unwrap();
-    // It is counted anew soon.
+    // The devices are soon counted again.
     until(async || joins.join(&key, &machine, "c").await.is_ok()).await;
 }
 
-/// Nothing of them lies in memory: how long a listing takes is all that grows with them.
+/// Devices are not cached, so only the duration of a listing grows with their number.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it makes a hundred thousand devices first, which takes minutes"]
 async fn each_page_of_a_hundred_thousand_is_listed_within_a_requests_time() {
@@ -557,7 +559,7 @@ async fn each_page_of_a_hundred_thousand_is_listed_within_a_requests_time() {
     assert!(slowest < Duration::from_secs(5));
 }
 
-/// What a record says in words.
+/// The detail text of an audit entry.
 fn detail(record: &AuditEntry) -> &str {
     let plain = record.plain.as_ref().ok().and_then(Option::as_ref);
     plain

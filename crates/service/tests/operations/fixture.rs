@@ -1,4 +1,4 @@
-//! A cluster of one node, and edges over it.
+//! The test fixture: a one-node cluster, and service layers (`Edge`) on top of it.
 
 use crate::lone_node;
 use conclave_audit::{AuditEntry, AuditQuery};
@@ -44,7 +44,7 @@ impl OneNode {
         Self { cluster, folder }
     }
 
-    /// One of several, with its files elsewhere.
+    /// Wraps one node of a larger cluster, whose data is stored elsewhere.
     pub fn of(cluster: Cluster) -> Self {
         let folder = tempfile::tempdir().unwrap();
         Self { cluster, folder }
@@ -57,7 +57,7 @@ impl OneNode {
         path
     }
 
-    /// An edge with the key in this file, whether or not it opens the keyring.
+    /// A service layer with the seal key in this file, whether or not that unlocks the keyring.
     pub fn edge(&self, key_file: &Path) -> Edge {
         self.edge_with(key_file, OperationLimits::default())
     }
@@ -72,7 +72,7 @@ impl OneNode {
         }
     }
 
-    /// The parts of an edge that finds its seal key wherever this says.
+    /// The parts of a service layer that gets its seal key from `source`.
     pub fn edge_of(
         &self,
         source: Arc<dyn SealSource>,
@@ -87,7 +87,7 @@ impl OneNode {
         (operations, sealer)
     }
 
-    /// An unsealed edge.
+    /// An unsealed service layer.
     pub async fn unsealed(&self) -> Edge {
         let edge = self.edge(&self.key_file("seal.key"));
         edge.wait(|status| status.sealed.is_none()).await;
@@ -102,7 +102,7 @@ impl Edge {
         found.expect("the seal never came to stand so").unwrap().clone()
     }
 
-    /// Wraps the keyring under the key in this file, and returns that key's id.
+    /// Wraps the keyring with the key in this file, and returns that key's ID.
     pub async fn rekey(&self, file: PathBuf) -> Result<String, SealError> {
         let provider = self.key_files.bring(file, None).expect("a key file");
         self.sealer.rekey(&*provider, deadline()).await?;
@@ -141,7 +141,7 @@ pub fn version(number: u32) -> Version {
     Version::new(number).unwrap()
 }
 
-/// A caller with these rules, as setec writes them.
+/// A caller with these grants, in setec's format.
 pub fn caller(principal: &str, rules: serde_json::Value) -> Caller {
     let written: Vec<WrittenGrant> = serde_json::from_value(rules).unwrap();
     Caller {
@@ -158,7 +158,7 @@ pub fn caller(principal: &str, rules: serde_json::Value) -> Caller {
     }
 }
 
-/// A caller with every right.
+/// A caller with every permission.
 pub fn root() -> Caller {
     Caller {
         grants: Arc::new(Grants::all()),
@@ -166,7 +166,7 @@ pub fn root() -> Caller {
     }
 }
 
-/// Records, as an auditor reads them.
+/// Queries the audit log.
 pub async fn audit(edge: &Edge, query: AuditQuery) -> Vec<AuditEntry> {
     let query = AuditQuery { limit: 1000, ..query };
     edge.operations

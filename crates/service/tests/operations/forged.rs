@@ -1,5 +1,5 @@
-//! Somebody with a node's certificate and no keys has commands of his own recorded in the name of another: by what
-//! the cluster recorded of her, which he sees in the log.
+//! Tests that forged audit entries are detected. An attacker with a node certificate but no keys attaches
+//! another user's encrypted audit details, copied from the log, to their own commands.
 
 use super::fixture::{OneNode, audit, caller, deadline, full_name, root};
 use conclave_audit::{AuditExport, AuditQuery, BundleWriter, Doubt, Fault, verify_bundles};
@@ -75,7 +75,7 @@ async fn what_is_recorded_in_anothers_name_is_marked() {
         ]
     );
 
-    // Whoever verifies an export has no keys.
+    // The verifier of an export has no keys.
     let soon = Instant::now() + Duration::from_secs(5);
     let root = root();
     let made = edge.operations.audit_checkpoint(&root, None, None, soon);
@@ -116,7 +116,7 @@ async fn what_is_recorded_in_anothers_name_is_marked() {
     }
 }
 
-/// Has something done with what was recorded of another command. Answers where the record of it lies.
+/// Proposes an operation with the audit details of another command. Returns the new entry's key.
 async fn propose(
     node: &OneNode,
     (_, recorded): &(AuditKey, AuditRecord),
@@ -143,7 +143,7 @@ async fn propose(
     node.cluster.record_of(&answer).unwrap().expect("a record")
 }
 
-/// What the program without our code says, where it runs.
+/// The output of the independent Python verifier, if it can run.
 fn in_python(bundle: &Path, key: &str) -> Option<String> {
     let program = conclave_testkit::repository().join("docs/verify_audit.py");
     let mut python = process::Command::new("python3");

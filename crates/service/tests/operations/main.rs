@@ -1,5 +1,5 @@
-//! The edge's operations on a real cluster of one node in this process: real log, real state, real
-//! keys. Several edges over the one node stand for several nodes' edges.
+//! Tests of the service layer on an in-process cluster with a real log, state and keys. Several service
+//! layers (`Edge`) on one node represent those of several nodes.
 
 mod checkpoints;
 mod device_rights;

@@ -1,4 +1,5 @@
-//! What was stored in removed mounts and namespaces comes back, or is destroyed once its time is over; nothing else is.
+//! Tests that the data of removed mounts and namespaces can be restored and is destroyed later, and that no
+//! other data is.
 
 use super::fixture::{Edge, OneNode, deadline, root};
 use conclave_catalog::registry::{Draft, Record};
@@ -41,7 +42,7 @@ impl Places {
         enabling.await.unwrap();
     }
 
-    /// The secret `a` of what a path leads to.
+    /// The secret `a` in the mount at this path.
     async fn secret(&self, path: &str) -> FullName {
         let found = self.mounts.find("", path, deadline()).await.unwrap().unwrap();
         let mounted = found.mounted.expect("something is mounted there");
@@ -59,7 +60,7 @@ impl Places {
         secret
     }
 
-    /// From now on nobody deletes it by itself.
+    /// Protects a secret from individual deletion.
     async fn protect(&self, secret: &FullName) {
         let configure = |facts: Option<&SecretFacts>| {
             let mut configuration = Configuration::of(facts.ok_or(OperationError::NotFound)?);
@@ -74,7 +75,7 @@ impl Places {
         changing.await.unwrap();
     }
 
-    /// Has a role of a mount name a certificate, by which its holder passes handshakes from then on.
+    /// Makes a role of the mount trust a certificate, which then passes handshakes.
     async fn name(&self, namespace: &Namespace, path: &str) -> CertificateDer<'static> {
         let found = self.mounts.find("", path, deadline()).await.unwrap().unwrap();
         let accessor = found
@@ -94,7 +95,7 @@ impl Places {
         named
     }
 
-    /// Whether one may speak for its holder.
+    /// Whether some role trusts the certificate.
     fn speaks(&self, certificate: &CertificateDer<'static>) -> bool {
         let speaks = self.mounts.speak_for(std::slice::from_ref(certificate));
         speaks.expect("the node can tell")
@@ -138,7 +139,7 @@ async fn what_was_removed_is_destroyed_once_its_time_is_over() {
         holders.push(places.name(namespace, full_path).await);
     }
 
-    // One that comes back has what it had.
+    // A restored mount has all its data.
     for _ in 0..2 {
         mounts.disable(&root(), &here, "kv/", deadline()).await.unwrap();
         let removed = mounts.restorable(&root(), None, deadline()).await.unwrap();
@@ -165,7 +166,7 @@ async fn what_was_removed_is_destroyed_once_its_time_is_over() {
         .await
         .unwrap();
     assert!(holders.iter().all(|holder| places.speaks(holder)));
-    // Something else lies where setec's store was shared, and goes away as well.
+    // Another mount takes the default mount's path, and is removed too.
     places.enable(&here, "secret/", Engine::KvV2).await;
     let later = places.write("secret/").await;
     assert!(later != shared);
@@ -184,7 +185,7 @@ async fn what_was_removed_is_destroyed_once_its_time_is_over() {
     for secret in [&kept, &shared] {
         assert!(places.is_there(secret).await);
     }
-    // Setec's store was never anything else than shared.
+    // The default mount's store is shared with other APIs, so it can always be restored.
     for removed in &removed {
         let restored = mounts.restore(&root(), &removed.mount.accessor, deadline()).await;
         match removed.mount.is_setec() {

@@ -1,4 +1,5 @@
-//! Nobody fills the audit alone: equal looks share records, and one caller has so many a day.
+//! Tests that one caller cannot fill the audit log: identical reads are aggregated, and each caller has a
+//! daily limit.
 
 use super::fixture::{OneNode, audit, caller, deadline, full_name, root, version};
 use conclave_audit::{AuditQuery, AuditRoom};
@@ -44,7 +45,7 @@ async fn who_may_only_look_does_not_push_the_records_of_others_out() {
         let listed = operations.list(&low, &StorePath::setec(), deadline()).await;
         assert_eq!(listed.unwrap().len(), 1);
     }
-    // What changes is seen at once, with a record of one's own or without.
+    // Changes are visible immediately, whether or not the read is aggregated.
     edge.put(&root(), "public/missing", "v").await.unwrap();
     assert!(operations.info(&low, &missing, deadline()).await.is_ok());
     operations
@@ -63,7 +64,7 @@ async fn who_may_only_look_does_not_push_the_records_of_others_out() {
     let actions: Vec<Action> = of_others.iter().map(|entry| entry.action).collect();
     assert_eq!(actions, [Action::Put, Action::Get]);
 
-    // Each of its looks is counted, where auditors look for them.
+    // Every read is counted under the secret's name.
     for name in ["public/x", "public/missing"] {
         let mut looks = audit(&edge, about(name)).await;
         looks.retain(|entry| entry.action == Action::Info);
@@ -93,7 +94,7 @@ async fn a_caller_has_so_many_records_a_day() {
     let rules = json!([{"action": ["get"], "secret": ["app"]}]);
     let (greedy, other) = (caller("cn:greedy", rules.clone()), caller("cn:other", rules));
     let got = async |caller: &Caller| edge.get(caller, "app", Which::Active).await;
-    // What was never proposed left no record, and costs none.
+    // A request that was never proposed has no audit entry and does not count.
     for _ in 0..20 {
         let app = full_name("app");
         let late = edge.operations.get(&greedy, &app, Which::Active, Instant::now());
@@ -107,7 +108,7 @@ async fn a_caller_has_so_many_records_a_day() {
         panic!("{refused:?}")
     };
     assert!(!retry_after.is_zero());
-    // What leaves no record goes on, and so does everybody else.
+    // Unaudited requests and other callers are not affected.
     let polled = edge
         .operations
         .poll(&greedy, &full_name("app"), version(1), deadline())
@@ -139,7 +140,7 @@ async fn a_caller_has_so_many_records_a_day() {
     assert_eq!(details.collect::<Vec<_>>(), ["over the records of a day"]);
 }
 
-/// Values never wait for room here, so that only this tells.
+/// In this mode reads are never rejected, so this estimate is the only warning.
 #[tokio::test(flavor = "multi_thread")]
 async fn it_shows_when_records_come_so_fast_that_they_are_kept_briefly() {
     const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -160,7 +161,7 @@ async fn it_shows_when_records_come_so_fast_that_they_are_kept_briefly() {
     }
     assert!(kept_ms() < Some(DAY_MS), "{:?}", kept_ms());
     assert_eq!(AuditRoom::of(&node.cluster.view()).unwrap().full_in_ms, None);
-    // There is more room than their age lets them use.
+    // The size limit is larger than the retention period can fill.
     limit(64 << 30, 1).await;
     assert_eq!(kept_ms(), None);
 }

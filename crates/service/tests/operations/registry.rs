@@ -1,4 +1,5 @@
-//! Records that decide rights: the same on every node, none put back, sealed anew, and calls judged by them.
+//! Tests of authorization records: consistency across nodes, replay protection, re-encryption and
+//! reauthorization.
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
 use conclave_audit::{AuditEntry, AuditQuery};
@@ -29,7 +30,7 @@ use std::{
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-/// Allows something, or nothing.
+/// A test record that allows something, or nothing.
 #[derive(Clone, PartialEq, Debug)]
 struct Rule(String);
 
@@ -68,7 +69,7 @@ async fn rule(edge: &Edge, name: &str) -> Option<String> {
     found.map(|rule| rule.0.clone())
 }
 
-/// Two edges over one node.
+/// Two service layers on one node.
 async fn two_edges(node: &OneNode) -> (Edge, Edge) {
     let edge = node.unsealed().await;
     let other = node.edge(&node.folder.path().join("seal.key"));
@@ -76,7 +77,8 @@ async fn two_edges(node: &OneNode) -> (Edge, Edge) {
     (edge, other)
 }
 
-/// The one secret of the system's namespace with a value that was sealed as a record: not the keyring, nor what is in clear.
+/// The system namespace's secrets that are encrypted as records, which excludes the keyring and unencrypted
+/// data.
 fn stored(view: &StateView) -> Vec<(SecretId, Option<u32>)> {
     let all = view.secrets(None, 1000).unwrap().into_iter();
     let ours = all.filter(|(_, record)| {
@@ -111,7 +113,7 @@ async fn every_edge_judges_by_what_was_acknowledged() {
         records(edge.operations.registry()).await.names::<Rule>(),
         ["a", "b"]
     );
-    // Taking away what is not there is no error.
+    // Deleting a missing record is not an error.
     set(&edge, &root(), "c", None).await.unwrap();
 
     let nobody = caller("cn:mallory", json!([{"action": ["get"], "secret": ["*"]}]));
@@ -119,7 +121,7 @@ async fn every_edge_judges_by_what_was_acknowledged() {
     assert!(matches!(refused, Err(OperationError::Denied)), "{refused:?}");
     assert_eq!(rule(&edge, "a").await.as_deref(), Some("three"));
 
-    // Who did what is recorded, and in clear there is nothing of it.
+    // The changes are audited, and nothing about them is in plaintext.
     let query = AuditQuery {
         actions: vec![Action::Put, Action::Delete],
         ..AuditQuery::default()
@@ -171,7 +173,7 @@ async fn changes_at_the_same_time_are_all_done() {
     assert_eq!(rule(&edge, "count").await.as_deref(), Some("20"));
 }
 
-/// Somebody with a node's certificate and no keys.
+/// The attacker has a node certificate but no keys.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_without_keys_puts_an_old_one_back() {
     let node = OneNode::start().await;
@@ -199,12 +201,12 @@ async fn nobody_without_keys_puts_an_old_one_back() {
         replacement: old,
     };
     assert!(matches!(propose(&node, replay, None).await, Outcome::Done(_)));
-    // A node that reads it now knows that it is none, and nobody is judged by it.
+    // A node that reads the replayed record rejects it.
     let third = node.edge(&node.folder.path().join("seal.key"));
     third.wait(|status| status.sealed.is_none()).await;
     let read = records(third.operations.registry()).await;
     assert!(read.get::<Rule>("a").is_err());
-    // It can be written anew.
+    // It can be overwritten.
     set(&other, &root(), "a", Some("some")).await.unwrap();
     for edge in [&edge, &other, &third] {
         assert_eq!(rule(edge, "a").await.as_deref(), Some("some"));
@@ -232,7 +234,7 @@ async fn a_rotation_seals_them_anew() {
         "{terms:?}"
     );
     assert!(!terms.contains(&Some(1)), "{terms:?}");
-    // Nobody has to be judged again for it.
+    // Re-encryption does not force reauthorization.
     assert_eq!(records(other.operations.registry()).await.unchanged(), unchanged);
     let third = node.edge(&node.folder.path().join("seal.key"));
     third.wait(|status| status.sealed.is_none()).await;
@@ -247,7 +249,7 @@ async fn a_rotation_seals_them_anew() {
 async fn a_rotation_seals_anew_what_leases_hold() {
     let node = OneNode::start().await;
     let (edge, _) = two_edges(&node).await;
-    // By then the cluster's rules know leases.
+    // After this write, the state machine version supports leases.
     set(&edge, &root(), "a", Some("a")).await.unwrap();
     let (lease, store) = (LeaseId([1; 16]), Token([2; 16]));
     let keyring = edge.sealer.keyring().unwrap();
@@ -283,7 +285,7 @@ async fn a_rotation_seals_anew_what_leases_hold() {
     assert_eq!(opened.unwrap().as_slice(), b"held");
 }
 
-/// Has something done that no edge asks for.
+/// Proposes an operation that the service layer would not.
 async fn propose(node: &OneNode, operation: Operation, audit: Option<AuditStub>) -> Outcome {
     let step = Step {
         preconditions: Vec::new(),
@@ -299,7 +301,7 @@ async fn propose(node: &OneNode, operation: Operation, audit: Option<AuditStub>)
     answer.outcome
 }
 
-/// Allows what the rule "all" says.
+/// Authorizes by the rule "all".
 struct RuleJudge {
     cluster: Cluster,
     edge: Arc<Edge>,
@@ -337,7 +339,7 @@ impl Judge for RuleJudge {
     }
 }
 
-/// A call that was judged by what its edge knows now.
+/// A caller who was authorized from its node's current state.
 async fn judged(judge: &Arc<RuleJudge>) -> Caller {
     let Judgement { is_allowed, by } = judge.decide(By::Namespaces).await;
     assert!(is_allowed);
@@ -372,13 +374,13 @@ async fn a_call_holds_only_while_it_would_be_judged_so() {
     assert_eq!(edge.get(&caller, "app", Which::Active).await.unwrap().1, "v");
     polls(&caller).await.unwrap();
     assert_eq!(asked(), 0);
-    // Another change: it is judged again, and goes on.
+    // After an unrelated change, the call is reauthorized and continues.
     set(&other, &root(), "other", Some("x")).await.unwrap();
     assert_eq!(edge.get(&caller, "app", Which::Active).await.unwrap().1, "v");
     assert_eq!(asked(), 1);
     edge.put(&caller, "app", "w").await.unwrap();
     assert_eq!(asked(), 1);
-    // What the operation itself wants to hold is told from that.
+    // The operation's own preconditions are distinguished from those of authorization.
     let follows = Rules::activating(None).following(Follows::Version(version(2)));
     let value = New::Value(Plaintext::new(b"x".to_vec()));
     let name = full_name("app");
@@ -433,7 +435,7 @@ async fn steady_changes_of_other_records_starve_nobody() {
     assert!(judge.asked.load(Ordering::Relaxed) > 0);
 }
 
-/// One of many.
+/// A test record of an uncached kind.
 #[derive(PartialEq, Debug)]
 struct User(String);
 
@@ -456,7 +458,7 @@ async fn user(edge: &Edge, name: &str) -> (Option<String>, Precondition) {
     (seen.record.map(|user| user.0.clone()), seen.unchanged)
 }
 
-/// The names in a folder, in pages of so many.
+/// The names in a directory, read in pages of `limit`.
 async fn users(edge: &Edge, folder: &str, limit: usize) -> Vec<String> {
     let (registry, namespace) = (edge.operations.registry(), NamespacePath::root());
     let (mut names, mut after) = (Vec::new(), None);
@@ -499,7 +501,7 @@ async fn those_of_which_there_are_many_lie_apart() {
     assert_eq!(users(&other, "m1", 250).await, names);
     assert_eq!(users(&other, "m2", 9).await, ["m2/a"]);
     assert_eq!(users(&other, "", 9).await, ["b"]);
-    // Nobody else has to be judged again.
+    // No other caller has to be reauthorized.
     let now = records(other.operations.registry()).await;
     assert_eq!((now.unchanged(), now.len()), (unchanged, 1));
 
@@ -512,7 +514,7 @@ async fn those_of_which_there_are_many_lie_apart() {
     assert!(one.as_deref() == Some("three") && after != before);
     assert_eq!(user(&other, "m1/x").await.0, None);
 
-    // All of one mount goes at once.
+    // All records of one mount are deleted together.
     let mut after = None;
     loop {
         let sweep = |draft: &mut Draft<'_>| Ok(draft.sweep(&namespace, Some("m1"), after)?);
@@ -529,7 +531,7 @@ async fn those_of_which_there_are_many_lie_apart() {
     assert_eq!(users(&other, "m2", 9).await, ["m2/a"]);
 }
 
-/// What is looked at in a draft is still so when it is done: of two that each take the last place, one gets it.
+/// A draft's reads are preconditions: of two changes that each take the last slot, one succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn several_records_change_together_or_not_at_all() {
     let node = OneNode::start().await;

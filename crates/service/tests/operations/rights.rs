@@ -1,4 +1,4 @@
-//! Rights, refusals and records.
+//! Tests of permissions, denials and their audit entries.
 
 use super::fixture::{OneNode, audit, caller, deadline, full_name, root, version};
 use conclave_audit::AuditQuery;
@@ -299,7 +299,7 @@ async fn a_refusal_while_the_audit_is_full_is_recorded_once_there_is_room() {
     assert_eq!(attempts, 3);
 }
 
-/// On one thread, so that nothing is recorded while looks come.
+/// Single-threaded, so that no entry is written while the reads arrive.
 #[tokio::test]
 async fn however_many_look_at_the_status_at_once_every_look_is_recorded() {
     const LOOKS: u32 = 400;
@@ -322,7 +322,7 @@ async fn however_many_look_at_the_status_at_once_every_look_is_recorded() {
         };
         let mut records = audit(&edge, query).await;
         records.retain(crate::fixture::has_caller);
-        // The last that were recorded alone may still be on their way.
+        // The last individual entries may still be in flight.
         let looks: u32 = records.iter().map(|entry| entry.attempts).sum();
         assert!(looks <= LOOKS, "{looks} were recorded");
         if looks == LOOKS {
@@ -360,7 +360,7 @@ async fn a_caller_over_its_limit_is_told_when_to_come_back() {
     drop(permit);
     assert!(edge.operations.admit(&root, Action::Get).is_ok());
 
-    // It leaves a trace.
+    // The rejection is audited.
     edge.operations.shutdown(deadline()).await;
     let query = AuditQuery {
         outcome: Some(OutcomeKind::Denied),

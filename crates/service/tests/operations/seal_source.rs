@@ -1,5 +1,5 @@
-//! A seal of another kind than key files, behind the same interface: here a service that keeps what it
-//! wraps, and does not always answer.
+//! Tests of the seal interface with a mock key service instead of key files. The service is sometimes
+//! unavailable.
 
 use super::fixture::{Edge, OneNode, deadline, root};
 use conclave_cluster::command::Which;
@@ -12,7 +12,7 @@ use std::sync::{
 };
 use tokio::sync::Notify;
 
-/// Wraps a key by keeping it, with its context, under a number.
+/// Wraps a key by storing it, with its context, under a number.
 struct Service {
     id: &'static str,
     answers: AtomicBool,
@@ -71,7 +71,7 @@ impl SealProvider for Service {
     }
 }
 
-/// The first is the configured one.
+/// Several services. The first is the configured one.
 struct Services(Vec<Arc<Service>>);
 
 impl SealSource for Services {
@@ -105,7 +105,7 @@ async fn a_key_service_seals_as_a_key_file_does() {
     };
     let away = SealedReason::SealKey("the service is away".to_owned());
 
-    // No keyring is made without it; one is as soon as it answers.
+    // The keyring is created only when the service responds.
     first.answers.store(false, Ordering::SeqCst);
     let edge = start(&[&first, &second]);
     edge.wait(|status| {
@@ -117,7 +117,7 @@ async fn a_key_service_seals_as_a_key_file_does() {
     edge.sealer.retry_and_wait(deadline()).await.unwrap();
     edge.put(&root(), "app", "v").await.unwrap();
 
-    // Another node opens what is stored, and goes on while the service is away; a new one waits.
+    // An unsealed node keeps serving while the service is down. A new one waits.
     let other = start(&[&first]);
     other.wait(|status| status.sealed.is_none()).await;
     first.answers.store(false, Ordering::SeqCst);
@@ -129,7 +129,7 @@ async fn a_key_service_seals_as_a_key_file_does() {
     first.answers.store(true, Ordering::SeqCst);
     late.sealer.retry_and_wait(deadline()).await.unwrap();
 
-    // Rotation and another wrapping.
+    // Rotate the data key, then rekey.
     assert_eq!(edge.sealer.rotate(deadline()).await.unwrap(), 2);
     edge.sealer.rekey(&*second, deadline()).await.unwrap();
     let fresh = start(&[&second]);
@@ -141,7 +141,7 @@ async fn a_key_service_seals_as_a_key_file_does() {
         .await;
 }
 
-/// Panics when it is asked the first time.
+/// Panics on its first call.
 struct PanicsOnce(Services, AtomicBool);
 
 impl SealSource for PanicsOnce {
@@ -168,12 +168,12 @@ async fn a_panic_ends_no_attempts_to_unseal() {
     edge.wait(|status| status.sealed.is_none()).await;
 }
 
-/// A service whose answers can be held up.
+/// A service whose responses can be delayed.
 #[derive(Clone)]
 struct HeldUp {
     service: Arc<Service>,
     gate: Arc<tokio::sync::Mutex<()>>,
-    /// Somebody waits at the closed gate.
+    /// Notified when a call waits at the closed gate.
     waits: Arc<Notify>,
 }
 
@@ -235,7 +235,7 @@ async fn who_missed_how_leaked_keys_were_replaced_does_not_put_them_back() {
     let late = start(Arc::new(held_up.clone()));
     late.wait(|status| status.sealed.is_none()).await;
 
-    // While it reads an earlier write, the keys are replaced, and written once more.
+    // While the node reads an earlier write, the keys are replaced and written again.
     let closed = held_up.gate.lock().await;
     edge.sealer.rotate(deadline()).await.unwrap();
     held_up.waits.notified().await;

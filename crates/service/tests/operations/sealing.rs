@@ -1,4 +1,4 @@
-//! The seal: wrong, missing and exposed keys, rotation, another wrapping, a keyring that disappears.
+//! Tests of the seal: wrong, missing and exposed keys, rotation, rekeying, and a deleted keyring.
 
 use super::fixture::{Edge, OneNode, caller, deadline, full_name, root};
 use conclave_audit::AuditQuery;
@@ -50,7 +50,7 @@ async fn an_error_that_passes_needs_nobody_to_try_again() {
     KeyFile::generate(&path).unwrap();
     edge.wait(|status| status.sealed.is_none()).await;
 
-    // The same where the last attempt was asked for: the one before it had nothing to wait for.
+    // The same applies after an explicit retry, when the attempt before it had no reason to repeat.
     let missing = node.folder.path().join("missing.key");
     let other = node.edge(&node.key_file("other.key"));
     other
@@ -202,8 +202,8 @@ async fn a_rotation_reseals_everything_under_load_and_changes_nothing_else() {
     load.await;
     edge.wait(|status| status.reseal.is_some_and(|reseal| reseal.finished))
         .await;
-    // What the other sealed before it read the new keyring may have come after the last pass; it is
-    // found within about a minute.
+    // The other node may have encrypted data with the old key after the last pass. That is found within about
+    // a minute.
     let patience = Instant::now() + Duration::from_secs(180);
     while let Some(outdated) = under_an_older_term(&node, 2, 180) {
         assert!(
@@ -232,7 +232,7 @@ async fn a_rotation_reseals_everything_under_load_and_changes_nothing_else() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_waits_for_keys_that_are_on_their_way_and_not_for_a_missing_one() {
     let node = OneNode::start().await;
-    // Nobody asked for its status: the very first calls.
+    // These are the first calls, made without waiting for the seal status.
     let edge = node.edge(&node.key_file("seal.key"));
     edge.put(&root(), "app", "v")
         .await
@@ -261,7 +261,7 @@ async fn keys_that_leaked_are_replaced_on_every_node() {
         assert!(keyring.former_checkpoint_seeds() == [leaked.checkpoint_seed()]);
         assert_eq!(edge.get(&root(), "app", Which::Active).await.unwrap().1, "v");
     }
-    // What was stored before gets its digest under the new key: the value is known again.
+    // Existing values get digests under the new key, so duplicates are recognized again.
     let old_key = leaked.digest_key();
     let has_old_digest = || {
         let view = node.cluster.view();
@@ -284,13 +284,13 @@ async fn keys_that_leaked_are_replaced_on_every_node() {
     for edge in [&edge, &other] {
         assert!(!edge.put(&root(), "app", "v").await.unwrap().stored);
     }
-    // A holder of the seal key that the keyring needs no longer knows its writers by the keys that it has now.
+    // A node that still has the previous seal key recognizes the keyring's writer by its current keys.
     edge.rekey(node.key_file("new.key")).await.unwrap();
     let status = other.wait(|status| status.warning.is_some()).await;
     assert_eq!(status.sealed, None, "{status:?}");
 }
 
-/// How many names and values of callers lie under an older term; `None`: none does.
+/// The number of users' names and values that are encrypted under an older term. `None`: there are none.
 fn under_an_older_term(node: &OneNode, term: u32, expected_values: usize) -> Option<usize> {
     let view = node.cluster.view();
     let mut terms = Vec::new();
@@ -344,7 +344,7 @@ async fn another_wrapping_needs_the_new_file_at_the_next_start_only() {
     with_new.wait(|status| status.sealed.is_none()).await;
     assert_eq!(with_new.get(&root(), "app", Which::Active).await.unwrap().1, "v");
 
-    // Once keys are added that it cannot read, the node with the old file has to seal itself.
+    // Once keys are added that it cannot read, the node with the old file must seal itself.
     with_new.sealer.rotate(deadline()).await.unwrap();
     assert!(other.sealer.data_key_made_ms().unwrap() > made_ms);
     other
@@ -366,7 +366,7 @@ async fn a_node_wraps_again_and_again_and_follows_its_configuration() {
     let mut path = node.folder.path().join("seal.key");
     for number in 0..3 {
         if number == 2 {
-            // The keys that are held are wrapped: the key that opens what is stored is not needed.
+            // The keyring in memory is wrapped, so the previous key file is not needed.
             fs::remove_file(&path).unwrap();
         }
         path = node.key_file(&format!("{number}.key"));
@@ -376,11 +376,11 @@ async fn a_node_wraps_again_and_again_and_follows_its_configuration() {
         })
         .await;
     }
-    // Still the one that the configuration names.
+    // The configuration still names the old file.
     let old = node.edge(&node.folder.path().join("seal.key"));
     old.wait(|status| matches!(status.sealed, Some(SealedReason::WrongSealKey { .. })))
         .await;
-    // SIGHUP brings the changed configuration.
+    // SIGHUP loads the changed configuration.
     old.key_files.configure(Some(path));
     old.sealer.retry();
     let status = old.wait(|status| status.sealed.is_none()).await;
@@ -396,7 +396,7 @@ async fn a_keyring_that_disappears_is_put_back_by_who_holds_it() {
     let keyring = edge.sealer.status().borrow().keyring_id.clone();
     let key = node.folder.path().join("seal.key");
 
-    // By accident it cannot be deleted.
+    // It cannot be deleted by accident.
     let place = keyring_place(&node);
     let delete = Operation::Delete {
         at: Expected::At(place),
@@ -414,7 +414,7 @@ async fn a_keyring_that_disappears_is_put_back_by_who_holds_it() {
         "{refused:?}"
     );
 
-    // Whoever has a node certificate can: for good, and so that it could be restored.
+    // An attacker with a node certificate can delete it, permanently or recoverably.
     for recoverable_ms in [None, Some(1_000_000)] {
         let delete = Operation::Delete {
             at: Expected::At(place),
@@ -422,7 +422,7 @@ async fn a_keyring_that_disappears_is_put_back_by_who_holds_it() {
         };
         let deleted = propose(&node, vec![unprotect(place), delete]).await;
         assert!(matches!(deleted, Outcome::Done(_)), "{deleted:?}");
-        // One that starts now makes no other: it has the keys once they are back.
+        // A node that starts now creates no new keyring, and unseals once the old one is back.
         let fresh = node.edge(&key);
         let status = fresh.wait(|status| status.sealed.is_none()).await;
         assert_eq!(status.keyring_id, keyring);
@@ -430,7 +430,7 @@ async fn a_keyring_that_disappears_is_put_back_by_who_holds_it() {
         edge.wait(|status| status.warning.is_none()).await;
     }
 
-    // Other bytes over it, under the name of the right seal key or none at all.
+    // Overwrite it with garbage that names the right seal key, or none.
     edge.put(&root(), "app", "w").await.unwrap();
     let mut garbage = put_once_more(&node, place);
     garbage.value.ciphertext = b"no keyring"[..].into();
@@ -451,8 +451,7 @@ async fn a_keyring_that_disappears_is_put_back_by_who_holds_it() {
     edge.sealer.rotate(deadline()).await.expect("it is as it was");
 }
 
-/// What a holder of the keys cannot open need not be another holder's: neither another wrapping of the
-/// same keys, nor one of more keys.
+/// An envelope that a node cannot decrypt may be forged, so it must not make the node drop its keys.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_envelope_that_names_another_seal_key_takes_no_keys_away() {
     let node = OneNode::start().await;
@@ -510,7 +509,7 @@ async fn a_keyring_that_nobody_holds_is_not_followed_by_another() {
     assert_eq!(node.cluster.view().place(&place).unwrap().unwrap().secret, None);
 }
 
-/// Deletes the stored keyring, as somebody with a node's certificate could.
+/// Deletes the stored keyring, as an attacker with a node certificate could.
 pub async fn delete_keyring(node: &OneNode) {
     let place = keyring_place(node);
     let delete = Operation::Delete {
@@ -529,7 +528,7 @@ fn keyring_place(node: &OneNode) -> Place {
         .expect("a keyring is stored")
 }
 
-/// A write of what lies at the place already, to be changed.
+/// A put of the value that is already stored, for the test to modify.
 fn put_once_more(node: &OneNode, place: Place) -> Put {
     let view = node.cluster.view();
     let secret = view.place(&place).unwrap().unwrap().secret.unwrap();
@@ -560,7 +559,7 @@ fn unprotect(place: Place) -> Operation {
     }
 }
 
-/// As somebody with a node's certificate could.
+/// Proposes operations as an attacker with a node certificate could.
 async fn propose(node: &OneNode, operations: Vec<Operation>) -> Outcome {
     let steps = operations.into_iter().map(|operation| Step {
         preconditions: Vec::new(),
@@ -574,7 +573,7 @@ async fn propose(node: &OneNode, operations: Vec<Operation>) -> Outcome {
     node.cluster.propose(command, deadline()).await.unwrap().outcome
 }
 
-/// Ends an edge, its work in the background included.
+/// Stops a service layer, including its background tasks.
 pub async fn ended(edge: Edge) {
     let sealer = Arc::downgrade(&edge.sealer);
     drop(edge);

@@ -1,5 +1,4 @@
-//! The seal by shares, over edges in this process: who makes the first keys, what opens a node and what does not, and how the
-//! other nodes follow when the seal key is replaced.
+//! Tests of the Shamir seal: initialization, unsealing, and how other nodes follow a rekey.
 
 use super::{
     fixture::{Edge, OneNode, caller, deadline, root},
@@ -25,7 +24,7 @@ use tokio::{
 
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// An edge that only shares open.
+/// A service layer that is unsealed only by shares.
 fn edge(node: &OneNode) -> Edge {
     let (operations, sealer) = node.edge_of(Arc::new(HeldByPeople), OperationLimits::default());
     Edge {
@@ -52,7 +51,7 @@ fn in_clear(given: &Given<Share>) -> Share {
     }
 }
 
-/// The same share, as its holder types it once more.
+/// A copy of a share, as its holder would enter it.
 fn typed(share: &Share) -> Share {
     Share::read(share.as_bytes()).unwrap()
 }
@@ -61,7 +60,7 @@ async fn enter(edge: &Edge, share: &Share) -> Result<SharedSeal, ShareError> {
     edge.sealer.enter_share(typed(share), HERE).await
 }
 
-/// Opens an edge with as many of the shares as are given.
+/// Unseals a service layer with these shares.
 async fn open(edge: &Edge, shares: &[&Share]) {
     edge.wait(|status| matches!(status.sealed, Some(SealedReason::AwaitsShares(_))))
         .await;
@@ -83,7 +82,7 @@ fn rekey_to(sharing: Sharing, replacing: Replacing) -> NewRekey {
     NewRekey { dealing, replacing }
 }
 
-/// Replaces the seal key at an edge, and answers the new shares with the nonce for verifying them.
+/// Rekeys, and returns the new shares with the verification nonce.
 async fn rekey(edge: &Edge, new: NewRekey, present: &[&Share]) -> (Vec<Share>, Option<String>) {
     let begun = edge.sealer.begin_rekey(new, deadline()).await.unwrap();
     assert_eq!((usize::from(begun.required), begun.progress), (present.len(), 0));
@@ -103,7 +102,7 @@ async fn rekey(edge: &Edge, new: NewRekey, present: &[&Share]) -> (Vec<Share>, O
     panic!("so many shares were needed")
 }
 
-/// Waits until nobody in this process has the keys any more.
+/// Waits until the keyring has been dropped from memory.
 async fn gone(keyring: Weak<Keyring>) {
     let patience = deadline();
     while keyring.strong_count() > 0 {
@@ -123,7 +122,7 @@ async fn three_nodes_are_opened_closed_and_given_other_shares() {
             .await;
     }
 
-    // Two are asked at once: one makes the keys, the other gives out no shares.
+    // Two nodes initialize concurrently. One creates the keys, and the other returns no shares.
     let (one, other) = tokio::join!(
         initialise(&edges[0], sharing(3, 2)),
         initialise(&edges[1], sharing(3, 2))
@@ -137,13 +136,13 @@ async fn three_nodes_are_opened_closed_and_given_other_shares() {
     let again = initialise(&edges[2], sharing(1, 1)).await;
     assert!(matches!(again, Err(ShareError::AlreadyInitialised)));
 
-    // Each by itself, with whichever of them.
+    // Each node is unsealed separately, with any of the shares.
     open(&edges[0], &[&shares[0], &shares[1]]).await;
     open(&edges[1], &[&shares[2], &shares[0]]).await;
     open(&edges[2], &[&shares[1], &shares[2]]).await;
     edges[0].put(&root(), "app", "v").await.unwrap();
 
-    // One is closed: it has no keys and no names any more, and the others serve on.
+    // One node is sealed. It drops its keys and names, and the others keep serving.
     let held = Arc::downgrade(&edges[0].sealer.keyring().unwrap());
     edges[0].sealer.close().await;
     gone(held).await;
@@ -151,7 +150,7 @@ async fn three_nodes_are_opened_closed_and_given_other_shares() {
     assert!(matches!(refused, Err(OperationError::Sealed { .. })));
     assert_eq!(edges[1].get(&root(), "app", Which::Active).await.unwrap().1, "v");
 
-    // Another seal key, which counts once its shares came back. The open nodes follow, and wrap the keyring anew.
+    // A new seal key takes effect after verification. The unsealed nodes follow and rewrap the keyring.
     let new = rekey_to(sharing(5, 3), Replacing::OnceVerified);
     let (new, nonce) = rekey(&edges[1], new, &[&shares[0], &shares[2]]).await;
     let nonce = nonce.expect("they are to be verified");
@@ -168,7 +167,7 @@ async fn three_nodes_are_opened_closed_and_given_other_shares() {
         Some(SharedSeal::Open(sharing(3, 2)))
     );
     assert!(matches!(verify(&new[1]).await, Ok(Verified::InForce)));
-    // They count at once where another node is still behind.
+    // The new shares are accepted immediately, even while another node lags.
     assert_eq!(progress(&enter(&edges[0], &new[3]).await.unwrap()), 1);
     for edge in &edges[1..] {
         edge.wait(|status| {
@@ -189,7 +188,7 @@ async fn three_nodes_are_opened_closed_and_given_other_shares() {
         "it stays closed"
     );
 
-    // Only the new shares open the closed one, and all of them once they were restarted.
+    // Only the new shares unseal the sealed node, and every node after a restart.
     edges[0]
         .wait(|status| status.sealed == Some(SealedReason::AwaitsShares(sharing(5, 3))))
         .await;
@@ -213,7 +212,7 @@ async fn nothing_opens_a_node_but_enough_of_its_own_shares() {
     let (node, elsewhere) = tokio::join!(OneNode::start(), OneNode::start());
     let foreign = initialise(&edge(&elsewhere), sharing(3, 3)).await.unwrap();
     let first = edge(&node);
-    // Not one of these makes keys.
+    // All these parameters are rejected.
     for (shares, threshold) in [(3, 5), (0, 0), (3, 1), (300, 2)] {
         assert!(matches!(
             Sharing::new(shares, threshold),
@@ -249,20 +248,20 @@ async fn nothing_opens_a_node_but_enough_of_its_own_shares() {
     }
     assert_eq!(progress(&enter(&first, &shares[1]).await.unwrap()), 2);
 
-    // Reset in between: from there on all are needed again. Restarted halfway: the same.
+    // After a reset or a restart, all shares are needed again.
     first.sealer.forget_shares(HERE);
     assert_eq!(progress(&enter(&first, &shares[2]).await.unwrap()), 1);
     ended(first).await;
     let second = edge(&node);
     open(&second, &[&shares[2], &shares[0], &shares[1]]).await;
-    // An open node looks at no share.
+    // An unsealed node ignores shares.
     assert!(matches!(
         enter(&second, &foreign[0]).await,
         Ok(SharedSeal::Open(_))
     ));
     second.put(&root(), "app", "v").await.unwrap();
 
-    // Whoever deletes the keyring takes from nobody what opens it.
+    // The shares still work after the keyring was deleted.
     delete_keyring(&node).await;
     let third = edge(&node);
     open(&third, &[&shares[0], &shares[1], &shares[2]]).await;
@@ -280,7 +279,7 @@ async fn shares_that_leaked_open_nothing_that_came_after_them() {
     edges[0].put(&root(), "app", "v").await.unwrap();
     assert!(edges[0].get(&stranger, "app", Which::Active).await.is_err());
 
-    // A proof that was begun before counts no more once the shares were replaced.
+    // A root token generation that began before a rekey is no longer valid.
     let to = NewRootToken::HiddenBy("a one-time password".to_owned().into());
     let begun = edges[1].sealer.begin_proof(to.clone(), deadline()).await.unwrap();
     let prove = |nonce: &str, share: &Share| {
@@ -307,7 +306,7 @@ async fn shares_that_leaked_open_nothing_that_came_after_them() {
     }
     assert_eq!(edges[0].get(&root(), "app", Which::Active).await.unwrap().1, "v");
 
-    // The other node had keys that leaked, and follows by the new shares alone.
+    // The other node had the leaked keys, and needs the new shares.
     edges[1]
         .wait(|status| status.sealed == Some(SealedReason::AwaitsShares(sharing(2, 2))))
         .await;
@@ -325,7 +324,7 @@ async fn shares_that_leaked_open_nothing_that_came_after_them() {
     assert!(matches!(prove(&begun.nonce, &new[1]).await, Ok(Some(_))));
 }
 
-/// Each twice as late as the one before, so that whatever takes a while is met.
+/// Each delay is twice the previous one, so that some fall into every slow step.
 const MOMENTS: std::ops::Range<u32> = 0..16;
 
 async fn come(moment: u32) {
@@ -340,7 +339,7 @@ async fn a_node_that_is_closed_while_its_seal_key_is_replaced_stays_closed() {
     let edge = edge(&node);
     let mut present = initialise(&edge, sharing(1, 1)).await.unwrap();
     open(&edge, &[&present[0]]).await;
-    // Closed at one moment after another, of which some fall into the write.
+    // Seal the node after each delay. Some fall into the write.
     for moment in MOMENTS {
         let new = rekey_to(sharing(1, 1), Replacing::AtOnce);
         let nonce = edge.sealer.begin_rekey(new, deadline()).await.unwrap().nonce;
@@ -356,7 +355,7 @@ async fn a_node_that_is_closed_while_its_seal_key_is_replaced_stays_closed() {
         assert!(matches!(edge.sealer.shared_seal(), Some(SharedSeal::Sealed(_))));
         let replaced = match replaced {
             Ok(replaced) => replaced,
-            // Nothing was written: the present share opens the node, and goes on with what was begun.
+            // Nothing was written. The current share unseals the node, and the rekey continues.
             Err(error) => {
                 assert!(matches!(error, ShareError::Seal(SealError::Sealed(_))), "{error}");
                 open(&edge, &[&present[0]]).await;
@@ -379,7 +378,7 @@ async fn whoever_did_not_hear_the_new_shares_gets_them_once_more() {
     let edge = edge(&node);
     let mut present = initialise(&edge, sharing(1, 1)).await.unwrap();
     open(&edge, &[&present[0]]).await;
-    // Given up at one moment after another: before, while and after the new key is put in force.
+    // Abandon the request after each delay: before, while and after the new key takes effect.
     for moment in MOMENTS {
         let new = rekey_to(sharing(1, 1), Replacing::AtOnce);
         let nonce = edge.sealer.begin_rekey(new, deadline()).await.unwrap().nonce;
@@ -396,7 +395,7 @@ async fn whoever_did_not_hear_the_new_shares_gets_them_once_more() {
         if !is_done {
             assert!(edge.sealer.cancel_rekey(deadline()).await.is_err());
             if moment % 2 == 0 {
-                // People have the former share alone.
+                // The operators have only the old share.
                 edge.sealer.close().await;
                 open(&edge, &[&present[0]]).await;
             }
@@ -414,14 +413,14 @@ async fn whoever_did_not_hear_the_new_shares_gets_them_once_more() {
         present = vec![first];
     }
 
-    // Nor is one given up whose shares came back, and may be in force.
+    // A rekey whose shares were verified cannot be cancelled, because it may have taken effect.
     let new = rekey_to(sharing(1, 1), Replacing::OnceVerified);
     let (new, nonce) = rekey(&edge, new, &[&present[0]]).await;
     let nonce = nonce.expect("they are to be verified");
     let verify = || edge.sealer.verify_rekey(&nonce, typed(&new[0]), HERE, deadline());
     let verified = tokio::select! {
         biased;
-        // Only where this thread was kept from running for as long as that takes.
+        // This happens only if the thread was descheduled for the whole verification.
         verified = verify() => verified,
         () = yield_now() => {
             let cancelled = edge.sealer.cancel_rekey(deadline()).await;

@@ -1,4 +1,4 @@
-//! What can no longer be restored is destroyed, also where the node dies that does it.
+//! Tests that expired soft-deleted data is destroyed, even if the node that is doing it fails.
 
 use super::fixture::{Edge, OneNode, deadline, full_name, root};
 use crate::lone_node;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const SECRETS: usize = 100;
 
-/// Waits until one of these leads, and answers which.
+/// Waits until one of these nodes is the leader, and returns its index.
 async fn leader(nodes: &[OneNode]) -> usize {
     let waiting = nodes.iter().enumerate().map(|(which, node)| {
         Box::pin(async move {

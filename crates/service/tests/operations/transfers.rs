@@ -1,4 +1,4 @@
-//! Values that are copied and moved from one secret to another.
+//! Tests of copying and moving values between secrets.
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
 use conclave_audit::AuditQuery;
@@ -46,7 +46,7 @@ impl Transfers<'_> {
         writing.await.ok().unwrap();
     }
 
-    /// A secret with these rules, and one version.
+    /// Creates a secret with these settings and one version.
     async fn with(&self, name: &str, settings: SecretSettings) {
         let (operations, full) = (&self.edge.operations, full_name(name));
         let configuration = Configuration {
@@ -65,7 +65,7 @@ impl Transfers<'_> {
             .map(|(_, value)| value)
     }
 
-    /// What was recorded of a secret: what for, of which version, and how it ended.
+    /// The action, version and outcome of each audit entry of a secret.
     async fn recorded(&self, name: &str) -> Vec<(Action, Option<u32>, OutcomeKind)> {
         let query = AuditQuery {
             name: Some(full_name(name)),
@@ -153,7 +153,7 @@ async fn what_cannot_arrive_does_not_leave() {
     )
     .await;
 
-    // A copy would stay when its source has ended.
+    // A copy would outlive its expiring source.
     let brief = SecretSettings {
         default_lifetime_ms: Some(60_000),
         ..SecretSettings::default()
@@ -162,13 +162,13 @@ async fn what_cannot_arrive_does_not_leave() {
     let outliving = api.transfer("brief", "new", Transfer::Copy).await;
     assert!(matches!(outliving, Err(OperationError::Invalid(_))));
 
-    // A protected secret keeps its last version, and then nothing has come to the other.
+    // A protected secret keeps its last version, so the move writes nothing.
     let kept = api.transfer("protected", "new", api.moving()).await;
     assert!(matches!(kept, Err(OperationError::Protected)));
     assert!(matches!(api.read("new").await, Err(OperationError::NotFound)));
     assert_eq!(api.read("protected").await.unwrap(), "protected");
 
-    // Whoever may not read, or write there, brings about nothing.
+    // A caller who may not read the source or write the destination changes nothing.
     let rules = json!([
         { "action": ["get", "info"], "secret": ["once"] },
         { "action": ["put", "activate", "delete"], "secret": ["mine", "protected"] },
@@ -185,7 +185,7 @@ async fn what_cannot_arrive_does_not_leave() {
         let denied = some.transfer(from, to, transfer).await;
         assert!(matches!(denied, Err(OperationError::Denied)));
     }
-    // Where every write has to say what it follows, none comes by a copy.
+    // A copy cannot write to a store that requires check-and-set.
     let strict = StoreSettings {
         check_and_set_required: true,
         ..StoreSettings::default()
@@ -204,7 +204,7 @@ async fn what_cannot_arrive_does_not_leave() {
         .await
         .unwrap();
 
-    // All that spent no use; of those who want the single one now one gets it.
+    // None of that spent a read. Of the transfers that race for the only one, one succeeds.
     let places: Vec<String> = (0..20).map(|number| format!("to/{number}")).collect();
     let transfers = places.iter().map(|to| api.transfer("once", to, Transfer::Copy));
     let ended = futures::future::join_all(transfers).await;

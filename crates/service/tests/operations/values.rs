@@ -1,4 +1,4 @@
-//! Values: setec's rules for put, activate and delete; polls; listings.
+//! Tests of setec's rules for put, activate and delete, and of polls and listings.
 
 use super::fixture::{OneNode, caller, deadline, full_name, root, version};
 use conclave_audit::AuditQuery;
@@ -137,7 +137,7 @@ async fn a_poll_discloses_only_what_changed_and_records_only_what_it_discloses()
     assert_eq!(records().await, before + 1);
 }
 
-/// The sealed name of some secret of a client; the keyring's is empty.
+/// The encrypted name of some user's secret. The keyring's name is empty.
 fn stored_name(node: &OneNode) -> Sealed {
     let secrets = node.cluster.view().secrets(None, 100).unwrap();
     let mut names = secrets.into_iter().map(|(_, secret)| secret.name);
@@ -155,7 +155,7 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_the_caller_
     };
     let keyring = edge.sealer.keyring().unwrap();
     let at = |name: &str| Expected::At(keyring.place(&full_name(name)));
-    // setec's API can neither disable nor let expire, so this goes beneath the edge.
+    // setec's API can neither disable nor expire a version, so propose the commands directly.
     let change = async |operation: Operation| {
         let sealed = stored_name(&node);
         let step = Step {
@@ -202,7 +202,7 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_the_caller_
         on_end: None,
     })
     .await;
-    // The state's time is as old as the staleness bound at most, and nothing is written meanwhile.
+    // Nothing is written now, and the time that a poll sees lags by at most the staleness bound.
     let patience = deadline();
     loop {
         match poll(&root, "expired").await {
@@ -254,7 +254,7 @@ async fn listings_are_ordered_and_follow_every_change() {
         .await
         .unwrap();
     assert_eq!(listed().await, ["a", "b", "ä"]);
-    // An edge that starts later reads what is there.
+    // A service layer that starts later loads the existing names.
     let later = node.edge(&node.folder.path().join("seal.key"));
     later.wait(|status| status.sealed.is_none()).await;
     let infos = later
@@ -277,7 +277,8 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
         keyring.place(&full_name("low")),
     );
     let name = stored_name(&node);
-    // What a stolen node certificate can do: propose anything about the places that it saw.
+    // With a stolen node certificate, an attacker can propose any command about the name keys that they have
+    // seen.
     let propose = async |operation: Operation| {
         let step = Step {
             preconditions: Vec::new(),

@@ -1,4 +1,4 @@
-//! Secrets that are asked for by id: renamed, deleted, restored, protected, and destroyed once their time is over.
+//! Tests of secrets addressed by ID: renaming, deletion, restoring, protection and final destruction.
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
 use conclave_audit::AuditQuery;
@@ -23,7 +23,7 @@ use std::{sync::Arc, time::Duration};
 
 const WEEK_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
-/// An API that names secrets by their ids, as one caller uses it.
+/// One caller of an API that addresses secrets by ID.
 #[derive(Clone)]
 struct ById<'e> {
     edge: &'e Edge,
@@ -150,7 +150,7 @@ async fn a_secret_keeps_its_id_and_its_versions_under_another_name() {
     let by_old_name = edge.get(&root(), "a", Which::Active).await;
     assert!(matches!(by_old_name, Err(OperationError::NotFound)));
 
-    // Where something lies nothing goes, and where its numbers were somebody else's neither.
+    // A rename fails if the name is in use, or had the same version numbers before.
     let other = api.create("a", SecretSettings::default()).await.unwrap();
     assert!(matches!(
         api.rename(a, "a").await,
@@ -166,7 +166,7 @@ async fn a_secret_keeps_its_id_and_its_versions_under_another_name() {
     ));
     assert_eq!(api.value(a, Which::Active).await.as_deref(), Some("one"));
 
-    // Elsewhere there is no such secret, and neither is one that never was.
+    // A secret in another store is reported as missing, like an unknown ID.
     let elsewhere = ById {
         store: StorePath::of_told("team/other").unwrap(),
         ..api.clone()
@@ -200,7 +200,7 @@ async fn rights_are_those_for_the_name_that_the_secret_has_now() {
         Err(OperationError::Denied)
     ));
     mine.rename(secret, "drop/a").await.ok().unwrap();
-    // Nobody reads a value by moving it to where they may.
+    // A caller cannot read a value by renaming it to a name that they may read.
     for denied in [
         mine.fetch(secret, Which::Active).await.map(drop),
         mine.look(secret).await.map(drop),
@@ -243,7 +243,7 @@ async fn a_key_that_may_write_takes_nothing_from_those_who_read() {
         writer.remove(secret, WEEK_MS).await,
         writer.configure(secret, protected).await,
         writer.configure(secret, once).await,
-        // It has no rights where that would lead.
+        // It has no permissions on the new name.
         owner.rename(secret, "elsewhere").await,
     ] {
         assert!(matches!(denied, Err(OperationError::Denied)));
@@ -298,7 +298,7 @@ async fn what_is_deleted_comes_back_as_it_was_while_its_place_is_free() {
     ] {
         assert!(matches!(refused, Err(OperationError::Deleted)));
     }
-    // Its name is free at once.
+    // Its name is free immediately.
     let next = api.create("a", SecretSettings::default()).await.unwrap();
     let restored = api.change(a, Change::Restore).await;
     assert!(matches!(restored, Err(OperationError::AlreadyExists)));
@@ -380,7 +380,7 @@ async fn hiding_the_newest_version_takes_every_reader_back_to_the_one_before() {
     assert!(disabled.value.is_none());
     assert_eq!(disabled.version.unavailable, Some(Unavailable::Disabled));
 
-    // What somebody said of the end that it had is called off with it.
+    // The explicit expiry time is cleared too.
     let moment = "2027-01-01T00:00:00+01:00";
     let until = |facts: &VersionFacts| {
         let mut configuration = VersionConfiguration::of(facts);
@@ -449,10 +449,10 @@ async fn a_version_that_nobody_activated_is_not_activated_by_going_back() {
     let switch = |number, change| api.switch(a, Which::Number(version(number)), change);
     for (number, change, then) in [
         (2, VersionChange::Disable, Some("one")),
-        // Neither does whoever switches it off and on.
+        // Disabling and enabling it does not activate it either.
         (3, VersionChange::Disable, Some("one")),
         (3, VersionChange::Enable, Some("one")),
-        // Nothing is left that anybody decided for.
+        // No version that a user activated is left.
         (1, VersionChange::Disable, None),
         (2, VersionChange::Enable, Some("two")),
     ] {
@@ -522,7 +522,7 @@ async fn a_write_says_all_of_its_version_in_one_command() {
     let seen = api.look(a).await.ok().unwrap();
     assert_eq!(seen.versions[0].state, VersionState::Disabled);
 
-    // Disclosures by any API count, and the end of the last one is told apart.
+    // Reads through any API count, and a used-up version is reported as such.
     assert_eq!(edge.get(&root(), "a", Which::Active).await.unwrap().1, "two");
     assert_eq!(api.value(a, Which::Highest).await.as_deref(), Some("two"));
     let third = api.fetch(a, Which::Highest).await.ok().unwrap();
@@ -552,7 +552,7 @@ async fn whoever_races_is_refused_or_done_and_nothing_in_between() {
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
     for round in 0..20 {
-        // A rename and a creation want the same place: one gets it.
+        // A rename and a creation race for the same name. One succeeds.
         let (from, to) = (format!("from/{round}"), format!("to/{round}"));
         let moved = api.create(&from, SecretSettings::default()).await.unwrap();
         api.write(moved, "moved").await.ok().unwrap();
@@ -568,7 +568,7 @@ async fn whoever_races_is_refused_or_done_and_nothing_in_between() {
         }
         assert_eq!(api.value(moved, Which::Active).await.as_deref(), Some("again"));
 
-        // Once a version is disabled, nobody reads it.
+        // A disabled version is never returned.
         let reading = async {
             let before = api.fetch(moved, Which::Highest).await.ok().unwrap();
             let disabled = before.version.unavailable == Some(Unavailable::Disabled);

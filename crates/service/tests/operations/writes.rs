@@ -1,5 +1,4 @@
-//! What APIs ask for that know more than setec's: check-and-set, changes of a value, deletions that can be undone, and
-//! what is said of a secret.
+//! Tests of the write features beyond setec's: check-and-set, patches, soft deletion and metadata.
 
 use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
 use crate::lone_node;
@@ -23,7 +22,7 @@ fn text(value: &str) -> Plaintext {
     Plaintext::new(value.as_bytes().to_vec())
 }
 
-/// One API whose writes activate, as one caller uses it.
+/// One caller of an API whose writes activate the new version.
 struct Activating<'e> {
     edge: &'e Edge,
     caller: Caller,
@@ -106,7 +105,7 @@ async fn check_and_set_compares_with_the_active_version() {
         Err(OperationError::CheckAndSet)
     ));
 
-    // What is deleted is still the version that the next one follows.
+    // Check-and-set still names the active version after it is deleted.
     kv.change(Change::Delete(Versions::Active)).await.unwrap();
     let fetched = kv.fetch(Which::Active).await.ok().unwrap();
     assert!(fetched.value.is_none() && fetched.version.hidden_ms.is_some());
@@ -246,7 +245,7 @@ async fn what_a_secret_sets_is_kept_and_obeyed() {
         edge: &edge,
         caller: root(),
     };
-    // Said before there is any version.
+    // Configure the secret before it has a version.
     let configured = kv.configure(|configuration| {
         configuration
             .metadata
@@ -281,7 +280,7 @@ async fn what_a_secret_sets_is_kept_and_obeyed() {
         assert!(tokio::time::Instant::now() < patience, "it never expires");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    // It comes back with a new lifetime.
+    // An undeleted version gets a new TTL.
     let configured = kv.configure(|configuration| configuration.settings.default_lifetime_ms = Some(60_000));
     configured.await.unwrap();
     kv.change(Change::Undelete(vec![version(4)])).await.unwrap();
@@ -332,7 +331,7 @@ async fn what_a_store_sets_holds_for_secrets_that_set_nothing() {
         .into_iter()
         .filter(|(_, state)| *state != VersionState::Destroyed);
     assert_eq!(held.map(|(number, _)| number).collect::<Vec<_>>(), [3, 4]);
-    // Of the secret's number and the store's the greater counts, at once.
+    // The greater of the secret's and the store's limit applies immediately.
     kv.configure(|configuration| configuration.metadata.keep_versions = Some(1))
         .await
         .unwrap();
@@ -353,7 +352,7 @@ async fn what_a_store_sets_holds_for_secrets_that_set_nothing() {
     ));
     let written = kv.write("five", followed(4)).await.ok().unwrap();
     assert_eq!(written.version.hidden_ms, Some(written.version.made_ms + 60_000));
-    // setec's users know nothing of it.
+    // setec's writes ignore it.
     assert!(edge.put(&root, "app", "six").await.is_ok());
     assert!(
         edge.operations
@@ -428,7 +427,7 @@ async fn no_write_goes_by_a_number_that_nobody_says_any_more() {
     assert!(edge.put(&root, "app", "by setec").await.is_ok());
     assert_eq!(kept().await, 3);
 
-    // The secret's own number.
+    // The secret's own limit.
     for keep_versions in [Some(3), None] {
         let configured = kv.configure(|configuration| configuration.metadata.keep_versions = keep_versions);
         configured.await.unwrap();

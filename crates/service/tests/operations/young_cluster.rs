@@ -1,4 +1,5 @@
-//! What a cluster cannot do yet, because one of its nodes was not heard yet or runs an older build.
+//! Tests of commands that must wait for a newer state machine version, because a node is unreachable or not
+//! upgraded.
 
 use super::fixture::{Edge, OneNode, deadline, full_name, root};
 use crate::lone_node::Three;
@@ -20,7 +21,7 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Allows everything as long as nothing lies at a place where nothing ever does.
+/// Allows everything, with a precondition on a name key that is never used.
 struct NothingThere;
 
 impl NothingThere {
@@ -57,8 +58,8 @@ async fn put(edge: &Edge, deadline: Instant) -> Result<(), OperationError> {
     put.await.map(|_| ())
 }
 
-/// Keeps the last of three nodes from the others, so that none of them hears which rules it knows. Only the first one
-/// reaches it, and only until there is a cluster: founding one takes all three.
+/// Partitions the last of three nodes, so that the others do not learn which state machine version it
+/// supports. The first node reaches it only until the cluster is bootstrapped, which takes all three.
 #[derive(Default)]
 struct Partition {
     first: OnceLock<Cluster>,
@@ -109,7 +110,7 @@ impl Network for PartitionedNetwork {
     }
 }
 
-/// By the rules that all know, a command with such conditions would be none.
+/// The state machine version in effect would reject a command with such preconditions as malformed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_with_conditions_waits_until_every_node_knows_them() {
     let folder = tempfile::tempdir().unwrap();
@@ -127,7 +128,7 @@ async fn a_call_with_conditions_waits_until_every_node_knows_them() {
     );
 
     partition.is_healed.store(true, Ordering::Release);
-    // It may have to wait longer than one call does.
+    // The wait may be longer than one call's timeout.
     let until = deadline();
     while let Err(error) = put(&edge, deadline()).await {
         assert!(matches!(error, OperationError::NeedsUpgrade), "{error}");

@@ -1,4 +1,4 @@
-//! The authority that signs for machines, and those that it replaced, as they are kept.
+//! The stored record of the device CA: the CA that signs, and previous CAs that are still trusted.
 
 use super::{Replaced, SignedCertificate};
 use crate::operations::OperationError;
@@ -13,12 +13,13 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// All that vouch for machines.
+/// All trusted device CAs.
 pub(super) struct Authorities {
     signing: Signing,
-    /// Those whose certificates count still, the latest first.
+    /// Previous CAs whose certificates are still valid, newest first.
     earlier: Vec<Earlier>,
-    /// Certificates that were signed before count no more: somebody else may have had the key. 0: nobody has.
+    /// Certificates signed before this time are invalid, because the key may have been compromised. 0: no
+    /// limit.
     since_ms: u64,
 }
 
@@ -26,11 +27,11 @@ pub(super) struct Authorities {
 struct Signing {
     certificate_pem: String,
     private_key_pem: Zeroizing<String>,
-    /// When its own certificate ends, and all that it signed with it.
+    /// When the CA certificate expires. No device certificate outlives it.
     ends_ms: u64,
 }
 
-/// One that signs no more. Its private key is gone.
+/// A previous CA. Its private key has been discarded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Earlier {
     certificate_pem: String,
@@ -38,23 +39,23 @@ struct Earlier {
 }
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// For so long a machine's certificate counts.
+/// The lifetime of a device certificate.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-/// Clocks differ.
+/// Allowance for clock skew.
 const BACKDATED: Duration = Duration::from_secs(60 * 60);
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 60 * 60);
-/// So long before its end an authority is replaced by itself.
+/// A CA is rotated automatically this long before it expires.
 const REPLACED_BEFORE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-/// So many earlier ones are trusted at once.
+/// The maximum number of previous CAs that are trusted at the same time.
 const EARLIER_MAX: usize = 8;
 
-/// How they are written. The number tells a later build what follows.
+/// The version of the stored format.
 const FORMAT: u8 = 1;
 type Written = (u8, String, String, u64, Vec<(String, u64)>, u64);
 
 impl Record for Authorities {
     const KIND: &'static str = "certificate authority";
-    /// It decides about machines alone.
+    /// Only device requests depend on it, so a change need not invalidate other authorizations.
     const ARE_MANY: bool = true;
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
@@ -71,7 +72,7 @@ impl Record for Authorities {
             .iter()
             .map(|(certificate_pem, _)| certificate_pem.len() + 16);
         let room = 64 + certificate_pem.len() + private_key_pem.len() + certificates.sum::<usize>();
-        // Growing would leave copies of the key behind that nobody wipes.
+        // Allocate once: a reallocation would leave copies of the key that are not zeroized.
         let mut bytes = Zeroizing::new(Vec::with_capacity(room));
         let written = (
             FORMAT,
@@ -107,10 +108,10 @@ impl Record for Authorities {
 }
 
 impl Authorities {
-    /// There is one record of them.
+    /// The name of the only record of this kind.
     pub(super) const NAME: &str = "of machines";
 
-    /// The first that there is.
+    /// Creates the cluster's first device CA.
     pub(super) fn first(now_ms: u64) -> Result<Self, OperationError> {
         Ok(Self {
             signing: Signing::generate(now_ms)?,
@@ -119,7 +120,7 @@ impl Authorities {
         })
     }
 
-    /// With a new one that signs.
+    /// Returns a copy with a new signing CA.
     pub(super) fn rotated(&self, replaced: Replaced, now_ms: u64) -> Result<Self, OperationError> {
         let mut earlier = Vec::new();
         if replaced == Replaced::StaysTrusted {
@@ -145,12 +146,12 @@ impl Authorities {
         })
     }
 
-    /// Whether one ends soon, or has outlived its last certificate.
+    /// Whether the signing CA expires soon, or a previous CA has no valid certificates left.
     pub(super) fn are_due(&self, now_ms: u64) -> bool {
         self.signing.ends_soon(now_ms) || self.trusted_earlier(now_ms).count() < self.earlier.len()
     }
 
-    /// Without what is due.
+    /// Returns a copy with the due maintenance done: the CA is rotated, or unneeded previous CAs are dropped.
     pub(super) fn kept_up(&self, now_ms: u64) -> Result<Self, OperationError> {
         if self.signing.ends_soon(now_ms) {
             return self.rotated(Replaced::StaysTrusted, now_ms);
@@ -162,12 +163,13 @@ impl Authorities {
         })
     }
 
-    /// Until when certificates of earlier ones count.
+    /// When the last certificate of a previous CA expires.
     pub(super) fn earlier_until_ms(&self) -> Option<u64> {
         self.earlier.iter().map(|earlier| earlier.until_ms).max()
     }
 
-    /// A certificate that ends by then counts no more: it has expired, or was signed too early.
+    /// Certificates that expire at or before the returned time are invalid: expired, or signed by a
+    /// distrusted CA.
     pub(super) fn outdated_by_ms(&self, now_ms: u64) -> u64 {
         let distrusted_by_ms = match self.since_ms {
             0 => 0,
@@ -176,14 +178,14 @@ impl Authorities {
         now_ms.max(distrusted_by_ms)
     }
 
-    /// Signs for a machine.
+    /// Signs a device certificate.
     pub(super) fn sign(
         &self,
         name: &DeviceName,
         key: &RequestedKey,
         now_ms: u64,
     ) -> Result<SignedCertificate, OperationError> {
-        // Nodes do not agree on the time to the millisecond.
+        // Node clocks differ slightly.
         let now_ms = now_ms.max(self.since_ms);
         let expires_ms = (now_ms + ms(CERTIFICATE_LIFETIME)).min(self.signing.ends_ms);
         let validity = Validity {
@@ -198,7 +200,7 @@ impl Authorities {
         })
     }
 
-    /// Whether one that is trusted at this time signed a certificate, and that counts.
+    /// Whether a certificate is valid at `now_ms` and signed by a CA that is trusted then.
     pub(super) fn vouch_for(&self, certificate: &CertificateDer<'_>, now_ms: u64) -> bool {
         let earlier = self.trusted_earlier(now_ms);
         let trusted = earlier.map(|earlier| &earlier.certificate_pem);
@@ -291,7 +293,7 @@ mod tests {
         assert!(new.vouch_for(&by_old, rotated_ms) && new.vouch_for(&by_new, rotated_ms));
         assert!(!old.vouch_for(&by_new, rotated_ms));
         assert_eq!(new.earlier_until_ms(), Some(rotated_ms + 7 * DAY_MS));
-        // Then it goes, with the next certificate that is signed.
+        // The old CA is dropped when the next certificate is signed.
         assert!(!new.are_due(rotated_ms + 7 * DAY_MS - 1));
         let later_ms = rotated_ms + 7 * DAY_MS;
         assert!(new.are_due(later_ms));
@@ -338,7 +340,7 @@ mod tests {
         assert!(authorities.rotated(Replaced::IsDistrusted, NOW_MS).is_ok());
     }
 
-    /// What lies in a cluster opens for ever.
+    /// Stored records must stay readable.
     #[test]
     fn they_are_written_as_they_always_were() {
         let authorities = Authorities {

@@ -1,14 +1,14 @@
-//! Who vouches for machines that joined: a certificate authority whose key lies sealed in the cluster.
+//! The CA that issues device certificates. Its private key is stored encrypted in the cluster.
 //!
-//! | file          | idea                                                                        |
-//! |---------------|------------------------------------------------------------------------------|
-//! | `authorities` | the one that signs, and those that it replaced, as they are kept             |
-//! | `recognising` | who calls by a certificate of theirs, and what that machine may do           |
-//! | `node_keys`   | the public keys of nodes, which no machine gets a certificate for            |
+//! | module | purpose |
+//! |---|---|
+//! | `authorities` | the stored record of the current and previous CAs |
+//! | `recognising` | authenticates and authorizes callers with a device certificate |
+//! | `node_keys` | the public keys of nodes, for which no device certificate is issued |
 //!
-//! It is made by the first command that needs it, and is trusted from the same command on: who vouches for a machine is
-//! asked in the cluster's state, and not in any node's files. So a new one is trusted everywhere before it signs, and a node
-//! that lags behind finds that out before it refuses anybody.
+//! The first command that needs the CA creates it. Trust is read from the replicated state, not from a node's
+//! files. So a new CA is trusted everywhere as soon as it signs, and a lagging node catches up before it
+//! rejects a certificate.
 
 mod authorities;
 mod node_keys;
@@ -28,40 +28,40 @@ use node_keys::NodeKeys;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Signs for machines that join.
+/// Issues device certificates.
 pub struct DeviceAuthority {
     cluster_name: String,
-    /// Which keys are nodes' that this one has met.
+    /// Knows the public keys of the nodes that this node has connected to.
     certificates: Arc<Certificates>,
 }
 
-/// A machine's certificate.
+/// A device certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SignedCertificate {
-    /// By PEM, alone: the cluster knows who signed it.
+    /// The certificate in PEM format, without a chain: the cluster knows its own CA.
     pub certificate_pem: String,
     /// When it expires.
     pub expires_ms: u64,
 }
 
-/// What becomes of the authority that signed until now.
+/// What a rotation does with the previous CA.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Replaced {
     /// It is trusted until its last certificate has expired.
     StaysTrusted,
-    /// Its key may be somebody else's: whatever it signed counts no more, and every machine has to join again.
+    /// Its key may be compromised. Its certificates become invalid, and every device must join again.
     IsDistrusted,
 }
 
-/// A new authority signs.
+/// The result of a CA rotation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rotated {
-    /// Until when certificates of the earlier ones count. `None`: there are none.
+    /// When the last certificate of a previous CA expires. `None`: no previous CA is trusted.
     pub earlier_until_ms: Option<u64>,
 }
 
 impl DeviceAuthority {
-    /// That of a cluster with this configured name.
+    /// `cluster_name` is the configured name of the cluster.
     pub fn new(cluster_name: String, certificates: Arc<Certificates>) -> Self {
         Self {
             cluster_name,
@@ -69,8 +69,8 @@ impl DeviceAuthority {
         }
     }
 
-    /// Signs for a machine, in the command that makes it or gives it another certificate. Where no authority is there yet
-    /// that command makes one, and where somebody replaces it meanwhile it is not done.
+    /// Signs a certificate as part of the command that creates or renews a device. That command creates the
+    /// CA if there is none, and is rejected if the CA is rotated concurrently.
     pub fn sign(
         &self,
         draft: &mut Draft<'_>,
@@ -103,7 +103,7 @@ impl DeviceAuthority {
 }
 
 impl Devices {
-    /// Whether a certificate that ends then still counts: it has not expired, and its authority is trusted.
+    /// Whether a certificate with this expiry is still valid: it has not expired, and its CA is trusted.
     pub(super) async fn counts(
         &self,
         expires_ms: u64,
@@ -118,7 +118,7 @@ impl Devices {
         Ok(outdated_by_ms.is_some_and(|outdated_by_ms| expires_ms > outdated_by_ms))
     }
 
-    /// Has a new authority sign for machines from now on. Needs `operate`.
+    /// Replaces the signing CA with a new one. Requires `operate`.
     pub async fn rotate_authority(
         &self,
         caller: &Caller,
@@ -129,7 +129,7 @@ impl Devices {
         let root = NamespacePath::root();
         let change = |draft: &mut Draft<'_>| {
             let present = match draft.get::<Authorities>(&root, Authorities::NAME) {
-                // Nobody can be recognised by it any more.
+                // A corrupt CA record cannot authenticate any device, so start over.
                 Err(RegistryError::Damaged(_)) => None,
                 present => present?,
             };

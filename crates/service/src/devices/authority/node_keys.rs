@@ -1,5 +1,7 @@
-//! The public keys that nodes have, as the cluster keeps them: no machine gets a certificate for one. By itself a node knows
-//! those that it has met since it started, and another may be down for weeks.
+//! A replicated list of the nodes' public keys, so that no device certificate is issued for one of them.
+//!
+//! A node's own memory is not enough: it knows only the peers that it has connected to since it started, and
+//! a peer may be down for weeks.
 
 use super::Devices;
 use crate::operations::{Caller, OperationError, sweep::PATIENCE};
@@ -19,22 +21,23 @@ use zeroize::Zeroizing;
 
 const LOG_TARGET: &str = "conclave::devices::authority::node_keys";
 
-/// Hashes of all that any node has met, the latest last.
+/// Hashes of all node public keys that any node has seen, oldest first.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct NodeKeys(Vec<KeyHash>);
 
-/// How they are written. The number tells a later build what follows.
+/// The version of the stored format.
 const FORMAT: u8 = 1;
-/// More than a node remembers by itself: else two would take turns to put theirs in.
+/// The list's capacity. It exceeds what one node remembers, or two nodes would keep evicting each other's
+/// keys.
 const KEPT: usize = 1_024;
-/// How often it is looked whether they are kept still.
+/// How often a node checks that the keys that it has seen are still stored.
 const LOOKS_EVERY: Duration = Duration::from_secs(10 * 60);
-/// After it could not be written down.
+/// The delay after a failed write.
 const PAUSE: Duration = Duration::from_secs(15);
 
 impl Record for NodeKeys {
     const KIND: &'static str = "public keys";
-    /// It decides about machines alone.
+    /// Only device requests depend on it, so a change need not invalidate other authorizations.
     const ARE_MANY: bool = true;
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
@@ -48,7 +51,7 @@ impl Record for NodeKeys {
 }
 
 impl NodeKeys {
-    /// There is one record of them.
+    /// The name of the only record of this kind.
     pub(super) const NAME: &str = "of nodes";
 
     /// Whether a node has, or had, this public key.
@@ -56,7 +59,7 @@ impl NodeKeys {
         self.0.contains(&key_hash(public_key))
     }
 
-    /// With those that a node has met. `None`: all of them are there.
+    /// Returns the list with `met` added. `None`: it already contains them all.
     fn with(&self, met: &BTreeSet<KeyHash>) -> Option<Self> {
         let new: Vec<KeyHash> = met
             .iter()
@@ -69,7 +72,7 @@ impl NodeKeys {
     }
 }
 
-/// Puts in whom this node meets, until the last handle of the devices is dropped.
+/// Stores the node keys that this node sees. Runs until [`Devices`] is dropped.
 pub(in crate::devices) async fn keep_node_keys(devices: Weak<Devices>, caller: &Caller) {
     let Some((mut met, mut seal)) = devices.upgrade().map(|devices| {
         let met = devices.authority.certificates.node_keys();
@@ -79,7 +82,7 @@ pub(in crate::devices) async fn keep_node_keys(devices: Weak<Devices>, caller: &
     };
     loop {
         let now = met.borrow_and_update().clone();
-        // Its own alone is no news to anybody.
+        // A node that has seen only its own key has nothing to add.
         if now.len() > 1 {
             if seal.wait_for(|status| status.sealed.is_none()).await.is_err() {
                 return;
@@ -92,7 +95,7 @@ pub(in crate::devices) async fn keep_node_keys(devices: Weak<Devices>, caller: &
                 continue;
             }
         }
-        // Where what is kept does not open no machine joins, and none renews its certificate, until it is put right.
+        // Check periodically too: while the record is corrupt, no device can join or renew its certificate.
         if let Ok(Err(_)) = timeout(LOOKS_EVERY, met.changed()).await {
             return;
         }
@@ -131,14 +134,14 @@ mod tests {
         let more = first.with(&hashes(2..5)).expect("two are new");
         assert!((0..5_usize).all(|number| more.contain(&number.to_be_bytes())));
         assert!(!more.contain(&5_usize.to_be_bytes()));
-        // The first go where there are too many.
+        // The oldest are evicted when the list is full.
         let most = more.with(&hashes(5..KEPT + 3)).expect("they are new");
         assert_eq!(most.0.len(), KEPT);
         assert!(most.contain(&4_usize.to_be_bytes()) && most.contain(&(KEPT + 2).to_be_bytes()));
         assert_eq!(most.0.iter().filter(|hash| first.0.contains(hash)).count(), 0);
     }
 
-    /// What lies in a cluster opens for ever.
+    /// Stored records must stay readable.
     #[test]
     fn they_are_written_as_they_always_were() {
         let keys = NodeKeys(vec![[7; 32]]);

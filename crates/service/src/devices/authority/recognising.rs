@@ -1,8 +1,8 @@
-//! Who calls by the certificate of a machine, and what that machine may do: what is granted to it and to its tags.
+//! Authenticates callers by device certificate, and looks up the grants of the device and its tags.
 //!
-//! A yes may come from what this node happens to have applied. Every command that follows holds only while it is still so,
-//! and where it is not, the call is judged again. A no is said only after a read barrier: the machine may have joined at
-//! another node just now.
+//! A caller may be accepted from local state, because each of its commands has preconditions on that state
+//! and is reauthorized if they fail. A caller is rejected only after a read barrier: the device may just have
+//! joined at another node.
 
 use super::{Authorities, Devices};
 use crate::{leases::Waiting, operations::OperationError};
@@ -21,35 +21,35 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// The machines that joined, as callers. Clones are the same.
+/// The authenticator for devices. Clones share their state.
 #[derive(Clone)]
 pub struct DeviceCallers(Arc<Callers>);
 
 struct Callers {
     devices: Arc<Devices>,
     grants: Arc<ConfiguredGrants>,
-    /// Who is not known here waits until this node has asked the others.
+    /// Limits the unknown callers that wait for a read barrier.
     unknown: Waiting,
 }
 
-/// What a machine may do, and by what.
+/// A device's grants, and the preconditions under which they apply.
 struct Judged {
     grants: Arc<Grants>,
     by: Vec<Precondition>,
 }
 
-/// A call of a machine that was recognised.
+/// Reauthorizes the request of an authenticated device.
 struct DeviceJudge {
     callers: DeviceCallers,
     shown: Arc<ShownDevice>,
-    /// What it was granted when it called.
+    /// The grants when the request began.
     grants: Arc<Grants>,
-    /// What it is granted since, if that is something else.
+    /// The current grants, if they differ.
     changed: Mutex<Option<Arc<Grants>>>,
 }
 
 impl DeviceCallers {
-    /// With what the configuration grants them.
+    /// `grants` are the grants from this node's configuration.
     pub fn new(devices: Arc<Devices>, grants: Arc<ConfiguredGrants>) -> Self {
         Self(Arc::new(Callers {
             devices,
@@ -58,7 +58,7 @@ impl DeviceCallers {
         }))
     }
 
-    /// Judges by what this node has applied by now.
+    /// Authorizes a device from this node's applied state.
     async fn look(&self, shown: &ShownDevice, deadline: Instant) -> Result<Option<Judged>, OperationError> {
         let Callers { devices, grants, .. } = &*self.0;
         let (registry, root) = (devices.operations.registry(), NamespacePath::root());
@@ -86,7 +86,7 @@ impl DeviceCallers {
         }))
     }
 
-    /// Judges by all that was committed before this.
+    /// Authorizes a device after a read barrier.
     async fn look_now(
         &self,
         shown: &ShownDevice,
@@ -102,11 +102,11 @@ impl DeviceCallers {
         from: IpAddr,
         deadline: Instant,
     ) -> Result<Option<Judged>, OperationError> {
-        // Anybody can make such a certificate up, and is to keep nobody busy with it.
+        // Anyone can forge such a certificate, so a known-bad one is rejected without further work.
         if shown.is_strange() {
             return Ok(None);
         }
-        // Without its keys a node knows nobody, and must not say that there is none.
+        // A sealed node cannot look up devices. It must report that, not that the device is unknown.
         self.0.devices.sealer.keyring_by(deadline).await?;
         if let Some(judged) = self.look(shown, deadline).await? {
             return Ok(Some(judged));
@@ -114,7 +114,7 @@ impl DeviceCallers {
         let _place = self.0.unknown.enter(from).ok_or(OperationError::Overloaded)?;
         let judged = self.look_now(shown, deadline).await?;
         if !shown.was_vouched() {
-            // Whoever signs is known before a certificate leaves: nobody will vouch for this one later.
+            // A CA is committed before its first certificate is returned, so this one can never become valid.
             shown.note_strange();
         }
         Ok(judged)
@@ -167,7 +167,7 @@ impl Judge for DeviceJudge {
     }
 
     fn changed_grants(&self, before: &Arc<Grants>) -> Option<Arc<Grants>> {
-        // Where it acts with other rights than its own, as in renewing its certificate, it keeps these.
+        // A request that runs with other grants than the device's own, such as a renewal, keeps them.
         let are_its_own = before.shares_rules_with(&self.grants);
         let changed = self.changed().clone().filter(|_| are_its_own)?;
         Some(Arc::new(changed.with_mounts_of(before)))

@@ -1,4 +1,4 @@
-//! What is said of a secret, the rules for its versions, and its name.
+//! Changes a secret's metadata, version settings and name, and creates secrets without a version.
 
 use super::{Changed, Changing};
 use crate::operations::{
@@ -15,24 +15,24 @@ use conclave_cluster::{
 use conclave_types::{grants::Action as Right, name::FullName, random::random_bytes};
 use tokio::time::Instant;
 
-/// Makes a secret's new configuration of what is there.
+/// Computes a secret's new configuration from its current state.
 pub type Configure<'a> =
     dyn Fn(Option<&SecretFacts>) -> Result<Configuration, OperationError> + Send + Sync + 'a;
 
-/// What is said of a secret, and the rules for its versions.
+/// A secret's name, metadata and version settings.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Configuration {
-    /// The name that it gets; `None`: it keeps its own. That needs `get`, `put` and `delete` for the old name, which goes,
-    /// and `put` for the new one, under which others may read it.
+    /// Its new name, if it is renamed. A rename requires `get`, `put` and `delete` on the old name, and `put`
+    /// on the new one, under which other users may be able to read it.
     pub name: Option<FullName>,
-    /// What callers say of it. When that was changed is noted by itself.
+    /// Its user-defined metadata. The time of the change is set automatically.
     pub metadata: SecretMetadata,
-    /// Rules for its versions.
+    /// Settings for its versions.
     pub settings: SecretSettings,
 }
 
 impl Configuration {
-    /// The present one.
+    /// A secret's current configuration.
     pub fn of(facts: &SecretFacts) -> Self {
         Self {
             name: None,
@@ -41,7 +41,8 @@ impl Configuration {
         }
     }
 
-    /// Whether the rules for versions differ. Setting them needs `delete`, because they can destroy or hide values.
+    /// Whether the version settings differ. Changing them requires `delete`, because they can destroy or hide
+    /// values.
     fn has_other_rules_than(&self, before: &Self) -> bool {
         self.settings != before.settings || self.metadata.keep_versions != before.metadata.keep_versions
     }
@@ -66,7 +67,7 @@ impl Configuration {
     }
 }
 
-/// A secret whose configuration is to change.
+/// The current state of a secret that is being configured.
 struct Configured {
     facts: SecretFacts,
     /// State time in milliseconds.
@@ -74,7 +75,7 @@ struct Configured {
 }
 
 impl Changing<'_> {
-    /// Changes what a secret's configuration says, if the secret is still as it was, or makes one that is not there.
+    /// Updates a secret's configuration by compare-and-swap, or creates the secret if it does not exist.
     pub(super) async fn configure(&self, configure: &Configure<'_>) -> Result<Changed, OperationError> {
         let operations = self.operations;
         let mut call = self.call(Action::Configure).await?;
@@ -91,7 +92,8 @@ impl Changing<'_> {
         let wanted = configure(facts).and_then(|mut wanted| {
             let before = facts.map(Configuration::of).unwrap_or_default();
             if wanted.metadata.keep_versions != before.metadata.keep_versions {
-                // It is in force at once. Where nobody says it any more, the next write sees to it.
+                // A new limit applies immediately. If no limit is set any more, the next write updates the
+                // setting.
                 let keep_versions = store.keep(wanted.metadata.keep_versions);
                 wanted.settings.keep_versions = keep_versions.or(before.settings.keep_versions);
             }
@@ -134,7 +136,8 @@ impl Changing<'_> {
         }
     }
 
-    /// Rules can make later writes destroy what is there, and a name that goes takes the secret from whoever reads it there.
+    /// Version settings can make later writes destroy values, and a rename takes the secret from its readers.
+    /// Both therefore need more than `put`.
     async fn check_rights(
         &self,
         call: &Call<'_>,
@@ -153,7 +156,7 @@ impl Changing<'_> {
         Ok(())
     }
 
-    /// What lies at a secret's place now. Nothing of it leaves but with the record of the change.
+    /// Reads the current state of the secret. None of it is returned before the change is audited.
     async fn configured(&self, call: &Call<'_>, place: Place) -> Result<Option<Configured>, OperationError> {
         let cluster = &self.operations.cluster;
         let freshness = cluster.read_barrier(self.deadline).await?;
@@ -172,7 +175,7 @@ impl Changing<'_> {
         let name = self.name();
         call.check_name(name, secret, &record.name, freshness.index)
             .await?;
-        // All of it, whoever asks: what is not to change is written as it was.
+        // Decrypt all metadata regardless of permissions, because unchanged fields are written back.
         let metadata = call
             .open_metadata(secret, record.metadata.as_ref(), freshness.index)
             .await??;
@@ -184,7 +187,7 @@ impl Changing<'_> {
 }
 
 impl Configured {
-    /// Changes what is another.
+    /// Builds the steps that apply the differences.
     fn steps(
         &self,
         call: &mut Call<'_>,
@@ -227,11 +230,11 @@ impl Configured {
 }
 
 impl Operations {
-    /// Makes a secret without a version, and answers with all that is said of it. Needs `put`, and `delete` too if it
-    /// sets rules for its versions.
+    /// Creates a secret without a version and returns it. Requires `put`, and `delete` too if it has version
+    /// settings.
     ///
     /// # Errors
-    /// [`OperationError::AlreadyExists`] where one is there; whoever deletes it recoverably makes way.
+    /// [`OperationError::AlreadyExists`] if the name is in use. A soft-deleted secret does not block it.
     pub async fn create(
         &self,
         caller: &Caller,
@@ -258,7 +261,7 @@ impl Operations {
     }
 }
 
-/// Creating a secret with rules needs the same permission as adding them later.
+/// Creating a secret with version settings requires the same permission as adding them later.
 async fn authorize_creation(call: &Call<'_>, wanted: &Configuration) -> Result<(), OperationError> {
     if wanted.has_other_rules_than(&Configuration::default()) {
         call.require(Right::Delete, None).await?;
@@ -266,7 +269,7 @@ async fn authorize_creation(call: &Call<'_>, wanted: &Configuration) -> Result<(
     Ok(())
 }
 
-/// Makes a secret of which something is said, and that has no version.
+/// Builds the step that creates a secret without a version.
 fn creation(
     call: &Call<'_>,
     name: &FullName,

@@ -1,4 +1,4 @@
-//! Which version readers get when the active one is hidden, and when it is back.
+//! Decides which version becomes active when the active one is disabled or deleted, and when it is restored.
 
 use crate::operations::answers::BY_HAND;
 use conclave_cluster::{
@@ -6,8 +6,8 @@ use conclave_cluster::{
     model::{Version, VersionState},
 };
 
-/// Which version becomes the active one with a change of this one, if another does. `was_active`: the changed one was, until it
-/// was hidden.
+/// The version that becomes active when `change` is applied to `changed`, if that is a different one.
+/// `was_active`: `changed` was active until it was hidden.
 pub(super) fn next_active(
     secret: &SecretView,
     changed: &VersionView,
@@ -31,7 +31,7 @@ pub(super) fn next_active(
         .filter(|version| *version < active)
         .max();
     if !is_back {
-        // Whoever hides another one leaves the active one alone, also where that is hidden itself.
+        // Hiding another version never changes the active one, even if that is hidden too.
         return below.filter(|_| changed.version == active);
     }
     let is_read = others().any(|version| version.version == active);
@@ -45,7 +45,7 @@ pub(super) fn next_active(
     (returns || steps_in).then_some(changed.version)
 }
 
-/// Whether a version can be read after a change.
+/// Whether a version is enabled after a change.
 pub(super) fn is_enabled_by(change: VersionChange, version: &VersionView) -> bool {
     match change {
         VersionChange::Enable => true,
@@ -111,19 +111,19 @@ mod tests {
             (3, [Enabled, Disabled, Enabled], 3, delete, false, Some(1)),
             (3, [Disabled, GONE, Enabled], 3, Destroy, false, None),
             (3, [Enabled, Enabled, Enabled], 1, Disable, false, None),
-            // Somebody staged the third, and nobody activated it.
+            // Version 3 is staged and was never active.
             (2, [Enabled, Enabled, Enabled], 2, Disable, false, Some(1)),
             (2, [Disabled, Enabled, Enabled], 2, Disable, false, None),
             (2, [Enabled, Enabled, Disabled], 3, Enable, false, None),
-            // This one was active.
+            // Version 3 was active before it was hidden.
             (2, [Enabled, Enabled, Disabled], 3, Enable, true, Some(3)),
             (2, [Enabled, Enabled, GONE], 3, Undelete, true, Some(3)),
             (2, [Disabled, Enabled, Enabled], 1, Enable, true, None),
-            // The active one was the last, and somebody gives readers an older one.
+            // All versions are hidden, and a user brings back an older one.
             (3, [Disabled, GONE, Disabled], 2, Undelete, false, Some(2)),
             (3, [Disabled, Enabled, Disabled], 1, Enable, false, None),
             (3, [Enabled, Destroyed, GONE], 3, Undelete, false, None),
-            // It was hidden by itself, and stays so.
+            // The active version was hidden without a fallback, and stays active.
             (3, [Enabled, Enabled, GONE], 1, Disable, false, None),
             (3, [Disabled, Disabled, BY_HAND], 1, Enable, false, None),
             (3, [Enabled, Enabled, Enabled], 3, Enable, false, None),

@@ -1,4 +1,4 @@
-//! Changing what is there: which version is active, which are there at all, what is said of a secret, and where it lies.
+//! Changes to an existing secret: the states of its versions, the active version, its metadata and its name.
 
 mod configure;
 mod going_back;
@@ -27,72 +27,73 @@ use conclave_types::name::FullName;
 use tokio::time::Instant;
 use versions::Unfit;
 
-/// What is to change of a secret.
+/// A change to a secret.
 #[derive(Clone)]
 pub enum Change<'a> {
-    /// These versions are hidden, until somebody undoes it. The active one stays the active one.
+    /// Soft-deletes these versions. The active version stays active.
     Delete(Versions),
-    /// That is undone, also where a lifetime had ended: they get a new one.
+    /// Undeletes these versions, including expired ones. They get a new TTL.
     Undelete(Vec<Version>),
-    /// The values of these versions are destroyed, also in a secret of this name that is scheduled for deletion.
+    /// Destroys these versions, also in a secret of this name that is scheduled for deletion.
     Destroy(Vec<Version>),
-    /// All of these versions change their state, or none does: not if one is not there, or cannot be changed so.
+    /// Changes the state of all these versions atomically. Fails if one is missing or cannot be changed.
     All(Vec<Version>, VersionChange),
-    /// What is said of it, its name, and the rules for its versions: made of what is there. A secret is made, without a
-    /// version, where there is none. It is asked again where somebody else changed the secret meanwhile.
+    /// Updates the metadata, name and version settings, or creates the secret without a version. The function
+    /// is called again after a conflict.
     Configure(&'a Configure<'a>),
-    /// One version changes its state. Where that hides the active one, the highest below it that can be read becomes active:
-    /// so whoever disables the newest goes back to the one before, and comes back with it. A version that is enabled or
-    /// restored after it expired gets the limits of a new one, which needs `delete`.
+    /// Changes the state of one version. If that hides the active version, the highest readable one below it
+    /// becomes active until the hidden one is back. An expired version that is enabled or restored gets the
+    /// limits of a new one, which requires `delete`.
     Switch {
-        /// Which one.
+        /// The version.
         which: Which,
-        /// How.
+        /// The state change.
         change: VersionChange,
     },
-    /// What is said of one version, and its limits: made of what is there.
+    /// Updates one version's metadata and limits.
     ConfigureVersion {
-        /// Which one.
+        /// The version.
         which: Which,
-        /// How.
+        /// Computes the new configuration from the current one.
         configure: &'a ConfigureVersion<'a>,
     },
-    /// The whole secret is deleted, and can be restored for so many milliseconds.
+    /// Soft-deletes the whole secret.
     Remove {
-        /// For how long.
+        /// How long it can be restored, in milliseconds.
         recoverable_ms: u64,
     },
-    /// That is undone. Versions that are scheduled for deletion are restored with it.
+    /// Restores a soft-deleted secret, with its versions that are scheduled for deletion.
     Restore,
 }
 
-/// Versions of a secret. Numbers that none has are left out.
+/// A selection of versions. Unknown numbers are ignored.
 #[derive(Clone)]
 pub enum Versions {
-    /// The active one.
+    /// The active version.
     Active,
-    /// These.
+    /// The versions with these numbers.
     Numbered(Vec<Version>),
 }
 
-/// What was changed, and when.
+/// The result of a change.
 struct Changed {
-    /// The secret, where that is known without looking.
+    /// The secret's ID, if it is known without a lookup.
     secret: Option<SecretId>,
-    /// Its name since.
+    /// Its name after the change.
     name: FullName,
-    /// The version, where it was one.
+    /// The changed version, if there was exactly one.
     version: Option<Version>,
     applied: Applied,
 }
 
 impl Operations {
-    /// Changes a secret. Versions need `delete`, or `activate` where they are only disabled or enabled; its configuration
-    /// needs `put`, and `delete` too where its rules change, for these can make later writes destroy what is there.
+    /// Changes a secret. Changing versions requires `delete`, or `activate` if they are only disabled or
+    /// enabled. Changing the configuration requires `put`, and `delete` too for version settings, which can
+    /// make later writes destroy values.
     ///
     /// # Errors
-    /// [`OperationError::NotFound`] where no secret is there, and none is made. [`OperationError::Deleted`] where it is
-    /// deleted recoverably, and was asked for by its id.
+    /// [`OperationError::NotFound`] if the secret does not exist and the change does not create it.
+    /// [`OperationError::Deleted`] if it was named by ID and is soft-deleted.
     pub async fn change<'t>(
         &self,
         caller: &Caller,
@@ -104,7 +105,7 @@ impl Operations {
         changing.await.map(drop)
     }
 
-    /// As [`Self::change`], and answers with all that is said of the secret then.
+    /// As [`Self::change`], and returns the secret as it is afterwards.
     pub async fn change_and_see<'t>(
         &self,
         caller: &Caller,
@@ -166,8 +167,8 @@ impl Operations {
         }
     }
 
-    /// What is said of a secret that was just changed. Whatever is wrong with that: the change is done, and nobody is to
-    /// think otherwise.
+    /// Reads a secret that was just changed. The change is committed, so no error here may suggest that it
+    /// failed.
     async fn see_changed(
         &self,
         caller: &Caller,
@@ -200,7 +201,7 @@ impl Operations {
     }
 }
 
-/// One try to change a secret.
+/// One attempt to change a secret.
 struct Changing<'c> {
     operations: &'c Operations,
     caller: &'c Caller,
@@ -209,12 +210,12 @@ struct Changing<'c> {
 }
 
 impl<'c> Changing<'c> {
-    /// Begins its call, recorded as this action.
+    /// Begins the call, audited as `action`.
     async fn call(&self, action: Action) -> Result<Call<'c>, OperationError> {
         Call::about(self.operations, self.caller, action, self.aim, self.deadline).await
     }
 
-    /// Goes on unless the secret is deleted.
+    /// Fails if the secret is soft-deleted.
     async fn require_living(&self, call: &Call<'_>) -> Result<(), OperationError> {
         if !call.is_about_a_deleted_one() {
             return Ok(());
@@ -227,7 +228,7 @@ impl<'c> Changing<'c> {
         &self.aim.name
     }
 
-    /// What was changed, under the name that it had.
+    /// The result of a change that keeps the secret's name.
     fn changed(&self, applied: Applied) -> Changed {
         Changed {
             secret: self.aim.found.as_ref().map(|found| found.secret()),

@@ -1,6 +1,8 @@
-//! One version of a secret: its state, what is said of it, and its limits. Where the active one is hidden, the same command
-//! activates the highest below it that can be read: so all dialects' readers go back to the same version, and come back with
-//! it. A version above it that was only staged is never activated so: somebody has yet to decide that.
+//! Changes one version's state, metadata and limits.
+//!
+//! If a change hides the active version, the same command activates the highest readable version below it. So
+//! readers of all APIs fall back to the same version, and return together. A staged version above it is never
+//! activated this way, because no user has decided to activate it.
 
 use super::{
     Changed, Changing,
@@ -20,25 +22,25 @@ use conclave_cluster::{
 };
 use conclave_types::grants::Action as Right;
 
-/// Makes a version's new configuration of what is there.
+/// Computes a version's new configuration from its current state.
 pub type ConfigureVersion<'a> =
     dyn Fn(&VersionFacts) -> Result<VersionConfiguration, OperationError> + Send + Sync + 'a;
 
-/// What is said of a version, and its limits.
+/// A version's metadata and limits.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct VersionConfiguration {
-    /// What callers say of it.
+    /// Its user-defined metadata.
     pub metadata: VersionMetadata,
-    /// State time in milliseconds at which its lifetime ends.
+    /// State time in milliseconds when it expires.
     pub expires_ms: Option<u64>,
-    /// Disclosures left, where they are counted.
+    /// Reads left, if they are limited.
     pub disclosures_left: Option<u32>,
-    /// What the end of either does.
+    /// What happens when it expires or has no reads left.
     pub on_end: EndAction,
 }
 
 impl VersionConfiguration {
-    /// The present one.
+    /// A version's current configuration.
     pub fn of(facts: &VersionFacts) -> Self {
         Self {
             metadata: facts.metadata.clone(),
@@ -49,7 +51,7 @@ impl VersionConfiguration {
     }
 }
 
-/// A secret as it was found, and one of its versions.
+/// The current state of a secret and one of its versions.
 struct Present {
     secret: SecretView,
     version: VersionView,
@@ -66,7 +68,7 @@ impl Changing<'_> {
         let (action, verb) = words(change);
         let mut call = self.call(action).await?;
         let right = match change {
-            // What is served changes, and nothing is lost.
+            // These change what is served, but lose no data.
             VersionChange::Enable | VersionChange::Disable => Right::Activate,
             VersionChange::Delete { .. }
             | VersionChange::Undelete
@@ -83,7 +85,7 @@ impl Changing<'_> {
             VersionState::Deleted { .. } | VersionState::DeletedDisabled { .. }
         );
         if is_deleted && change == VersionChange::Enable {
-            // Whoever wants it back restores it.
+            // A deleted version must be restored, not enabled.
             return Err(call.record_failure(place, OperationError::NotAvailable).await);
         }
         let metadata = present.metadata(&call, version).await?;
@@ -138,7 +140,7 @@ impl Changing<'_> {
         })
     }
 
-    /// Changes what is said of one version, and its limits.
+    /// Changes one version's metadata and limits.
     pub(super) async fn configure_version(
         &self,
         which: Which,
@@ -148,7 +150,7 @@ impl Changing<'_> {
         call.require(Right::Put, number(which)).await?;
         let present = self.present(&mut call, which).await?;
         let place = call.keyring.place(self.name());
-        // All of it, whoever asks: what is not to change is written as it was.
+        // Decrypt all metadata regardless of permissions, because unchanged fields are written back.
         let metadata = present.metadata(&call, &present.version).await?;
         let facts = VersionFacts::new(&present.version, metadata, present.applied.time_ms);
         let before = VersionConfiguration::of(&facts);
@@ -214,7 +216,7 @@ impl Changing<'_> {
         })
     }
 
-    /// What lies there now, and which of its versions is meant. The call's steps are made of that.
+    /// Reads the secret as [`Self::look`] does, and selects a version.
     async fn present(&self, call: &mut Call<'_>, which: Which) -> Result<Present, OperationError> {
         self.operations
             .wait_briefly_for_rules(FETCH, self.deadline)
@@ -233,7 +235,8 @@ impl Changing<'_> {
         })
     }
 
-    /// What lies there now. The call's steps are made of that, and nothing of it leaves but with their records.
+    /// Reads the current secret and makes the call conditional on its revision. None of it is returned before
+    /// the call is audited.
     pub(super) async fn look(&self, call: &mut Call<'_>) -> Result<(SecretView, Applied), OperationError> {
         let cluster = &self.operations.cluster;
         let freshness = cluster.read_barrier(self.deadline).await?;
@@ -262,7 +265,7 @@ impl Changing<'_> {
         Ok((seen, applied))
     }
 
-    /// Says this of a version, and leaves its limits.
+    /// Builds the step that sets a version's metadata and leaves its limits unchanged.
     pub(super) fn saying(
         &self,
         call: &Call<'_>,
@@ -281,7 +284,7 @@ impl Changing<'_> {
         Ok(call.step_as(Action::Configure, saying))
     }
 
-    /// Gives a version the limits that a new one would get. An end that somebody named is called off.
+    /// Builds the step that gives a version the limits of a new one. An explicit expiry time is cleared.
     async fn renewing(
         &self,
         call: &Call<'_>,
@@ -306,7 +309,7 @@ impl Changing<'_> {
         Ok(call.step_as(Action::Configure, renewing))
     }
 
-    /// Does it, all or nothing.
+    /// Proposes the steps as one command.
     pub(super) async fn done(&self, call: &Call<'_>, steps: Vec<Step>) -> Result<Changed, OperationError> {
         let answer = call.propose_steps(steps).await?;
         match answer.outcome {
@@ -317,7 +320,7 @@ impl Changing<'_> {
 }
 
 impl Present {
-    /// All that is said of one of the secret's versions.
+    /// Decrypts the metadata of one of the secret's versions.
     async fn metadata(
         &self,
         call: &Call<'_>,
@@ -347,7 +350,7 @@ pub(super) fn has_expired(version: &VersionView, now_ms: u64) -> bool {
     version.disclosures_left == Some(0) || version.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
 }
 
-/// The version that is meant, if it is there.
+/// The selected version, if it exists.
 fn pick(secret: &SecretView, which: Which) -> Option<&VersionView> {
     let versions = &secret.versions;
     let numbered = |number: Version| versions.iter().find(|version| version.version == number);

@@ -14,7 +14,7 @@ use conclave_cluster::{
 pub(super) struct Occupants {
     place: Place,
     has_current: bool,
-    /// At most as many as a place has tombstones with an owner (64).
+    /// Bounded by the tombstones with an owner that a name key can have (64).
     scheduled: Vec<(SecretId, SecretRecord)>,
 }
 
@@ -35,7 +35,7 @@ impl Occupants {
                 scheduled.push((secret, former));
             }
         }
-        // Earlier versions of the state machine know neither this precondition nor scheduled deletions.
+        // Older state machine versions know neither this precondition nor scheduled deletions.
         if cluster.rules_in_force() >= FETCH {
             call.made_of = Some(Precondition::StillThere {
                 place,

@@ -1,4 +1,4 @@
-//! The states of several versions, and which one is active.
+//! Deletes, undeletes, destroys and activates versions.
 
 use super::{Changed, Changing, Versions, scheduled::Occupants};
 use crate::operations::{
@@ -14,25 +14,26 @@ use conclave_cluster::{
 use conclave_types::{grants::Action as Right, name::FullName};
 use tokio::time::Instant;
 
-/// A deletion that [can be told](super::super::answers::BY_HAND) from an end by time, and is never too old to be undone.
+/// A deletion by a user. It is [distinguishable](super::super::answers::BY_HAND) from expiry and can be
+/// undone at any time.
 pub(in crate::operations) const BY_HAND: VersionChange = VersionChange::Delete {
     recoverable_ms: Some(u64::MAX),
 };
 
-/// What a deletion by hand is undone with: versions come back with the lifetime of new ones.
+/// Undoes a deletion by a user. The versions get the TTL of new ones.
 pub const UNDELETE: VersionChange = VersionChange::UndeleteFor { lifetime_ms: None };
 
-/// What becomes of versions that are not there, or cannot be changed as asked.
+/// What to do with versions that do not exist or cannot be changed as requested.
 #[derive(Clone, Copy)]
 pub(super) enum Unfit {
-    /// The others are changed without them.
+    /// Skip them and change the others.
     LeftOut,
-    /// None is changed.
+    /// Reject the whole change.
     Refused,
 }
 
 impl Changing<'_> {
-    /// Hides versions until somebody undoes it.
+    /// Soft-deletes versions without a time limit.
     pub(super) async fn delete_versions(&self, versions: Versions) -> Result<Changed, OperationError> {
         match versions {
             Versions::Active => self.delete_active().await,
@@ -40,7 +41,7 @@ impl Changing<'_> {
         }
     }
 
-    /// Changes these, where they are there and can be changed so.
+    /// Changes the state of these versions.
     pub(super) async fn change_versions(
         &self,
         versions: Vec<Version>,
@@ -55,7 +56,7 @@ impl Changing<'_> {
         }
         let (action, verb) = words(change);
         let mut call = self.call(action).await?;
-        // Of several versions the record's clear part names none.
+        // The unencrypted part of an audit entry has no room for several versions, so the detail lists them.
         call.detail = Some(detail(verb, &versions));
         let one = versions.first().copied().filter(|_| versions.len() == 1);
         call.require(Right::Delete, one).await?;
@@ -111,7 +112,7 @@ impl Changing<'_> {
         self.done(call, steps).await
     }
 
-    /// How long a version lives that comes back now: as long as a new one.
+    /// The TTL of a version that is restored now: that of a new version.
     pub(super) async fn new_lifetime_ms(
         &self,
         call: &Call<'_>,
@@ -150,7 +151,8 @@ impl Changing<'_> {
                 revision: record.revision,
             });
         }
-        // Where there is none, that is recorded, and refused, if there is no secret either.
+        // Without an active version this only audits the attempt. It is rejected if the secret does not
+        // exist.
         let answer = call.propose(Operation::ChangeKnownVersions {
             at: at(place),
             versions,
@@ -164,7 +166,7 @@ impl Changing<'_> {
 }
 
 impl Operations {
-    /// Makes a version the active one. Needs `activate`.
+    /// Activates a version. Requires `activate`.
     pub async fn activate(
         &self,
         caller: &Caller,
@@ -189,7 +191,7 @@ impl Operations {
         activated
     }
 
-    /// Destroys one version, which must be there and not be the active one. Needs `delete`.
+    /// Destroys one version, which must exist and not be active. Requires `delete`.
     pub async fn delete_version(
         &self,
         caller: &Caller,
@@ -217,7 +219,7 @@ impl Operations {
     }
 }
 
-/// What records call a change of versions, and what they say of it beside that.
+/// The audit action of a version change, and the verb for its detail text.
 pub(in crate::operations) fn words(change: VersionChange) -> (Action, &'static str) {
     match change {
         VersionChange::Enable => (Action::Restore, "enabled"),

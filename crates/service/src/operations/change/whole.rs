@@ -1,4 +1,4 @@
-//! Whole secrets: deleted, restored, destroyed.
+//! Soft-deletes, restores and destroys whole secrets.
 
 use super::{
     Changed, Changing,
@@ -24,7 +24,7 @@ use tokio::time::Instant;
 const REACTIVATION_CANDIDATES_MAX: usize = 256;
 
 impl Changing<'_> {
-    /// Deletes the secret so that it can be restored for a while.
+    /// Soft-deletes the secret.
     pub(super) async fn remove(&self, recoverable_ms: u64) -> Result<Changed, OperationError> {
         let mut call = self.call(Action::Delete).await?;
         call.require(Right::Delete, None).await?;
@@ -40,7 +40,7 @@ impl Changing<'_> {
         self.done(&call, vec![step]).await
     }
 
-    /// Puts a deleted secret back where it was, and restores its versions that are scheduled for deletion.
+    /// Restores a soft-deleted secret under its old name, with its versions that are scheduled for deletion.
     pub(super) async fn restore(&self) -> Result<Changed, OperationError> {
         let mut call = self.call(Action::Restore).await?;
         call.require(Right::Delete, None).await?;

@@ -1,4 +1,4 @@
-//! Adding values.
+//! Writes new versions of secrets.
 
 mod import;
 mod present;
@@ -23,8 +23,8 @@ use storing::Terms;
 use tokio::time::Instant;
 
 impl Operations {
-    /// Adds a value as setec does: the first is activated, later ones are not; a value that the
-    /// active or else the latest version has already is not stored again. Needs `put`.
+    /// Adds a version with setec's rules: only the first is activated, and a value that the active or the
+    /// latest version already has is not stored again. Requires `put`.
     pub async fn put(
         &self,
         caller: &Caller,
@@ -38,12 +38,12 @@ impl Operations {
         self.put_by(&call, name, &value, &Rules::setec()).await
     }
 
-    /// Adds a value by a dialect's rules, and answers with all that is said of it then. Needs `put`, and `activate` too
-    /// where each write activates.
+    /// Adds a version with an API's rules, and returns it with its secret. Requires `put`, and `activate` too
+    /// if the rules always activate.
     ///
     /// # Errors
-    /// [`OperationError::CheckAndSet`] where another version is active than the one that the rules name.
-    /// [`OperationError::Deleted`] where the secret is, and was asked for by its id.
+    /// [`OperationError::CheckAndSet`] if the active version is not the one that the rules name.
+    /// [`OperationError::Deleted`] if the secret was named by ID and is soft-deleted.
     pub async fn write<'t, 'n>(
         &self,
         caller: &Caller,
@@ -118,7 +118,8 @@ impl Operations {
                     let by_store = terms.store.check_and_set_required;
                     let check = |active, by_secret| rules.follows.check(active, by_store || by_secret);
                     let present = self.present(&call, name, place, check).await?;
-                    // Its end is another matter: whoever changes the rules for versions may leave one behind.
+                    // Only a read limit is checked. An old expiry can remain after the secret's settings
+                    // changed.
                     let limits = present.check_limits(true, false);
                     let changed = limits.and_then(|()| make(present.value)).and_then(|value| {
                         self.check_size(&value)?;
@@ -143,7 +144,7 @@ impl Operations {
                     return Err(OperationError::CheckAndSet);
                 }
                 Err(Refusal::Changed) => {}
-                // What the new value was made of is not active any more.
+                // The version that the new value was computed from is no longer active.
                 Err(Refusal::Precondition { .. }) if is_made_of_it => {}
                 Err(refusal) => return Err(refusal.into()),
             }
@@ -151,7 +152,7 @@ impl Operations {
         }
     }
 
-    /// Compares with what this node happens to have: until the write is done another may be.
+    /// A planted fault: checks against local state, which can change before the write applies.
     #[cfg(feature = "planted-faults")]
     fn check_here(&self, place: &Place, follows: Follows) -> Result<(), OperationError> {
         let view = self.cluster.view();
@@ -160,10 +161,10 @@ impl Operations {
         follows.check(record.and_then(|record| record.active), false)
     }
 
-    /// Makes and activates exactly this version. Needs `create-version`.
+    /// Creates and activates a version with this number. Requires `create-version`.
     ///
     /// # Errors
-    /// [`OperationError::VersionUsed`] when that number ever had a value.
+    /// [`OperationError::VersionUsed`] if the number has been used before.
     pub async fn create_version(
         &self,
         caller: &Caller,
@@ -177,11 +178,11 @@ impl Operations {
         self.put_by(&call, name, &value, &rules).await
     }
 
-    /// Makes exactly this version, and leaves active what is unless it is told to activate it. Needs `create-version`,
-    /// and `activate` too where it activates: without that, nothing is made.
+    /// Creates a version with this number, and activates it if `activate` is set. Requires `create-version`,
+    /// and `activate` to activate; otherwise nothing is created.
     ///
     /// # Errors
-    /// [`OperationError::VersionUsed`] when that number ever had a value.
+    /// [`OperationError::VersionUsed`] if the number has been used before.
     pub async fn add_version(
         &self,
         caller: &Caller,
@@ -202,7 +203,7 @@ impl Operations {
         self.put_by(&call, name, &value, &rules).await
     }
 
-    /// Begins to make a version of a chosen number.
+    /// Begins and authorizes a call that creates a version with a given number.
     async fn creation<'a>(
         &'a self,
         caller: &'a Caller,
@@ -218,7 +219,7 @@ impl Operations {
         Ok(call)
     }
 
-    /// As [`Self::try_put`], with nothing that has to hold.
+    /// As [`Self::try_put`], without preconditions.
     async fn put_by(
         &self,
         call: &Call<'_>,
@@ -246,7 +247,7 @@ impl Operations {
 }
 
 impl Follows {
-    /// That the caller is right about it.
+    /// This condition as a precondition of the command.
     fn precondition(self, place: Place) -> Option<Precondition> {
         let version = match self {
             Self::Anything => return None,
@@ -256,7 +257,7 @@ impl Follows {
         Some(Precondition::ActiveIs { place, version })
     }
 
-    /// The same of a secret whose active version is known.
+    /// Checks this condition against a known active version.
     fn check(self, active: Option<Version>, is_required: bool) -> Result<(), OperationError> {
         match self {
             Self::Anything if is_required => Err(OperationError::CheckAndSetRequired),

@@ -1,4 +1,4 @@
-//! The value that a new one is made of.
+//! Reads a secret's active value, from which a patch, copy or move builds a new one.
 
 use crate::operations::{OperationError, Operations, call::Call};
 use conclave_cluster::{
@@ -9,21 +9,21 @@ use conclave_seal::Keyring;
 use conclave_types::{name::FullName, plaintext::Plaintext};
 use std::io;
 
-/// A value that is changed, and what it is.
+/// The active value and its version.
 pub(super) struct Present {
     pub(super) value: Plaintext,
     pub(super) secret: SecretId,
     pub(super) version: Version,
-    /// The secret's, which counts its changes.
+    /// The secret's revision.
     pub(super) revision: u64,
-    /// Whether it can be read only so often.
+    /// Whether the version has a read limit.
     pub(super) is_counted: bool,
-    /// Whether it ends at a time.
+    /// Whether the version expires.
     pub(super) has_end: bool,
 }
 
 impl Present {
-    /// Whoever writes something made of it gets no value that lives on for longer than it, nor one that is read more often.
+    /// Fails if the derived value would lose this one's expiry or read limit.
     pub(super) fn check_limits(&self, gets_end: bool, gets_count: bool) -> Result<(), OperationError> {
         let lost = match (self.has_end && !gets_end, self.is_counted && !gets_count) {
             (_, true) => "can be read only so often",
@@ -37,9 +37,11 @@ impl Present {
 }
 
 impl Operations {
-    /// The active version's value, of which nothing leaves: what is made of it is written on the precondition that it is
-    /// still active. That there is none to be had is recorded, and that the caller takes another for the active one: `check` is
-    /// given that, and whether the secret wants every write to name it.
+    /// Decrypts the active value, which must not be returned to the caller. Write the derived value with the
+    /// precondition that the version is still active.
+    ///
+    /// `check` gets the active version and whether the secret requires check-and-set. Its failure is audited,
+    /// and so is a missing value.
     pub(super) async fn present(
         &self,
         call: &Call<'_>,
@@ -68,7 +70,7 @@ impl Operations {
     }
 }
 
-/// The active version of a secret, still sealed.
+/// The active version of a secret, still encrypted.
 struct Found {
     secret: SecretId,
     name: Sealed,
@@ -81,8 +83,8 @@ struct Found {
 }
 
 impl Found {
-    /// What is active at a place at a state time in milliseconds, or why nothing is to be had. Who is wrong about which
-    /// version that is hears only this, also where its value is gone.
+    /// The active version at `now_ms`, or why there is none. A check-and-set failure takes precedence over an
+    /// unavailable value.
     fn active(
         view: &StateView,
         place: &Place,

@@ -1,4 +1,5 @@
-//! Storing one value: sealed for the secret that lies there, and again where another one does.
+//! Builds and proposes the command that stores one value. The ciphertext is bound to the secret's ID, so it
+//! is encrypted again if the name turns out to belong to another secret.
 
 use crate::operations::{
     AboutSecret, Follows, OperationError, Operations, PutVersion, Rules, SecretFacts, StoreSettings,
@@ -15,35 +16,35 @@ use conclave_types::{name::FullName, plaintext::Plaintext, random::random_bytes}
 
 const LOG_TARGET: &str = "conclave::operations::write::storing";
 
-/// How often a put is sealed again because another secret came to lie at its place meanwhile.
+/// The number of attempts while the secret under the name changes concurrently.
 const TRIES: usize = 8;
 
-/// What holds for one put beside its rules.
+/// The inputs of one put besides its [`Rules`].
 #[derive(Default)]
 pub(super) struct Terms<'a> {
     pub(super) preconditions: Vec<Precondition>,
-    /// What the store sets for its secrets.
+    /// The store's settings.
     pub(super) store: StoreSettings,
-    /// What is said of the version.
+    /// The new version's metadata.
     pub(super) metadata: Option<&'a VersionMetadata>,
-    /// Looks at what is said of the secret, and may change it.
+    /// Inspects the secret's metadata and may change it.
     pub(super) about: Option<&'a AboutSecret<'a>>,
     /// Sets the metadata of a secret that the put creates.
     pub(super) on_creation: Option<&'a AboutSecret<'a>>,
-    /// What is done before, in the same command.
+    /// Steps that precede the put in the same command.
     pub(super) before: Vec<Step>,
 }
 
-/// What a write looked at of the secret that lies there: it is done only while that is so.
+/// What a write read of the existing secret. The write applies only at this revision.
 struct LookedAt {
     revision: u64,
-    /// The version with the highest number.
+    /// The highest version number.
     previous: Option<Version>,
-    /// What is said of the secret, where that changes.
+    /// The secret's new metadata, if it changes.
     metadata: Option<Sealed>,
 }
 
-/// What a put came to.
+/// The result of a put.
 pub(super) struct Stored {
     secret: SecretId,
     pub(super) put: PutVersion,
@@ -51,9 +52,9 @@ pub(super) struct Stored {
 }
 
 impl Operations {
-    /// Seals for the secret that lies at the place, or for a new one, and again when it turns out
-    /// that another lies there. The local state may be behind; the machine decides. [`Refusal::Changed`] where others were
-    /// faster again and again.
+    /// Encrypts a value for the secret under this name, or for a new one, and proposes the put. Local state
+    /// may be stale, so it retries if the state machine finds another secret. Returns [`Refusal::Changed`]
+    /// after repeated conflicts.
     pub(super) async fn try_put(
         &self,
         call: &Call<'_>,
@@ -71,7 +72,8 @@ impl Operations {
             if present.is_none()
                 && let Err(error) = name.check_new()
             {
-                // This node may not know the secret yet, and what has such a name keeps it.
+                // An existing secret may keep a name that is invalid for new ones, and this node may not know
+                // it yet.
                 self.cluster.read_barrier(call.deadline).await?;
                 present = lies_there()?;
                 if present.is_none() {
@@ -117,7 +119,7 @@ impl Operations {
             if let (Some(looked_at), Some((_, revision))) = (&looked_at, &obeyed.settings)
                 && looked_at.revision != *revision
             {
-                // They are of two states.
+                // The two reads saw different revisions.
                 continue;
             }
             let (settings, mut revision) = obeyed.settings.unzip();
@@ -146,7 +148,7 @@ impl Operations {
             }));
             put.preconditions.clone_from(&terms.preconditions);
             put.preconditions.extend(store_unchanged);
-            // Mostly the put alone, and a step is large.
+            // Usually there is only the put, and a step is large.
             let mut steps = Vec::with_capacity(terms.before.len() + 1);
             steps.extend_from_slice(&terms.before);
             if let Some(looked_at) = &looked_at {
@@ -158,7 +160,7 @@ impl Operations {
                 }
             }
             if let Some(revision) = revision.filter(|_| settings.is_some() || told.is_some()) {
-                // Before the put: that destroys what is not kept.
+                // Configure first, because the put destroys the versions over the limit.
                 let mut configuring = call.step_as(
                     Action::Configure,
                     Operation::Configure {
@@ -174,7 +176,8 @@ impl Operations {
             steps.push(put);
             let previous = looked_at.and_then(|looked_at| looked_at.previous);
             if let Some(version) = previous.filter(|_| rules.disable_previous) {
-                // Behind the put, which may be made of it. One that is not enabled any more stays as it is.
+                // Disable after the put, which may be derived from that version. One that is not enabled
+                // stays as it is.
                 let disabling = Operation::ChangeKnownVersions {
                     at: at(place),
                     versions: vec![version],
@@ -201,7 +204,7 @@ impl Operations {
                     }
                     _ => return Err(unexpected_answer()),
                 },
-                // Without a secret there is nothing to configure.
+                // Another step found no secret, so it was deleted concurrently.
                 Outcome::Refused {
                     step,
                     refusal: Refusal::NotFound,
@@ -221,8 +224,7 @@ impl Operations {
         Ok(Err(Refusal::Changed))
     }
 
-    /// Looks at what the write is to change beside its version, as this node has it: of the secret that lies there, or of a
-    /// new one.
+    /// Reads from local state what the write changes besides its version, and runs the metadata hooks.
     async fn look_before(
         &self,
         call: &Call<'_>,
@@ -264,7 +266,8 @@ impl Operations {
         }))
     }
 
-    /// What a write to a secret has to obey. Nothing, where it is gone: then the write is refused, and tried again.
+    /// The settings that a write to this secret must obey. None if the secret is gone: the write is then
+    /// rejected and retried.
     async fn obeyed(
         &self,
         call: &Call<'_>,
@@ -273,7 +276,7 @@ impl Operations {
         store: &StoreSettings,
     ) -> Result<Obeyed, OperationError> {
         if self.cluster.view().secret(&secret)?.is_none() {
-            // This node is behind.
+            // This node is lagging.
             self.cluster.read_barrier(call.deadline).await?;
         }
         let view = self.cluster.view();
@@ -286,7 +289,7 @@ impl Operations {
             .await?;
         Ok(match metadata {
             Ok(metadata) => Obeyed::new(store, rules, &record, &metadata),
-            // What a caller said of it is not known here: then it stays as it is, if the store keeps no more.
+            // The secret's own limit is unreadable, so keep the stored one unless the store's is higher.
             Err(_) => Obeyed {
                 settings: Obeyed::raising(store.keep_versions, &record).settings,
                 ..Obeyed::new(store, rules, &record, &SecretMetadata::default())
@@ -294,8 +297,8 @@ impl Operations {
         })
     }
 
-    /// What a write has to do that obeys no store, lest it destroys what is kept by now: the secret's number may be from
-    /// before somebody raised it, or took it back.
+    /// The version limit for a write that does not apply the store's settings. The secret's stored limit may
+    /// predate a raised or removed one, and would then destroy versions that should be retained.
     async fn kept_by_now(
         &self,
         call: &Call<'_>,
@@ -308,7 +311,7 @@ impl Operations {
         };
         let mut is_limited = keeps_by_number()?;
         if is_limited.is_none() {
-            // This node is behind.
+            // This node is lagging.
             self.cluster.read_barrier(call.deadline).await?;
             is_limited = keeps_by_number()?;
         }
@@ -316,7 +319,7 @@ impl Operations {
             return Ok(Obeyed::default());
         }
         let store = self.obeyed_settings(call, &name.store_path()).await?;
-        // Only now it is the present one.
+        // Read the secret again, after the barrier.
         let view = self.cluster.view();
         let Some(record) = view.secret(&secret)? else {
             return Ok(Obeyed::default());
@@ -325,14 +328,14 @@ impl Operations {
         let metadata = call.open_metadata(secret, record.metadata.as_ref(), index).await;
         let kept = match metadata {
             Ok(Ok(metadata)) => store.keep(metadata.keep_versions).or(Some(Rules::KEEP_VERSIONS)),
-            // No reason to refuse a write that says nothing of it.
+            // Unreadable metadata is no reason to reject a write that does not touch it.
             Ok(Err(_)) | Err(_) => store.keep_versions,
         };
         Ok(Obeyed::raising(kept, &record))
     }
 
-    /// What is said of a version that was just stored, and of its secret. Whatever is wrong with that: it is stored, and
-    /// nobody is to think otherwise.
+    /// Reads the version that was just stored, and its secret. The write is committed, so no error here may
+    /// suggest that it failed.
     pub(super) async fn written(
         &self,
         call: &Call<'_>,
@@ -374,15 +377,15 @@ impl Operations {
     }
 }
 
-/// Limits of a new version; `None`: the secret's own.
+/// The limits of a new version. `None`: the secret's default.
 struct Limits {
     lifetime_ms: Option<u64>,
     on_end: Option<EndAction>,
 }
 
 impl Limits {
-    /// Of a version in a secret that is there and has to live so long (`Some`), or in a new one. What its store sets ends
-    /// in a deletion, unless the write says otherwise.
+    /// `present` is `None` for a new secret, and otherwise has the store's TTL if that applies. A version
+    /// that expires by the store's TTL is soft-deleted, unless the write specifies another action.
     fn new(rules: &Rules, store: &StoreSettings, present: Option<Option<u64>>) -> Self {
         let by_store_ms = match rules.lifetime_ms {
             Some(_) => store.lifetime_ms,

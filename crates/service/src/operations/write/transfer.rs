@@ -1,5 +1,7 @@
-//! Copying and moving values from one secret to another. Nobody is given the value, yet whoever reads the other secret gets
-//! it: so it counts as disclosed, and is recorded at both.
+//! Copies or moves a value from one secret to another.
+//!
+//! The caller does not get the value, but readers of the destination do. So a transfer counts as a read of
+//! the source, and is audited under both secrets.
 
 use super::{Follows, Rules, Terms};
 use crate::operations::{
@@ -18,12 +20,12 @@ use conclave_cluster::{
 use conclave_types::{grants::Action as Right, name::FullName};
 use tokio::time::Instant;
 
-/// What becomes of the secret whose value is transferred.
+/// What happens to the source.
 #[derive(Clone, Copy)]
 pub enum Transfer<'a> {
     /// It stays as it is.
     Copy,
-    /// Its active version is deleted, recoverably, by this caller: the one who reads it, as judged for that.
+    /// Its active version is soft-deleted. `deleter` is the same caller, as authorized for that deletion.
     Move { deleter: &'a Caller },
 }
 
@@ -35,14 +37,16 @@ struct MetadataHooks<'a> {
 }
 
 impl Operations {
-    /// Writes the active version of one secret as a new one of another, which is made where there is none. All of it is one
-    /// command: a value that may be disclosed once is used up only if it arrives. Needs `get` for the source, `delete` too if
-    /// it is moved, and `put` and `activate` for the destination. Each comes with the caller as it was judged for it. `about`
-    /// looks at what is said of the destination, as for any write ([`crate::operations::NewVersion::about`]).
+    /// Writes the active version of one secret as a new version of another, which is created if necessary. It
+    /// is one command, so a single-read value is used up only if it arrives.
+    ///
+    /// Requires `get` on the source, `delete` too for a move, and `put` and `activate` on the destination.
+    /// Each name comes with the caller as authorized for it. `about` inspects the destination's metadata
+    /// ([`crate::operations::NewVersion::about`]).
     ///
     /// # Errors
-    /// [`OperationError::NotFound`], [`OperationError::VersionNotFound`] and [`OperationError::NotAvailable`] are about the
-    /// source.
+    /// [`OperationError::NotFound`], [`OperationError::VersionNotFound`] and [`OperationError::NotAvailable`]
+    /// are about the source.
     pub async fn transfer(
         &self,
         source: (&Caller, &FullName),
@@ -95,7 +99,7 @@ impl Operations {
                 .transfer_once(source, destination, transfer, hooks, deadline)
                 .await
             {
-                // Somebody else changed the source meanwhile.
+                // A concurrent request changed the source.
                 Err(OperationError::Changing) => tries.again(deadline).await?,
                 written => return written,
             }
@@ -132,12 +136,12 @@ impl Operations {
             return Err(writing.record_failure(place, required).await);
         }
         let _turn = self.changes.take(&place, deadline).await?;
-        // Whatever is active: the command names it.
+        // Any active version will do, because the command names it.
         let any = |_, _| Ok(());
         let source_place = reading.keyring.place(from);
         let present = self.present(&reading, from, source_place, any).await?;
         self.check_size(&present.value)?;
-        // That it is read here counts.
+        // A read limit is no obstacle: the transfer spends one of the source's reads.
         if let Err(error) = present.check_limits(store.lifetime_ms.is_some(), true) {
             return Err(writing.record_failure(place, error).await);
         }
@@ -165,7 +169,7 @@ impl Operations {
     }
 }
 
-/// What is done to the source.
+/// The steps that read the source and, for a move, delete its version.
 fn leaving(reading: &Call<'_>, deleting: Option<&Call<'_>>, from: &FullName, version: Version) -> Vec<Step> {
     let at = at(reading.keyring.place(from));
     let mut steps = vec![reading.step(Operation::Disclose {

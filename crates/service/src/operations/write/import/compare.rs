@@ -1,10 +1,11 @@
-//! A secret here beside the same on another server.
+//! Compares a secret on the source server of an import with its local copy. In names and messages, "there" is
+//! the source and "here" is this cluster.
 //!
-//! What nobody changed here since it was copied follows what happened there: new versions, deleted ones, other rules. What
-//! somebody changed here is a difference, and so is what was never copied from there and is not the same.
+//! A copy that was not changed locally follows the source: new versions, deletions and settings. A local
+//! change is a conflict, and so is a differing value that was not imported from this source.
 //!
-//! Invariant: no value is destroyed here for being destroyed there. What was since it was copied can be undeleted here: who
-//! empties the old server after everything moved would else lose the last copy.
+//! Invariant: a value that was destroyed at the source is only soft-deleted here. Otherwise, emptying the old
+//! server after a migration would lose the last copy.
 
 use super::{ImportedSecret, ImportedState, ImportedVersion, ImportedVersions};
 use crate::operations::change::BY_HAND;
@@ -18,20 +19,20 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-/// What lies here.
+/// The local secret.
 pub(super) struct Present {
     pub(super) secret: SecretId,
     pub(super) revision: u64,
     pub(super) metadata: SecretMetadata,
     pub(super) settings: SecretSettings,
     pub(super) active: Option<Version>,
-    /// All numbers that it ever had.
+    /// All version numbers that it ever used.
     pub(super) used: NumberRanges,
-    /// Destroyed ones may be missing.
+    /// Its versions. Destroyed ones may be missing.
     pub(super) versions: BTreeMap<Version, PresentVersion>,
 }
 
-/// One of its versions.
+/// A version of the local secret.
 pub(super) struct PresentVersion {
     pub(super) state: VersionState,
     pub(super) expires_ms: Option<u64>,
@@ -39,32 +40,33 @@ pub(super) struct PresentVersion {
     pub(super) digest: Option<ValueDigest>,
 }
 
-/// What tells both apart.
+/// The differences between the source and the local secret.
 #[derive(Default, PartialEq, Debug)]
 pub(super) struct Comparison {
-    /// Not here. The active one comes last: until then a copy is recognised as unfinished.
+    /// Versions that do not exist locally. The active one is last, so that an interrupted import is
+    /// recognizable.
     pub(super) missing: Vec<Version>,
-    /// The one value of a server without numbers is another there by now, or is not here yet.
+    /// For an unversioned source: its value has changed or has not been imported yet.
     pub(super) is_another: bool,
-    /// Here; whether with the same value shows when that is sent.
+    /// Versions that exist locally, but cannot be compared until their values are sent.
     pub(super) unsure: Vec<Version>,
-    /// The same by their values, which nobody has to send again once that is noted; or described anew there.
+    /// Versions to mark as imported because their values match, or whose description changed at the source.
     pub(super) to_note: Vec<Version>,
-    /// Hidden there since they were copied, or brought back since they were hidden. Those that are active come last.
+    /// State changes to copy from the source: hiding or restoring a version. Active versions are last.
     pub(super) to_follow: Vec<(Version, VersionChange)>,
-    /// Active there since the one that is active here was hidden, or it was brought back.
+    /// The version to activate, because the source hid the locally active one or restored this one.
     pub(super) to_activate: Option<Version>,
-    /// Their numbers are used here, and their values can be had there alone, once somebody brings them back.
+    /// Versions whose numbers are used locally, but whose values can be recovered only at the source.
     pub(super) only_numbers: Vec<Version>,
-    /// What is said of the secret, and the rules for its versions, are to be what they are there.
+    /// Whether the metadata and version settings are to be copied from the source.
     pub(super) is_told_anew: bool,
-    /// In sentences.
+    /// The conflicts, as messages.
     pub(super) differences: Vec<String>,
 }
 
 impl Comparison {
-    /// `buried`: the numbers of secrets that lay here before and were deleted. `has_value` tells whether a digest is of this
-    /// value. The state time is in milliseconds.
+    /// `buried` has the version numbers of deleted secrets of the same name. `has_value` checks a value
+    /// against a digest. `now_ms` is state time.
     pub(super) fn new(
         there: &ImportedSecret,
         here: Option<&Present>,
@@ -94,7 +96,7 @@ impl Comparison {
             .sort_by_key(|number| (Some(*number) == there.active, *number));
         match here {
             None => compared.is_told_anew = true,
-            // A server without versions says nothing of a secret: what another one said stays.
+            // An unversioned source has no metadata, so keep what another source provided.
             Some(here) if matches!(&there.versions, ImportedVersions::Only(only) if here.is_copy_of_another(only)) =>
                 {}
             Some(here) => {
@@ -125,10 +127,10 @@ impl Comparison {
         let is_same = there.value.as_ref().zip(active.digest.as_ref());
         let is_same = is_same.is_some_and(|(value, digest)| has_value(value, digest));
         if is_hidden(active.state) {
-            // Whatever there is there by now: somebody took it away.
+            // A user deleted it locally, so the source's value is irrelevant.
             self.differs("its value is deleted here");
         } else if is_same {
-            // Whoever wrote it.
+            // The values match, so their origin is irrelevant.
         } else if active.metadata.imported.is_empty() {
             self.differs("it has another value here");
         } else if here.is_copy_of_another(there) {
@@ -192,7 +194,8 @@ impl Comparison {
         }
     }
 
-    /// One that can be read there takes its description over whenever it is noted or followed.
+    /// Handles a differing description. A readable source version's description is copied whenever the
+    /// version is marked or restored.
     fn described_otherwise(&mut self, number: Version, here: &VersionMetadata, is_copy: bool) {
         let is_said_here = match is_copy {
             true => here.changed_ms > 0,
@@ -205,7 +208,7 @@ impl Comparison {
         }
     }
 
-    /// One that has a value here and cannot be read there.
+    /// Handles a version that has a value locally and is unreadable at the source.
     fn hidden_there(&mut self, number: Version, there: ImportedState, here: &PresentVersion, is_copy: bool) {
         match hiding(there, here.state) {
             _ if !is_copy => self.differs(format!(
@@ -219,7 +222,8 @@ impl Comparison {
         }
     }
 
-    /// No number stands for two values, and whoever deleted a secret here does not want it back.
+    /// Reports versions of a locally deleted secret. A number is never reused, and the deletion must not be
+    /// undone.
     fn deleted_with_their_secret(&mut self, buried: &NumberRanges) {
         let deleted = self.missing.iter().filter(|number| buried.contains(**number));
         let deleted: Vec<String> = deleted.map(Version::to_string).collect();
@@ -229,7 +233,8 @@ impl Comparison {
         }
     }
 
-    /// What was copied from there and is there no more is what that server keeps no longer.
+    /// Reports versions that exist only locally. Imported ones are fine: the source has just stopped
+    /// retaining them.
     fn only_here(&mut self, source: &str, there: &BTreeMap<Version, ImportedVersion>, here: &Present) {
         let only_here = here.versions.iter().filter(|(number, version)| {
             version.state != VersionState::Destroyed
@@ -262,9 +267,9 @@ impl Comparison {
             version.is_some_and(|version| version.state != ImportedState::Enabled)
         };
         if self.missing.contains(&active) {
-            // It becomes active once it is made.
+            // It is activated when it is created.
         } else if is_hidden_there(active) && here.active.is_some_and(is_hidden_there) {
-            // Readers get nothing on either side, and what is hidden cannot be activated.
+            // Readers get nothing on either side, and a hidden version cannot be activated.
         } else if here.active.is_some_and(|here| follows(here, false)) || follows(active, true) {
             self.to_activate = Some(active);
         } else {
@@ -277,7 +282,7 @@ impl Comparison {
                 None => "no version".to_owned(),
                 Some(version) => format!("version {version}"),
             };
-            // If the secret was deleted and created again there, this number has an old value here.
+            // If the secret was deleted and recreated at the source, this number has an old value locally.
             let advice = match is_same_value {
                 true => "see `conclave activate`",
                 false => {
@@ -310,14 +315,15 @@ impl Comparison {
 }
 
 impl Present {
-    /// Whether its active version was copied, and not from where this value without a number lies.
+    /// Whether its active version was imported from another source than this unversioned value.
     fn is_copy_of_another(&self, only: &ImportedVersion) -> bool {
         let active = self.active.and_then(|active| self.versions.get(&active));
         let imported = active.map_or("", |active| active.metadata.imported.as_str());
         !imported.is_empty() && imported != only.written
     }
 
-    /// Whether nobody ever said anything of it. How many versions it keeps its first write has decided.
+    /// Whether it never had metadata or settings. The version limit is ignored, because the first write sets
+    /// it.
     fn says_nothing(&self) -> bool {
         let settings = SecretSettings {
             keep_versions: None,
@@ -327,10 +333,10 @@ impl Present {
     }
 }
 
-/// What is noted of a secret that is not whole yet.
+/// The marker of a secret whose import is incomplete.
 pub(super) const UNFINISHED: &str = "unfinished";
 
-/// What is said of a secret, and the rules for its versions.
+/// The metadata and version settings that an import copies.
 #[derive(PartialEq, Serialize)]
 pub(super) struct Told<'a> {
     said: Said<'a>,
@@ -362,7 +368,7 @@ impl<'a> Told<'a> {
         }
     }
 
-    /// By which it is known again.
+    /// A hash that shows later whether they were changed locally.
     pub(super) fn fingerprint(&self) -> String {
         let hash = Sha256::digest(&*plaintext::json(self));
         hex::encode(&hash[..16])
@@ -373,7 +379,7 @@ fn is_hidden(state: VersionState) -> bool {
     state != VersionState::Enabled
 }
 
-/// What makes a version that has a value as unreadable as it is there, until somebody undoes it.
+/// The reversible change that makes a local version as unreadable as it is at the source.
 fn hiding(there: ImportedState, here: VersionState) -> Option<VersionChange> {
     match (there, here) {
         (
@@ -415,7 +421,7 @@ mod tests {
         }
     }
 
-    /// Each with its state, when it was written on the other server, and the first byte of its value.
+    /// Each version has its state, its import marker and the first byte of its value.
     fn here(active: u32, versions: &[(u32, VersionState, &str, u8)]) -> Present {
         let mut used = NumberRanges::default();
         let versions = versions.iter().map(|&(version, state, imported, value)| {
@@ -450,7 +456,7 @@ mod tests {
         compare_after(&[], there, here)
     }
 
-    /// Where secrets with these numbers were deleted before.
+    /// Compares after secrets with these version numbers were deleted locally.
     fn compare_after(buried: &[u32], there: &ImportedSecret, here: Option<&Present>) -> Comparison {
         let mut ranges = NumberRanges::default();
         buried.iter().for_each(|one| ranges.insert(number(*one)));
@@ -459,7 +465,7 @@ mod tests {
         })
     }
 
-    /// One of a server that counts no versions.
+    /// A secret of an unversioned source.
     fn unnumbered(value: &str) -> ImportedSecret {
         ImportedSecret {
             versions: ImportedVersions::Only(ImportedVersion {
@@ -482,7 +488,7 @@ mod tests {
         let there = there(2, &[(1, Enabled, None), (2, Enabled, None), (5, Deleted, None)]);
         let new = compare(&there, None);
         assert_eq!(new.missing, [1, 5, 2].map(number));
-        // One that was broken off.
+        // An interrupted import.
         let begun = here(0, &[(1, ENABLED, "at 1", 0), (5, VersionState::Destroyed, "", 0)]);
         let more = compare(&there, Some(&begun));
         assert_eq!((more.missing, more.differences), (vec![number(2)], vec![]));
@@ -491,13 +497,13 @@ mod tests {
     #[test]
     fn what_was_copied_follows_what_happened_there() {
         let copied = here(3, &[(2, ENABLED, "at 2", 2), (3, ENABLED, "at 3", 3)]);
-        // A new version, one that was deleted, and the first is kept no longer.
+        // One version is new, one was deleted, and the first is no longer retained.
         let later = there(4, &[(3, Deleted, None), (4, Enabled, None), (5, Destroyed, None)]);
         let compared = compare(&later, Some(&copied));
         assert_eq!(compared.missing, [5, 4].map(number));
         assert_eq!(compared.to_follow, [(number(3), BY_HAND)]);
         assert_eq!(compared.differences, Vec::<String>::new());
-        // Whoever hides the active one has its readers go back, until it is brought back.
+        // Hiding the active version makes readers fall back until it is restored.
         let back = there(2, &[(2, Enabled, None), (3, ImportedState::Disabled, None)]);
         let compared = compare(&back, Some(&copied));
         assert_eq!(compared.to_activate, Some(number(2)));
@@ -545,7 +551,7 @@ mod tests {
         let hidden = here(2, &[(1, BY_HAND_STATE, "at 1", 1), (2, BY_HAND_STATE, "at 2", 2)]);
         let again = compare(&emptied, Some(&hidden));
         assert_eq!((again.to_follow, again.differences), (vec![], vec![]));
-        // Nor hidden again once somebody brought it back here.
+        // A version that a user restored locally is not hidden again.
         let mut back = copied;
         back.versions
             .values_mut()
@@ -664,7 +670,7 @@ mod tests {
             ["it has another value here, which was copied from elsewhere"]
         );
         assert_eq!(compare(&unnumbered("a"), Some(&copied)), Comparison::default());
-        // Also where no number is on both sides.
+        // This holds even if the two sides share no version number.
         let later = compare(&there(12, &[(12, Enabled, None)]), Some(&copied));
         assert_eq!(later.differences, ["only here: version 1"]);
     }

@@ -1,13 +1,15 @@
-//! Copying a secret from another server: its versions under their numbers and in their states, and what is said of it.
+//! Imports a secret from another server, with its version numbers, version states and metadata. In names and
+//! messages, "there" is the source and "here" is this cluster.
 //!
-//! | file      | idea                                                                          |
-//! |-----------|-------------------------------------------------------------------------------|
-//! | `compare` | what is missing here, what changed there since, and what somebody changed here |
-//! | `steps`   | the one command that makes it so                                              |
+//! | module | purpose |
+//! |---|---|
+//! | `compare` | finds missing versions, changes at the source and local changes |
+//! | `steps` | builds the command that applies the result |
 //!
-//! Invariant: what somebody changed here stays, and where anything of a secret differs nothing of it is written. What is active
-//! here stays active until everything else is there, and nothing that lies here is destroyed but copies whose values the other
-//! server keeps no longer, as newer ones take their place. Nothing of it leaves but whether it is the same.
+//! Invariants: local changes are never overwritten, and a secret with any conflict is not written at all. The
+//! locally active version stays active until everything else is imported. Nothing is destroyed, except
+//! imported versions that the source no longer retains, as newer ones replace them. The caller learns only
+//! whether the local data matches.
 
 mod compare;
 mod steps;
@@ -30,90 +32,94 @@ use std::collections::BTreeMap;
 use steps::Making;
 use tokio::time::Instant;
 
-/// A secret as another server has it.
+/// A secret as the source server has it.
 pub struct ImportedSecret {
-    /// Which store of which server has it. [`ImportedVersion::written`] begins with this, and with that of no other.
+    /// Identifies the source server and mount. It is a prefix of [`ImportedVersion::written`], and no other
+    /// source's is.
     pub source: String,
-    /// The version that its readers get.
+    /// Its active version.
     pub active: Option<Version>,
-    /// What is said of it.
+    /// Its user-defined metadata.
     pub metadata: SecretMetadata,
-    /// The rules for its versions.
+    /// Settings for its versions.
     pub settings: SecretSettings,
-    /// All that it has.
+    /// Its versions.
     pub versions: ImportedVersions,
 }
 
-/// The versions of such a secret.
+/// The versions of an imported secret.
 pub enum ImportedVersions {
-    /// Under their numbers there.
+    /// Versions by their numbers at the source.
     Numbered(BTreeMap<Version, ImportedVersion>),
-    /// The one value of a server that counts none. It gets the next number here.
+    /// The only value of an unversioned source. It gets the next local number.
     Only(ImportedVersion),
 }
 
-/// One of them.
+/// A version as the source server has it.
 pub struct ImportedVersion {
-    /// Its source, and when it was written there, in the server's words: with its number that tells it from every other value.
-    /// Empty where nobody says when.
+    /// Its source, and its creation time in the source's format. Together with its number, this identifies
+    /// the value. Empty if the source reports no time.
     pub written: String,
-    /// Whether it can be read there.
+    /// Its state at the source.
     pub state: ImportedState,
-    /// `None`: it is not sent, or not yet.
+    /// `None`: the value is not sent, or not yet.
     pub value: Option<Plaintext>,
-    /// What is said of it.
+    /// Its description.
     pub description: String,
-    /// State time in milliseconds at which it ends.
+    /// State time in milliseconds when it expires.
     pub expires_ms: Option<u64>,
-    /// What that does to it.
+    /// What happens when it expires.
     pub on_end: EndAction,
 }
 
-/// What a version is able to do on the other server. Where its value does not come the number alone is copied, so that it never
-/// stands for something else here.
+/// A version's state at the source. Without a value only the number is imported, so that it is never used for
+/// another value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ImportedState {
     /// It can be read.
     Enabled,
-    /// It cannot until somebody enables it.
+    /// It is unreadable until it is enabled.
     Disabled,
-    /// It cannot until somebody undeletes it.
+    /// It is unreadable until it is undeleted.
     Deleted,
-    /// The same, and whoever copies it does that for the moment in which it is read.
+    /// It is deleted, and the importer undeletes it briefly to read its value.
     Recoverable,
     /// Its value is gone.
     Destroyed,
 }
 
-/// What an import of one secret came to so far. It is whole once nothing is missing or unsure.
+/// The progress of one secret's import. It is complete when `missing` and `unsure` are empty.
 #[derive(Default)]
 pub struct Imported {
-    /// The versions that it made.
+    /// The versions that were created.
     pub made: Vec<Version>,
-    /// Whether it changed anything else.
+    /// Whether anything else changed.
     pub is_changed: bool,
-    /// Versions that are not here, in the order in which their values are wanted.
+    /// Versions that do not exist locally, in the order in which to send their values.
     pub missing: Vec<Version>,
-    /// Versions that are here and were not compared to the end. The values of those that can be read there are wanted.
+    /// Local versions that are not fully compared yet. Send the values of those that are readable at the
+    /// source.
     pub unsure: Vec<Version>,
-    /// Versions of which the number alone could be copied, for nobody can read them there now.
+    /// Versions of which only the number was imported, because they are unreadable at the source.
     pub only_numbers: Vec<Version>,
-    /// What is not here as it is there, in sentences that name no value. Then nothing was done.
+    /// The conflicts, as messages that contain no value. If there are any, nothing was changed.
     pub differences: Vec<String>,
 }
 
-/// What a place has now.
+/// The current state of a name key.
 struct LiesThere {
     present: Option<Present>,
-    /// The numbers of secrets that lay there before.
+    /// The version numbers of deleted secrets of this name.
     buried: NumberRanges,
     applied: Applied,
 }
 
 impl Operations {
-    /// Makes a secret what it is on another server, as far as nobody changed it here, in one command. Where values are still
-    /// to be sent, only those versions are made that came with theirs, and none becomes active. Needs `put`, `create-version`,
-    /// `activate` and `delete`. `is_trial`: nothing is done but to compare, which is recorded as a look at the secret.
+    /// Updates a secret to match the source in one command, unless it was changed locally. While values are
+    /// missing, only versions that came with a value are created, and none is activated. Requires `put`,
+    /// `create-version`, `activate` and `delete`.
+    ///
+    /// `is_trial` is a dry run, which is audited as a metadata read.
     pub async fn import(
         &self,
         caller: &Caller,
@@ -133,7 +139,7 @@ impl Operations {
         let mut tries = Tries::default();
         loop {
             match self.import_once(caller, name, there, is_trial, deadline).await {
-                // Somebody else changed the secret meanwhile.
+                // A concurrent request changed the secret.
                 Err(OperationError::Changing) => tries.again(deadline).await?,
                 imported => return imported,
             }
@@ -186,7 +192,7 @@ impl Operations {
         let making = Making::of(there, present.as_ref(), &comparison);
         if is_trial || !comparison.differences.is_empty() || making.is_nothing() {
             let would_change = is_trial && making.would_change();
-            // So whoever guesses values is seen.
+            // Comparing values allows guessing them, so the audit entry shows it.
             if present.is_some() && there.versions.have_values() {
                 call.detail = Some("compared with values that its caller sent".to_owned());
             }
@@ -219,7 +225,7 @@ impl Operations {
         })
     }
 
-    /// What lies at the place now. Nothing of it leaves but with the record of what is done.
+    /// Reads the current state of the name key. None of it is returned before the call is audited.
     async fn present_there(
         &self,
         call: &Call<'_>,
@@ -279,7 +285,7 @@ impl Operations {
         })
     }
 
-    /// Another node may have made digests with a key that this call does not know yet.
+    /// Reloads the keyring if another node computed digests with a newer key.
     async fn know_digests(
         &self,
         call: &mut Call<'_>,
@@ -295,11 +301,11 @@ impl Operations {
     }
 }
 
-/// Records that somebody compared what lies there.
+/// Audits a comparison.
 async fn record_comparison(call: &Call<'_>, place: Place) -> Result<(), OperationError> {
     let look = call.step_as(Action::Info, Operation::Look(Look::Secret(at(place))));
     match outcome(call.propose_steps(vec![look]).await?.outcome)? {
-        // That nothing lies there is recorded as well.
+        // A lookup of a missing secret is audited too.
         Ok(_) | Err(Refusal::NotFound) => Ok(()),
         Err(refusal) => Err(refusal.into()),
     }
@@ -326,7 +332,7 @@ impl From<Comparison> for Imported {
 }
 
 impl ImportedVersions {
-    /// Each, with its number where it has one.
+    /// All versions, with their numbers if they have any.
     fn all(&self) -> Vec<(Option<Version>, &ImportedVersion)> {
         match self {
             Self::Numbered(versions) => {
@@ -345,19 +351,19 @@ impl ImportedVersions {
 }
 
 impl ImportedState {
-    /// Whether a value comes with it.
+    /// Whether a version in this state is imported with its value.
     pub fn has_value(self) -> bool {
         matches!(self, Self::Enabled | Self::Recoverable)
     }
 }
 
 impl ImportedVersion {
-    /// Whether all of it is known that can be.
+    /// Whether its value has been sent, or none is expected.
     fn is_ready(&self) -> bool {
         self.value.is_some() || !self.state.has_value()
     }
 
-    /// What is said of it here.
+    /// Its local metadata.
     fn metadata(&self) -> VersionMetadata {
         VersionMetadata {
             description: self.description.clone(),

@@ -1,4 +1,4 @@
-//! The one command that makes a secret what it is on another server, or begins to.
+//! Builds the command that imports a secret, or the next part of it.
 
 use super::{
     ImportedSecret, ImportedState, ImportedVersion, ImportedVersions,
@@ -16,23 +16,23 @@ use conclave_cluster::{
 };
 use conclave_types::{name::FullName, plaintext::Plaintext, random::random_bytes};
 
-/// What is done at once.
+/// The plan for one import command.
 pub(super) struct Making<'a> {
     there: &'a ImportedSecret,
     present: Option<&'a Present>,
     comparison: &'a Comparison,
-    /// The versions to be made, in this order.
+    /// The versions to create, in order.
     versions: Vec<(NumberChoice, &'a ImportedVersion)>,
-    /// The versions of which is noted that they are the same.
+    /// The versions to mark as imported.
     to_note: &'a [Version],
-    /// Those that are hidden, or brought back, once all others are there.
+    /// The versions to hide or restore, once all others exist.
     to_follow: &'a [(Version, VersionChange)],
-    /// Whether nothing is missing after that.
+    /// Whether this command completes the import.
     completes: bool,
 }
 
-/// So many versions are made at once, noted, and followed: one that is made takes up to two steps, of which a command has
-/// 1,024.
+/// The most versions that one command creates, and likewise marks and changes. Creating one takes up to two
+/// steps, and a command has at most 1,024.
 const VERSIONS_MAX: usize = 200;
 
 impl<'a> Making<'a> {
@@ -55,7 +55,8 @@ impl<'a> Making<'a> {
                         .map(|number| (number, &versions[number]))
                 };
                 let are_all_ready = missing().all(|(_, version)| version.is_ready());
-                // Numbers without a value come in the end: who is broken off may yet read one there.
+                // Numbers without a value come last, because a resumed import may still be able to read their
+                // values.
                 let ready = missing().filter(|(_, version)| are_all_ready || version.value.is_some());
                 let ready = ready.map(|(number, version)| (NumberChoice::Exactly(*number), version));
                 let ready: Vec<_> = ready.take(VERSIONS_MAX).collect();
@@ -79,7 +80,7 @@ impl<'a> Making<'a> {
         }
     }
 
-    /// Versions that lie here and are left to the next command.
+    /// The existing versions that are left for the next command.
     pub(super) fn left(&self) -> Vec<Version> {
         let Comparison {
             unsure,
@@ -99,13 +100,14 @@ impl<'a> Making<'a> {
         self.versions.is_empty() && !self.changes_more()
     }
 
-    /// Whether anything changes beside the versions that are made.
+    /// Whether anything changes besides creating versions.
     pub(super) fn changes_more(&self) -> bool {
         let is_completed = self.comparison.is_told_anew || self.comparison.to_activate.is_some();
         !self.to_note.is_empty() || !self.to_follow.is_empty() || self.completes && is_completed
     }
 
-    /// Whether anything would be done once all values are there, beside the versions that are missing.
+    /// For a dry run: whether the complete import would change anything besides creating the missing
+    /// versions.
     pub(super) fn would_change(&self) -> bool {
         let is_new = self.present.is_none();
         let Comparison {
@@ -120,7 +122,7 @@ impl<'a> Making<'a> {
         is_new || *is_another || *is_told_anew || changes_versions
     }
 
-    /// Those that it makes whose values can be had there alone, once somebody brings them back.
+    /// The versions that are created without a value, which can be recovered only at the source.
     pub(super) fn only_numbers(&self) -> Vec<Version> {
         let without_value = self
             .versions
@@ -178,7 +180,7 @@ impl<'a> Making<'a> {
                 create,
             }));
         }
-        // What is said of a version goes with it, if a new one takes its place.
+        // Mark versions first, because a new version may destroy an old one.
         for number in self.to_note {
             steps.extend(self.noting(call, place, secret, *number)?);
         }
@@ -226,7 +228,8 @@ impl<'a> Making<'a> {
         Ok(steps)
     }
 
-    /// Makes one version. One without a value takes its number with nothing in it, and is destroyed in the same command.
+    /// Builds the steps that create one version. One without a value is created empty, to use up its number,
+    /// and destroyed in the same command.
     fn putting(
         &self,
         call: &Call<'_>,
@@ -279,7 +282,8 @@ impl<'a> Making<'a> {
         Ok([putting].into_iter().chain(ending).collect())
     }
 
-    /// Notes of a version that it is that of the other server, whether it can be read there, and if so its description.
+    /// Builds the step that marks a version as imported, records whether it is readable at the source and, if
+    /// so, copies its description.
     fn noting(
         &self,
         call: &Call<'_>,
@@ -309,7 +313,7 @@ impl<'a> Making<'a> {
         Ok(Some(call.step_as(Action::Configure, noting)))
     }
 
-    /// What is to be said of the secret, where that changes.
+    /// The secret's new metadata, if it changes.
     fn metadata(&self, now_ms: u64) -> Option<SecretMetadata> {
         let ImportedSecret {
             metadata, settings, ..
@@ -342,7 +346,8 @@ impl<'a> Making<'a> {
         }
     }
 
-    /// The rules while it is done: none that would refuse a version, give it an end, or destroy another for it.
+    /// The settings during the command. They must not reject an imported version, give it a TTL or destroy
+    /// another one.
     fn settings_during(&self, before: &SecretSettings, then: &SecretSettings) -> SecretSettings {
         let base = if self.present.is_none() { then } else { before };
         if self.versions.is_empty() && self.to_follow.is_empty() {
@@ -351,13 +356,13 @@ impl<'a> Making<'a> {
         let used = self.present.map_or(0, |present| present.used.count());
         let numbers = used + self.versions.len() as u64;
         let highest = self.present.and_then(|present| present.used.highest());
-        // Then older ones go as they went there.
+        // If all versions are newer, the version limit can drop old ones as it did at the source.
         let follow_all = highest.is_some()
             && self.versions.iter().all(|(number, _)| match number {
                 NumberChoice::Next => true,
                 NumberChoice::Exactly(number) => Some(*number) > highest,
             });
-        // Who keeps more there by now has older ones that are to stay here too.
+        // If the source's limit is now higher, its older versions must stay here too.
         let kept_there = self.there.settings.keep_versions;
         let follows = |keep: u32| {
             follow_all && kept_there.is_some_and(|there| keep >= there) && self.spares_those_there(keep)
@@ -370,8 +375,8 @@ impl<'a> Making<'a> {
         }
     }
 
-    /// Whether keeping so many destroys no version that has a value there. A server may have more than it says that it keeps:
-    /// it drops them with its next write.
+    /// Whether this version limit destroys no version that has a value at the source. A source can have more
+    /// versions than its limit, because it drops them only with its next write.
     fn spares_those_there(&self, keep: u32) -> bool {
         let ImportedVersions::Numbered(there) = &self.there.versions else {
             return true;
@@ -392,12 +397,13 @@ impl<'a> Making<'a> {
     }
 }
 
-/// The first of them, as many as one command takes.
+/// The first items, as many as fit in one command.
 fn first<T>(all: &[T]) -> &[T] {
     &all[..all.len().min(VERSIONS_MAX)]
 }
 
-/// Changes the state of versions, as far as they are kept. The record names them, and says by this verb what was done.
+/// Builds the step that changes the state of those versions that are retained. The audit detail has `verb`
+/// and their numbers.
 fn changing(
     call: &Call<'_>,
     place: Place,
