@@ -7,8 +7,8 @@
 //! | `admit` | the command that enrolls a device |
 //! | `certificate` | issuing and renewing certificates |
 //! | `authority` | the CA that signs them |
-//! | `standing` | whether a device is authorized, and keeping ephemeral ones alive |
-//! | `own` | what a device can learn about itself |
+//! | `device_status` | whether a device is authorized, and keeping ephemeral ones alive |
+//! | `whoami` | what a device can learn about itself |
 //! | `find` | lookup and listing |
 //! | `change` | approval, tags and deletion |
 //! | `sweep` | the background job that removes expired devices |
@@ -22,18 +22,18 @@ mod authority;
 mod certificate;
 mod change;
 mod device;
+mod device_status;
 mod find;
 mod join;
-mod own;
-mod standing;
 pub mod sweep;
+mod whoami;
 
 pub use authority::{DeviceAuthority, DeviceCallers, Replaced, Rotated, SignedCertificate};
 pub use certificate::DeviceCertificate;
 pub use device::Device;
+pub use device_status::Standing;
 pub use find::{KnownDevice, Page};
 pub use join::{Joined, Joining, NotJoined};
-pub use standing::Standing;
 pub use sweep::sweep;
 
 use crate::{
@@ -42,8 +42,8 @@ use crate::{
 };
 use conclave_cluster::node::Cluster;
 use conclave_seal::Sealer;
+use device_status::Contacts;
 use find::Counted;
-use standing::Contacts;
 use std::sync::Arc;
 
 /// The device operations of a node.

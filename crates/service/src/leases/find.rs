@@ -3,8 +3,8 @@
 
 use super::{
     Kept, Lease, Leases,
+    cache::Read,
     content::{self, ContentError},
-    opened::Read,
     path_index::handle_key,
 };
 use crate::operations::OperationError;

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `api_key` | the stored form of API keys |
 //! | `anchor` | parent leases without a holder |
-//! | `kept` | what each kind of lease declares about its content |
+//! | `kind` | what each kind of lease declares about its content |
 //! | `content` | encrypting and verifying that content |
 //! | `find` | lookup by bearer, handle or ID, and listing |
 //! | `path_index` | the index of leases by the path that issued them |
@@ -20,13 +20,13 @@
 //! | `key_holder` | authenticating with those keys |
 //! | `amend` | read-modify-write of shared state |
 //! | `redeem` | spending a use and reading the content |
-//! | `within` | storage that is private to a lease, for cubbyholes |
-//! | `opened` | the cache of decrypted leases |
+//! | `private_entries` | storage that is private to a lease, for cubbyholes |
+//! | `cache` | the cache of decrypted leases |
 //! | `objects` | serializing plaintext objects in lease content |
-//! | `room` | limits on the number of API keys and access tokens |
+//! | `capacity` | limits on the number of API keys and access tokens |
 //! | `random_text` | random bearers and handles |
 //! | `token` | the stored form of Vault tokens |
-//! | `waiting` | the limit on unknown callers that wait for a read barrier |
+//! | `barrier_limit` | the limit on unknown callers that wait for a read barrier |
 //!
 //! Validity is decided by the state machine when it applies the holder's command
 //! ([`Precondition::Living`](conclave_cluster::command::Precondition::Living)), or by this node after a read
@@ -35,24 +35,24 @@
 mod amend;
 mod anchor;
 mod api_key;
+mod barrier_limit;
+mod cache;
+mod capacity;
 mod change;
 mod content;
 mod find;
-mod kept;
 mod key_holder;
 mod key_trace;
+mod kind;
 pub mod objects;
-mod opened;
 mod path_index;
 mod path_scan;
+mod private_entries;
 mod quota;
 mod random_text;
 mod redeem;
-mod room;
 mod tailnet_key;
 mod token;
-mod waiting;
-mod within;
 
 pub use amend::Amended;
 pub use anchor::Anchor;
@@ -61,25 +61,25 @@ pub use api_key::{
 };
 pub use change::{Granted, Names, NewLease};
 pub use find::{By, Page};
-pub use kept::Kept;
 pub use key_holder::{AuthKey, KeyHolder, WhyPast};
 pub use key_trace::KnownKey;
+pub use kind::Kept;
 pub use path_index::{Indexed, Subgroup};
 pub use path_scan::PathScan;
+pub use private_entries::Within;
 pub use quota::Quota;
 pub use random_text::random_characters;
 pub use tailnet_key::AccessToken;
 pub use token::{Role, Token};
-pub use within::Within;
 
 use crate::operations::Operations;
+pub(crate) use barrier_limit::Waiting;
+use cache::Opened;
+use capacity::{Room, Shares};
 use conclave_cluster::{model::LeaseId, node::Cluster};
 use conclave_seal::{KeepsOpened, Sealer};
-use opened::Opened;
 use quota::Allowances;
-use room::{Room, Shares};
 use std::sync::Arc;
-pub(crate) use waiting::Waiting;
 
 /// The lease operations of a node.
 pub struct Leases {

@@ -12,19 +12,18 @@
 //! | `change` | enabling, tuning, moving and disabling mounts |
 //! | `drafts` | helpers for the commands that change mounts and namespaces |
 //! | `log_out` | revoking all tokens of an auth mount |
-//! | `children` | creating, updating and deleting namespaces |
+//! | `namespace_changes` | creating, updating and deleting namespaces |
 //! | `offline` | listing the namespaces of a state that no node is serving |
 //! | `removed` | disabled mounts, and restoring them |
 //! | `sweep` | destroying their data after the recovery period |
 //! | `uuid` | random UUIDs |
-//! | `vouching` | the certificates that cert auth roles trust |
+//! | `role_certificates` | the certificates that cert auth roles trust |
 //!
 //! Mounts and namespaces are authorization records in the registry of the namespace that contains them. A
 //! request's commands have preconditions on them, and are rejected if they changed. Each mount's store has a
 //! unique name, so a later mount at the same path never sees an earlier one's data.
 
 mod change;
-mod children;
 mod drafts;
 mod find;
 mod grants;
@@ -32,23 +31,24 @@ mod ids;
 mod log_out;
 mod mount;
 mod namespace;
+mod namespace_changes;
 mod offline;
 mod removed;
+mod role_certificates;
 pub mod sweep;
 mod table;
 mod unchanged;
 mod uuid;
-mod vouching;
 
 pub use find::Found;
 pub use mount::{CleanUp, Config, Engine, EngineType, Mount, Mounted, Moved};
 pub use namespace::{Metadata, Namespace};
 pub use offline::stored_namespaces;
 pub use removed::{RESTORABLE, Restorable};
+pub use role_certificates::RoleCertificates;
 pub use sweep::sweep;
 pub use unchanged::{KvMountPath, MountUnchanged, ResolvedPath};
 pub use uuid::random as random_uuid;
-pub use vouching::RoleCertificates;
 
 use crate::{
     leases::Leases,

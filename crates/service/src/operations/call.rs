@@ -3,8 +3,8 @@
 
 use super::{
     Caller, OperationError, Operations,
-    aim::{Aim, Found},
-    known_rules::propose,
+    resolved_target::{Aim, Found},
+    version_gate::propose,
 };
 use conclave_audit::{PlainRecord, Subject, Verdict};
 use conclave_cluster::{

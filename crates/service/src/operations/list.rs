@@ -4,7 +4,7 @@
 use super::{
     Caller, OperationError, Operations,
     call::{Call, Looked},
-    turns::Turn,
+    fair_semaphore::Turn,
 };
 use conclave_audit::Subject;
 use conclave_catalog::index::{

@@ -5,38 +5,34 @@
 //! entry, and decrypts the result. No plaintext is returned before the read is committed to the audit log. A
 //! denial is audited too; a malformed request is not.
 
-mod aim;
-mod answers;
+mod aggregated;
 mod backup;
 mod call;
+mod cas_retry;
 mod change;
-mod daily_records;
+mod daily_limit;
+mod decrypt;
 mod error;
-mod founding;
-mod judged;
-mod known_rules;
+mod fair_semaphore;
 mod limits;
 mod list;
-mod opening;
 mod operate;
 mod presence;
 mod prove;
 mod read;
+mod reauthorize;
 mod records;
+mod resolved_target;
+mod restore_audit;
+mod results;
 mod rules;
-mod shared;
 mod store_settings;
 mod stream;
 pub mod sweep;
 mod target;
-mod tries;
-mod turns;
+mod version_gate;
 mod write;
 
-pub use answers::{
-    Fetched, Polled, PutVersion, SecretFacts, SecretInfo, SecretValue, Seen, Unavailable, VersionFacts,
-    Written,
-};
 pub use backup::Backup;
 pub(crate) use call::{Call, outcome};
 pub use change::{
@@ -57,25 +53,29 @@ pub use list::{Listing, Page, PageQuery};
 pub use operate::Recording;
 pub use prove::NewCheckpoint;
 pub use records::ChangeRecord;
+pub use results::{
+    Fetched, Polled, PutVersion, SecretFacts, SecretInfo, SecretValue, Seen, Unavailable, VersionFacts,
+    Written,
+};
 pub use rules::{AboutSecret, Follows, New, NewVersion, Rules};
 pub use store_settings::StoreSettings;
 pub use stream::Streamed;
 pub use target::Target;
 
+use aggregated::Shared;
+use cas_retry::PlaceTurns;
 use conclave_audit::{Commitments, SharedLooks, SharedRecords};
 use conclave_catalog::{index::NameIndex, registry::Registry};
 use conclave_cluster::{model::Action, node::Cluster};
 use conclave_raft::identity::RaftId;
 use conclave_seal::{KeepsOpened, Sealer};
-use daily_records::DailyRecords;
-use shared::Shared;
+use daily_limit::DailyRecords;
+pub use fair_semaphore::{Turn, Turns};
 use std::{
     num::NonZeroU32,
     sync::{Arc, Weak},
 };
 use tokio::{sync::Semaphore, time::Instant};
-use tries::PlaceTurns;
-pub use turns::{Turn, Turns};
 pub use write::{Imported, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, Transfer};
 
 const LOG_TARGET: &str = "conclave::operations";
@@ -143,8 +143,8 @@ impl Operations {
         });
         let keeper: Weak<Self> = Arc::downgrade(&operations);
         operations.sealer.forget_with(keeper);
-        tokio::spawn(shared::keep_writing(Arc::downgrade(&operations)));
-        tokio::spawn(founding::record(Arc::downgrade(&operations)));
+        tokio::spawn(aggregated::keep_writing(Arc::downgrade(&operations)));
+        tokio::spawn(restore_audit::record(Arc::downgrade(&operations)));
         tokio::spawn(sweep::sweep(Arc::downgrade(&operations)));
         operations
     }

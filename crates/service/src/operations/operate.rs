@@ -3,7 +3,7 @@
 use super::{
     Caller, OperationError, Operations,
     call::{Call, outcome},
-    known_rules::propose,
+    version_gate::propose,
 };
 use conclave_audit::{AuditPage, AuditQuery, KeptSubject, PlainRecord, Subject};
 use conclave_cluster::{

@@ -2,8 +2,8 @@
 
 use super::{
     Caller, Fetched, OperationError, Operations, Polled, SecretFacts, SecretInfo, SecretValue, Seen, Target,
-    aim::Aim,
     call::{Applied, Call, Looked, at, outcome, unexpected_answer},
+    resolved_target::Aim,
     target::Aiming,
 };
 use conclave_audit::Subject;

@@ -4,7 +4,7 @@
 use super::{
     Caller, OperationError, Operations,
     call::{Applied, Call},
-    tries::Tries,
+    cas_retry::Tries,
 };
 use conclave_audit::Subject;
 use conclave_catalog::registry::{

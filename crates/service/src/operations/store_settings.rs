@@ -6,7 +6,7 @@
 use super::{
     Caller, OperationError, Operations, Rules, SecretMetadata,
     call::{Applied, Call, outcome},
-    tries::Tries,
+    cas_retry::Tries,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{

@@ -5,9 +5,9 @@
 
 use super::{
     Caller, OperationError, Operations,
-    aim::{Aim, Found},
     call::Call,
-    tries::Tries,
+    cas_retry::Tries,
+    resolved_target::{Aim, Found},
 };
 use conclave_audit::Subject;
 use conclave_cluster::{

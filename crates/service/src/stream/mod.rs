@@ -14,7 +14,7 @@
 //! | `feed` | broadcasts new entries to all streams |
 //! | `reader` | a stream's cursor, over the state and then the feed |
 //! | `filter` | selects the events for a caller |
-//! | `telling` | one stream's session, from opening to closing |
+//! | `session` | one stream's session, from opening to closing |
 //! | `open_streams` | the limit on concurrent streams |
 
 mod batch;
@@ -24,14 +24,14 @@ mod filter;
 mod numbering;
 mod open_streams;
 mod reader;
+mod session;
 mod source;
-mod telling;
 mod vault_entries;
 
 pub use filter::Filter;
 pub use open_streams::{OpenStream, TooManyStreams};
+pub use session::Telling;
 pub use source::Beginning;
-pub use telling::Telling;
 pub use vault_entries::hashed;
 
 use crate::operations::{OperationError, Operations};
@@ -70,7 +70,7 @@ impl Streams {
         limits: &LimitsSection,
         stop: CancellationToken,
     ) -> Arc<Self> {
-        telling::count_ends();
+        session::count_ends();
         let source = Source::new(cluster, sealer.clone());
         Arc::new(Self {
             feed: Arc::new(Feed::new(source.clone())),

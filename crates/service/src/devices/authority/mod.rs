@@ -3,19 +3,19 @@
 //! | module | purpose |
 //! |---|---|
 //! | `authorities` | the stored record of the current and previous CAs |
-//! | `recognising` | authenticates and authorizes callers with a device certificate |
+//! | `authenticate` | authenticates and authorizes callers with a device certificate |
 //! | `node_keys` | the public keys of nodes, for which no device certificate is issued |
 //!
 //! The first command that needs the CA creates it. Trust is read from the replicated state, not from a node's
 //! files. So a new CA is trusted everywhere as soon as it signs, and a lagging node catches up before it
 //! rejects a certificate.
 
+mod authenticate;
 mod authorities;
 mod node_keys;
-mod recognising;
 
+pub use authenticate::DeviceCallers;
 pub(super) use node_keys::keep_node_keys;
-pub use recognising::DeviceCallers;
 
 use super::Devices;
 use crate::operations::{Caller, OperationError};

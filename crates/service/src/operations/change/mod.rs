@@ -1,7 +1,7 @@
 //! Changes to an existing secret: the states of its versions, the active version, its metadata and its name.
 
 mod configure;
-mod going_back;
+mod fallback;
 mod one_version;
 mod scheduled;
 mod versions;
@@ -14,8 +14,8 @@ pub(super) use versions::{BY_HAND, detail, words};
 
 use super::{
     Caller, OperationError, Operations, SecretFacts, Seen, Target,
-    aim::Aim,
     call::{Applied, Call},
+    resolved_target::Aim,
     target::Aiming,
 };
 use conclave_audit::Subject;

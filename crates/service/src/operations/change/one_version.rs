@@ -6,7 +6,7 @@
 
 use super::{
     Changed, Changing,
-    going_back::{is_enabled_by, next_active},
+    fallback::{is_enabled_by, next_active},
     versions::{detail, words},
 };
 use crate::operations::{

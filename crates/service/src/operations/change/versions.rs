@@ -14,7 +14,7 @@ use conclave_cluster::{
 use conclave_types::{grants::Action as Right, name::FullName};
 use tokio::time::Instant;
 
-/// A deletion by a user. It is [distinguishable](super::super::answers::BY_HAND) from expiry and can be
+/// A deletion by a user. It is [distinguishable](super::super::results::BY_HAND) from expiry and can be
 /// undone at any time.
 pub(in crate::operations) const BY_HAND: VersionChange = VersionChange::Delete {
     recoverable_ms: Some(u64::MAX),

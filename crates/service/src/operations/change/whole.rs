@@ -9,7 +9,7 @@ use super::{
 use crate::operations::{
     Caller, OperationError, Operations,
     call::{Applied, Call, at},
-    tries::Tries,
+    cas_retry::Tries,
 };
 use conclave_audit::{RECOVERABLY, Subject};
 use conclave_cluster::{

@@ -1,7 +1,7 @@
 //! Writes new versions of secrets.
 
+mod active_value;
 mod import;
-mod present;
 mod storing;
 mod transfer;
 
@@ -10,7 +10,7 @@ pub use transfer::Transfer;
 
 use super::{
     Caller, Follows, New, NewVersion, OperationError, Operations, PutVersion, Rules, Target, Written,
-    aim::Aim, call::Call, target::Aiming, tries::Tries,
+    call::Call, cas_retry::Tries, resolved_target::Aim, target::Aiming,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{

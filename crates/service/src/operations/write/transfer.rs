@@ -7,9 +7,9 @@ use super::{Follows, Rules, Terms};
 use crate::operations::{
     AboutSecret, Caller, OperationError, Operations, Written,
     call::{Call, at},
+    cas_retry::Tries,
     change::BY_HAND,
     target::told,
-    tries::Tries,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{

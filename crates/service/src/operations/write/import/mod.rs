@@ -17,7 +17,7 @@ mod steps;
 use crate::operations::{
     Caller, OperationError, Operations,
     call::{Applied, Call, at, outcome},
-    tries::Tries,
+    cas_retry::Tries,
 };
 use compare::{Comparison, Present, PresentVersion};
 use conclave_audit::Subject;

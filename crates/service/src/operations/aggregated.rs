@@ -7,7 +7,7 @@
 use super::{
     Caller, OperationError, Operations,
     call::{at, outcome},
-    known_rules::propose,
+    version_gate::propose,
 };
 use conclave_audit::{
     AnonymousBudget, NewRecord, PlainRecord, SharedLook, SharedLooks, SharedRecord, SharedRecords, Subject,

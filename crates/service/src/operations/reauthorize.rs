@@ -6,7 +6,7 @@
 use super::{
     Caller, OperationError, Operations,
     call::{Call, outcome, unexpected_answer},
-    known_rules::propose,
+    version_gate::propose,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{

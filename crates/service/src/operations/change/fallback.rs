@@ -1,6 +1,6 @@
 //! Decides which version becomes active when the active one is disabled or deleted, and when it is restored.
 
-use crate::operations::answers::BY_HAND;
+use crate::operations::results::BY_HAND;
 use conclave_cluster::{
     command::{SecretView, VersionChange, VersionView},
     model::{Version, VersionState},
