@@ -3,7 +3,7 @@
 
 use super::{
     Device, Devices, Joined, Joining,
-    device::{Life, Named},
+    device::{LivenessLease, NameLease},
 };
 use crate::{
     leases::{ApiKey, By, Kept, Lease, Names, NewLease},
@@ -31,14 +31,14 @@ impl Devices {
         caller: &Caller,
         (joining, name, bearers): (&Joining<'_>, &str, &[Zeroizing<String>]),
         (key, enrols): (&Lease<ApiKey>, &EnrolsMachines),
-        former: Option<Lease<Named>>,
+        former: Option<Lease<NameLease>>,
         deadline: Instant,
     ) -> Result<Joined, OperationError> {
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let mut name = name.to_owned();
         let mut holder = self.holder_of(&name, now_ms, deadline).await?;
         if let Some(present) = &holder
-            && self.keeps_its_name(present, now_ms, deadline).await?
+            && self.still_owns_name(present, now_ms, deadline).await?
         {
             // The name's holder may be this very device, admitted by a concurrent copy of the request.
             if matches!(
@@ -51,7 +51,7 @@ impl Devices {
                 return Err(OperationError::AlreadyExists);
             }
             // The previous device of this name may just have shut down. Pick a new name instead of waiting.
-            (name, holder) = (Device::another_name(&name), None);
+            (name, holder) = (Device::with_random_suffix(&name), None);
         }
         let waits = self.settings.needs_approval && !enrols.preauthorized;
         let new = Device {
@@ -73,7 +73,7 @@ impl Devices {
             life: None,
         };
         let holds = holder.as_ref().map(|holder| holder.id);
-        let mut leaving: Vec<Lease<Named>> = holder.into_iter().chain(former).collect();
+        let mut leaving: Vec<Lease<NameLease>> = holder.into_iter().chain(former).collect();
         leaving.dedup_by_key(|named| named.id);
         let (id, root) = (Device::random_id(), NamespacePath::root());
         let change = |draft: &mut Draft<'_>| {
@@ -95,13 +95,13 @@ impl Devices {
                 Joined::Waiting { device: id.clone() }
             } else {
                 if device.is_ephemeral {
-                    device.life = Some(self.let_live(draft, &id, device.lease)?);
+                    device.life = Some(self.grant_liveness_lease(draft, &id, device.lease)?);
                 }
                 Joined::Admitted(self.issue(draft, &id, &device, joining.public_key, now_ms)?)
             };
             draft.also(Planned {
                 action: Action::Redeem,
-                what: new.told(&id, if waits { "waits for approval" } else { "joined" }),
+                what: new.audit_text(&id, if waits { "waits for approval" } else { "joined" }),
                 operation: Operation::Redeem {
                     lease: key.id,
                     disclose: false,
@@ -122,7 +122,7 @@ impl Devices {
     }
 
     /// Adds the liveness lease of an ephemeral device to the command. It is a child of the name lease.
-    pub(super) fn let_live(
+    pub(super) fn grant_liveness_lease(
         &self,
         draft: &mut Draft<'_>,
         id: &str,
@@ -133,14 +133,14 @@ impl Devices {
             lifetime_ms: Some(self.settings.ephemeral_ms),
             last_ms: None,
             uses: None,
-            content: Life {},
+            content: LivenessLease {},
         };
         // The handle is the device ID, so that the audit entries of renewals name the device.
         let names = Names {
             handle: Zeroizing::new(id.to_owned()),
             ..Names::random("")
         };
-        let (lease, granting) = self.granting(&names, &life, format!("{} {id}", Life::KIND))?;
+        let (lease, granting) = self.granting(&names, &life, format!("{} {id}", LivenessLease::KIND))?;
         draft.also(granting);
         Ok(lease)
     }
@@ -162,11 +162,11 @@ impl Devices {
             lifetime_ms: None,
             last_ms: None,
             uses: None,
-            content: Named {
+            content: NameLease {
                 device: id.to_owned(),
             },
         };
-        let (lease, granting) = self.granting(&names, &named, format!("{} {id}", Named::KIND))?;
+        let (lease, granting) = self.granting(&names, &named, format!("{} {id}", NameLease::KIND))?;
         draft.also(granting);
         let device = device.clone();
         Ok(Device { lease, ..device })
@@ -177,7 +177,7 @@ impl Devices {
     fn free<'b>(
         &self,
         bearers: &'b [Zeroizing<String>],
-        leaving: &[Lease<Named>],
+        leaving: &[Lease<NameLease>],
     ) -> Result<&'b Zeroizing<String>, OperationError> {
         let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
         let mut free = None;
@@ -199,9 +199,9 @@ impl Devices {
         name: &str,
         now_ms: u64,
         deadline: Instant,
-    ) -> Result<Option<Lease<Named>>, OperationError> {
+    ) -> Result<Option<Lease<NameLease>>, OperationError> {
         let (root, by) = (NamespacePath::root(), By::Handle(name));
-        self.leases.find::<Named>(&root, by, now_ms, deadline).await
+        self.leases.find::<NameLease>(&root, by, now_ms, deadline).await
     }
 
     /// Whether the device with this name still exists and can authenticate.
@@ -209,9 +209,9 @@ impl Devices {
     /// # Errors
     /// `Denied`: its approval was withdrawn. It keeps the name until it is deleted, so that it cannot rejoin
     /// as a new device.
-    async fn keeps_its_name(
+    async fn still_owns_name(
         &self,
-        named: &Lease<Named>,
+        named: &Lease<NameLease>,
         now_ms: u64,
         deadline: Instant,
     ) -> Result<bool, OperationError> {
@@ -224,17 +224,17 @@ impl Devices {
             return Err(OperationError::Denied);
         }
         let has_ended = device.has_ended(&self.cluster.view(), now_ms)?;
-        Ok(!has_ended && self.can_say_who_it_is(&device, now_ms, deadline).await?)
+        Ok(!has_ended && self.can_authenticate(&device, now_ms, deadline).await?)
     }
 
     /// Whether a device has a valid certificate or is still waiting for its first.
-    pub(super) async fn can_say_who_it_is(
+    pub(super) async fn can_authenticate(
         &self,
         device: &Device,
         now_ms: u64,
         deadline: Instant,
     ) -> Result<bool, OperationError> {
-        Ok(!device.gives_its_name_up(now_ms)
+        Ok(!device.has_released_name(now_ms)
             && match device.expires_ms {
                 Some(expires_ms) => self.counts(expires_ms, now_ms, deadline).await?,
                 None => true,
@@ -244,7 +244,7 @@ impl Devices {
     /// The valid lease that reserves a name, in this node's applied state.
     fn lease_of_name(&self, name: &str, now_ms: u64) -> Result<Option<LeaseId>, OperationError> {
         let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
-        let store = keyring.lease_store(Named::KIND, &NamespacePath::root());
+        let store = keyring.lease_store(NameLease::KIND, &NamespacePath::root());
         let found = view.lease_by_handle(store, keyring.lease_handle(store, name), now_ms)?;
         Ok(found.filter(|found| found.is_living).map(|found| found.lease))
     }

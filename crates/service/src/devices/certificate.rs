@@ -32,21 +32,21 @@ pub struct DeviceCertificate {
 
 /// The content of the lease that stores an issued certificate for retries.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Issued {
+pub(super) struct IssuedCertificate {
     certificate_pem: String,
     expires_ms: u64,
 }
 
 /// How long a retry gets the same certificate.
-const AGAIN_MS: u64 = 60 * 60 * 1_000;
+const RETRY_WINDOW_MS: u64 = 60 * 60 * 1_000;
 /// The number of attempts while the device or the CA changes concurrently.
-const TRIES: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
-impl Kept for Issued {
+impl Kept for IssuedCertificate {
     const KIND: &'static str = "certificate of device";
 }
 
-impl Issued {
+impl IssuedCertificate {
     /// The lease's bearer. It need not be secret: only a caller who proved possession of the private key gets
     /// here.
     fn bearer(id: &str, public_key: &RequestedKey) -> Zeroizing<String> {
@@ -79,7 +79,7 @@ impl Devices {
         deadline: Instant,
     ) -> Result<DeviceCertificate, OperationError> {
         let (caller, what) = (&Self::on_behalf_of(caller), format!("device {id}"));
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
             if let Some(again) = self.issued(id, public_key, now_ms, deadline).await? {
                 return Ok(again);
@@ -90,7 +90,7 @@ impl Devices {
                 if !device.is_authorized() {
                     return Err(OperationError::Denied);
                 }
-                if self.is_granted(&Issued::bearer(id, public_key))? {
+                if self.is_granted(&IssuedCertificate::bearer(id, public_key))? {
                     return Err(OperationError::Changing);
                 }
                 self.issue(draft, id, &device, public_key, now_ms)
@@ -119,7 +119,7 @@ impl Devices {
             None => "got its first certificate",
             Some(_) => "got its next certificate",
         };
-        let what = device.told(id, got);
+        let what = device.audit_text(id, got);
         let device = Device {
             expires_ms: Some(signed.expires_ms),
             ..device.clone()
@@ -128,16 +128,16 @@ impl Devices {
         let issued = NewLease {
             // The stored certificate is removed with the device.
             parent: Some(device.lease),
-            lifetime_ms: Some(AGAIN_MS),
-            last_ms: Some(AGAIN_MS),
+            lifetime_ms: Some(RETRY_WINDOW_MS),
+            last_ms: Some(RETRY_WINDOW_MS),
             uses: None,
-            content: Issued {
+            content: IssuedCertificate {
                 certificate_pem: signed.certificate_pem.clone(),
                 expires_ms: signed.expires_ms,
             },
         };
         let names = Names {
-            bearer: Issued::bearer(id, public_key),
+            bearer: IssuedCertificate::bearer(id, public_key),
             ..Names::random("")
         };
         let (_, granting) = self.granting(&names, &issued, what)?;
@@ -158,9 +158,13 @@ impl Devices {
         now_ms: u64,
         deadline: Instant,
     ) -> Result<Option<DeviceCertificate>, OperationError> {
-        let (root, bearer) = (NamespacePath::root(), Issued::bearer(id, public_key));
+        let (root, bearer) = (NamespacePath::root(), IssuedCertificate::bearer(id, public_key));
         let by = By::Bearer(bearer.as_bytes());
-        let Some(issued) = self.leases.find::<Issued>(&root, by, now_ms, deadline).await? else {
+        let Some(issued) = self
+            .leases
+            .find::<IssuedCertificate>(&root, by, now_ms, deadline)
+            .await?
+        else {
             return Ok(None);
         };
         if !self.counts(issued.content.expires_ms, now_ms, deadline).await? {

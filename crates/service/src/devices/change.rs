@@ -5,7 +5,7 @@
 
 use super::{
     Device, Devices, KnownDevice,
-    device::{Life, Named},
+    device::{LivenessLease, NameLease},
 };
 use crate::{
     leases::Kept,
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The number of devices that one command deletes.
-const AT_ONCE: usize = 128;
+const BATCH_SIZE: usize = 128;
 
 impl Devices {
     /// Gives or withdraws a device's approval. Requires `operate`, like every operation in this module.
@@ -116,7 +116,7 @@ impl Devices {
         loop {
             let key = key_id.clone();
             let is_its = move |_: &str, device: &Device| *device.key == *key;
-            let page = self.some(after.as_deref(), AT_ONCE, is_its, deadline).await?;
+            let page = self.some(after.as_deref(), BATCH_SIZE, is_its, deadline).await?;
             after = page.devices.last().map(|known| known.device.name.clone());
             let is_any = |_: &Device| Ok(true);
             deleted += self
@@ -173,8 +173,8 @@ impl Devices {
         let device = draft.get::<Device>(&root, id).ok().flatten();
         draft.delete::<Device>(&root, id)?;
         let removed = device.map_or_else(
-            || format!("{} {id}", Named::KIND),
-            |device| device.told(id, "removed"),
+            || format!("{} {id}", NameLease::KIND),
+            |device| device.audit_text(id, "removed"),
         );
         self.revoke(draft, lease, removed)
     }
@@ -217,12 +217,12 @@ impl Devices {
             let mut after = changed(&before);
             match after.life {
                 None if after.is_ephemeral && after.is_authorized() => {
-                    after.life = Some(self.let_live(draft, id, after.lease)?);
+                    after.life = Some(self.grant_liveness_lease(draft, id, after.lease)?);
                 }
                 // An unapproved device cannot renew its liveness lease. It would expire and could rejoin as a
                 // new device.
                 Some(life) if !after.is_authorized() => {
-                    self.revoke(draft, life, format!("{} {id}", Life::KIND))?;
+                    self.revoke(draft, life, format!("{} {id}", LivenessLease::KIND))?;
                     after.life = None;
                 }
                 _ => {}
@@ -235,7 +235,7 @@ impl Devices {
             // returned.
             draft.also(Planned {
                 action: Action::Operate,
-                what: after.told(id, what),
+                what: after.audit_text(id, what),
                 operation: Operation::Look(Look::Other),
                 preconditions: Vec::new(),
             });

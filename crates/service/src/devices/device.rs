@@ -40,19 +40,19 @@ pub struct Device {
 /// The content of a name lease. Its bearer is built from the auth key and the device's public key, so a
 /// repeated join finds the same device.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Named {
+pub(super) struct NameLease {
     pub(super) device: String,
 }
 
-impl Kept for Named {
+impl Kept for NameLease {
     const KIND: &'static str = "name of device";
 }
 
 /// The content of an ephemeral device's liveness lease. No caller has its bearer.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Life {}
+pub(super) struct LivenessLease {}
 
-impl Kept for Life {
+impl Kept for LivenessLease {
     const KIND: &'static str = "life of device";
 }
 
@@ -83,7 +83,7 @@ impl Device {
     }
 
     /// Adds a random suffix to the host part of a name, for an ephemeral device whose name is still taken.
-    pub(super) fn another_name(name: &str) -> String {
+    pub(super) fn with_random_suffix(name: &str) -> String {
         const ALPHABET: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyz";
         let random = random_characters(ALPHABET, 6);
         let (host, domain) = name.split_at(name.find('.').unwrap_or(name.len()));
@@ -101,7 +101,7 @@ impl Device {
     }
 
     /// The audit text for an event of this device. It names the auth key too.
-    pub(super) fn told(&self, id: &str, what: &str) -> String {
+    pub(super) fn audit_text(&self, id: &str, what: &str) -> String {
         format!("{} {id} {what} ({} {})", Self::KIND, ApiKey::KIND, self.key)
     }
 
@@ -123,7 +123,7 @@ impl Device {
     }
 
     /// Whether another device may take its name, because this one can no longer authenticate.
-    pub(super) fn gives_its_name_up(&self, now_ms: u64) -> bool {
+    pub(super) fn has_released_name(&self, now_ms: u64) -> bool {
         match self.expires_ms {
             Some(expires_ms) => expires_ms <= now_ms,
             None => matches!(self.approval, Approval::Awaited { until_ms } if until_ms <= now_ms),
@@ -144,7 +144,7 @@ impl Record for Device {
     }
 }
 
-impl Named {
+impl NameLease {
     /// The possible bearers of a name lease, from the auth key and the public key. There are several because
     /// an ended lease keeps its ID for a while: a device that rejoins soon after its deletion uses the next
     /// one.
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_of_hosts_in_small_letters() {
+    fn names_are_lowercase_host_names() {
         for (said, kept) in [
             ("Build-1", "build-1"),
             ("a.example.", "a.example"),
@@ -214,21 +214,23 @@ mod tests {
     }
 
     #[test]
-    fn another_name_is_a_name_of_the_same_domain() {
+    fn a_suffixed_name_stays_valid_and_in_its_domain() {
         let longest = format!("{}.example", "a".repeat(245));
         for (name, start, end) in [
             ("ci", "ci-", ""),
             ("ci.example.com", "ci-", ".example.com"),
             (&longest, "aaa", ".example"),
         ] {
-            let other = Device::another_name(name);
-            assert!(other.starts_with(start) && other.ends_with(end) && other != Device::another_name(name));
+            let other = Device::with_random_suffix(name);
+            assert!(
+                other.starts_with(start) && other.ends_with(end) && other != Device::with_random_suffix(name)
+            );
             assert_eq!(Device::name_of(&other).as_ref(), Some(&other));
         }
     }
 
     #[test]
-    fn ids_are_letters_and_digits_and_never_the_same() {
+    fn ids_are_alphanumeric_and_unique() {
         let (id, other) = (Device::random_id(), Device::random_id());
         assert!(Device::is_id(&id) && id != other);
         for other in ["", "n", "build-1", "n/../../../../../..", &id[1..]] {
@@ -237,19 +239,19 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_free_once_its_device_can_no_longer_say_who_it_is() {
-        assert!(!device().gives_its_name_up(99) && device().gives_its_name_up(100));
+    fn a_name_is_released_when_its_device_cannot_authenticate() {
+        assert!(!device().has_released_name(99) && device().has_released_name(100));
         let waiting = Device {
             approval: Approval::Awaited { until_ms: 50 },
             expires_ms: None,
             ..device()
         };
-        assert!(!waiting.gives_its_name_up(49) && waiting.gives_its_name_up(50));
+        assert!(!waiting.has_released_name(49) && waiting.has_released_name(50));
     }
 
     /// Stored records must stay readable.
     #[test]
-    fn it_is_written_as_it_always_was() {
+    fn the_stored_format_is_stable() {
         let written = String::from_utf8(device().write().to_vec()).unwrap();
         assert_eq!(
             written,
@@ -260,11 +262,11 @@ mod tests {
 
     #[test]
     fn another_key_or_public_key_finds_nothing() {
-        let bearer = Named::bearer("tskey-auth-a-b", b"k", 0);
+        let bearer = NameLease::bearer("tskey-auth-a-b", b"k", 0);
         for other in [
-            Named::bearer("tskey-auth-a-c", b"k", 0),
-            Named::bearer("tskey-auth-a-b", b"l", 0),
-            Named::bearer("tskey-auth-a-b", b"k", 1),
+            NameLease::bearer("tskey-auth-a-c", b"k", 0),
+            NameLease::bearer("tskey-auth-a-b", b"l", 0),
+            NameLease::bearer("tskey-auth-a-b", b"k", 1),
         ] {
             assert!(bearer != other);
         }

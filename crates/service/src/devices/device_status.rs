@@ -1,7 +1,7 @@
 //! Checks whether a device is authorized, and renews the liveness leases of ephemeral devices that made
 //! requests.
 
-use super::{Device, Devices, device::Life};
+use super::{Device, Devices, device::LivenessLease};
 use crate::{
     leases::By,
     operations::{Caller, OperationError},
@@ -28,10 +28,10 @@ pub struct Standing {
 
 /// The ephemeral devices that called this node since the last renewal pass, with their liveness leases.
 #[derive(Default)]
-pub(super) struct Contacts(Mutex<HashMap<String, LeaseId>>);
+pub(super) struct ActiveDevices(Mutex<HashMap<String, LeaseId>>);
 
 /// The number of concurrent renewals. The cluster batches them into a few Raft entries.
-const RENEWED_AT_ONCE: usize = 256;
+const CONCURRENT_RENEWALS: usize = 256;
 
 impl Devices {
     /// Looks up a calling device in this node's applied state. `None`: it does not exist, has expired or is
@@ -79,7 +79,7 @@ impl Devices {
         let called = called.into_iter();
         let renewing = called.map(|(id, lease)| self.renew_one(caller, id, lease, now_ms, deadline));
         stream::iter(renewing)
-            .buffer_unordered(RENEWED_AT_ONCE)
+            .buffer_unordered(CONCURRENT_RENEWALS)
             .collect::<()>()
             .await;
     }
@@ -99,7 +99,11 @@ impl Devices {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let (root, by) = (NamespacePath::root(), By::Id(lease));
-        let Some(life) = self.leases.find::<Life>(&root, by, now_ms, deadline).await? else {
+        let Some(life) = self
+            .leases
+            .find::<LivenessLease>(&root, by, now_ms, deadline)
+            .await?
+        else {
             return Ok(());
         };
         // Renew only after a sixth of the lifetime has passed, so that not every request causes a write.
@@ -120,7 +124,7 @@ impl Devices {
     }
 }
 
-impl Contacts {
+impl ActiveDevices {
     fn note(&self, id: &str, lease: LeaseId) {
         let mut called = self.called();
         if !called.contains_key(id) {

@@ -1,7 +1,7 @@
 //! Looks up devices by ID or name, and lists them in pages. They are read from storage, not cached, because
 //! there can be 100,000.
 
-use super::{Device, Devices, device::Named};
+use super::{Device, Devices, device::NameLease};
 use crate::{
     leases::{By, Kept},
     operations::{Caller, OperationError, Turn},
@@ -32,13 +32,13 @@ pub struct Page {
 
 /// A cached count of the devices.
 #[derive(Default)]
-pub(super) struct Counted {
+pub(super) struct DeviceCount {
     devices: Mutex<Option<(Instant, usize)>>,
     counting: tokio::sync::Mutex<()>,
 }
 
 /// The number of name leases that are read together.
-const READ_AT_ONCE: usize = 1_024;
+const READ_PAGE_SIZE: usize = 1_024;
 
 impl Devices {
     /// Returns a device by ID, after auditing the lookup. Requires `operate`.
@@ -77,10 +77,10 @@ impl Devices {
             return Ok(id_or_name.to_owned());
         }
         let name = Device::name_of(id_or_name).ok_or(OperationError::NotFound)?;
-        let what = format!("{} {name}", Named::KIND);
+        let what = format!("{} {name}", NameLease::KIND);
         self.operations.look_at_records(caller, &what, deadline).await?;
         let (root, by) = (NamespacePath::root(), By::Handle(&name));
-        let named = self.leases.find::<Named>(&root, by, 0, deadline).await?;
+        let named = self.leases.find::<NameLease>(&root, by, 0, deadline).await?;
         let named = named.ok_or(OperationError::NotFound)?;
         Ok(named.content.device.clone())
     }
@@ -129,7 +129,7 @@ impl Devices {
         loop {
             let some = self
                 .leases
-                .some::<Named>(&root, after.as_deref(), READ_AT_ONCE, deadline);
+                .some::<NameLease>(&root, after.as_deref(), READ_PAGE_SIZE, deadline);
             let (named, has_more) = some.await?;
             for named in &named {
                 let id = &named.content.device;
@@ -152,7 +152,7 @@ impl Devices {
     }
 
     /// Whether another device may join. Concurrent joins can exceed the limit slightly.
-    pub(super) async fn have_room(&self, deadline: Instant) -> Result<bool, OperationError> {
+    pub(super) async fn has_capacity(&self, deadline: Instant) -> Result<bool, OperationError> {
         let most = self.settings.most;
         if self.counted.lately(most).is_none() {
             // One task counts, and the others wait for its result.
@@ -160,25 +160,25 @@ impl Devices {
             let _turn = turn.map_err(|_| OperationError::Overloaded)?;
             if self.counted.lately(most).is_none() {
                 self.counted
-                    .note(self.leases.count::<Named>(most, deadline).await?);
+                    .note(self.leases.count::<NameLease>(most, deadline).await?);
             }
         }
         Ok(self.counted.lately(most).is_none_or(|devices| devices < most))
     }
 }
 
-impl Counted {
+impl DeviceCount {
     /// How long a count is cached. Near the limit, the shorter time applies.
-    const BELIEVED: Duration = Duration::from_secs(300);
-    const BELIEVED_WHEN_FULL: Duration = Duration::from_secs(2);
+    const TTL: Duration = Duration::from_secs(300);
+    const TTL_WHEN_FULL: Duration = Duration::from_secs(2);
 
     fn lately(&self, most: usize) -> Option<usize> {
         let (at, devices) = (*self.devices.lock().unwrap_or_else(PoisonError::into_inner))?;
         let is_nearly_full = devices >= most - most / 16;
         let believed = if is_nearly_full {
-            Self::BELIEVED_WHEN_FULL
+            Self::TTL_WHEN_FULL
         } else {
-            Self::BELIEVED
+            Self::TTL
         };
         (at.elapsed() < believed).then_some(devices)
     }

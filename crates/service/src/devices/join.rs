@@ -1,6 +1,6 @@
 //! Handles a request to join with an auth key: a first enrollment, a repeated request, or a rejection.
 
-use super::{Device, DeviceCertificate, Devices, device::Named};
+use super::{Device, DeviceCertificate, Devices, device::NameLease};
 use crate::{
     leases::{ApiKey, AuthKey, By, Kept, Lease, WhyPast},
     operations::{Caller, OperationError},
@@ -54,7 +54,7 @@ pub enum NotJoined {
 }
 
 /// The number of attempts while other joins use the same key or name.
-const TRIES: usize = 16;
+const MAX_ATTEMPTS: usize = 16;
 
 impl Devices {
     /// Enrolls a device. It is idempotent for the same auth key and public key, so a device also polls for
@@ -66,8 +66,8 @@ impl Devices {
         deadline: Instant,
     ) -> Result<Joined, NotJoined> {
         let name = checked_name(&joining)?;
-        let bearers = Named::bearers(joining.key, joining.public_key.der());
-        for _ in 0..TRIES {
+        let bearers = NameLease::bearers(joining.key, joining.public_key.der());
+        for _ in 0..MAX_ATTEMPTS {
             let key = self.confirmed_auth_key(caller, joining.key, deadline).await?;
             let former = self.joined_by(&bearers, deadline).await?;
             if let Some(former) = &former
@@ -83,13 +83,14 @@ impl Devices {
                         WhyPast::Expired => ("it has expired", NotJoined::Key),
                         WhyPast::Deleted => ("it was deleted", NotJoined::Key),
                     };
-                    self.note_refusal(caller, &name, &key_id, why, deadline).await;
+                    self.audit_rejection(caller, &name, &key_id, why, deadline).await;
                     return Err(refused);
                 }
             };
-            if !self.have_room(deadline).await? {
+            if !self.has_capacity(deadline).await? {
                 let why = "there are as many devices as may be";
-                self.note_refusal(caller, &name, &key.handle, why, deadline).await;
+                self.audit_rejection(caller, &name, &key.handle, why, deadline)
+                    .await;
                 return Err(NotJoined::Full);
             }
             let admitted = self.admit(
@@ -109,7 +110,8 @@ impl Devices {
                         OperationError::Denied => "the device of the same name is not approved any more",
                         _ => return Err(refused.into()),
                     };
-                    self.note_refusal(caller, &name, &key.handle, why, deadline).await;
+                    self.audit_rejection(caller, &name, &key.handle, why, deadline)
+                        .await;
                     return Err(refused.into());
                 }
                 Ok(joined) => return Ok(joined),
@@ -140,7 +142,7 @@ impl Devices {
     async fn again(
         &self,
         caller: &Caller,
-        former: &Lease<Named>,
+        former: &Lease<NameLease>,
         public_key: &RequestedKey,
         deadline: Instant,
     ) -> Result<Option<Joined>, OperationError> {
@@ -154,7 +156,8 @@ impl Devices {
         };
         if device.approval == Approval::Withdrawn {
             let (name, why) = (&device.name, format!("device {id} is not approved any more"));
-            self.note_refusal(caller, name, &device.key, &why, deadline).await;
+            self.audit_rejection(caller, name, &device.key, &why, deadline)
+                .await;
             return Err(OperationError::Denied);
         }
         if device.has_ended(&self.cluster.view(), now_ms)? {
@@ -163,7 +166,7 @@ impl Devices {
         if let Some(certificate) = self.issued(id, public_key, now_ms, deadline).await? {
             return Ok(Some(Joined::Admitted(certificate)));
         }
-        if !self.can_say_who_it_is(&device, now_ms, deadline).await? {
+        if !self.can_authenticate(&device, now_ms, deadline).await? {
             return Ok(None);
         }
         if !device.is_authorized() {
@@ -181,11 +184,11 @@ impl Devices {
         &self,
         bearers: &[Zeroizing<String>],
         deadline: Instant,
-    ) -> Result<Option<Lease<Named>>, OperationError> {
+    ) -> Result<Option<Lease<NameLease>>, OperationError> {
         let root = NamespacePath::root();
         for bearer in bearers {
             let by = By::Bearer(bearer.as_bytes());
-            if let Some(named) = self.leases.find::<Named>(&root, by, 0, deadline).await? {
+            if let Some(named) = self.leases.find::<NameLease>(&root, by, 0, deadline).await? {
                 return Ok(Some(named));
             }
         }
@@ -193,7 +196,7 @@ impl Devices {
     }
 
     /// Audits a rejected join with a known key.
-    async fn note_refusal(&self, caller: &Caller, name: &str, key_id: &str, why: &str, deadline: Instant) {
+    async fn audit_rejection(&self, caller: &Caller, name: &str, key_id: &str, why: &str, deadline: Instant) {
         let what = format!("{name} joining with {} {key_id}: {why}", ApiKey::KIND);
         let subject = Subject::Other(&what);
         self.operations

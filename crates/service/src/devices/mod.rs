@@ -42,8 +42,8 @@ use crate::{
 };
 use conclave_cluster::node::Cluster;
 use conclave_seal::Sealer;
-use device_status::Contacts;
-use find::Counted;
+use device_status::ActiveDevices;
+use find::DeviceCount;
 use std::sync::Arc;
 
 /// The device operations of a node.
@@ -54,8 +54,8 @@ pub struct Devices {
     leases: Arc<Leases>,
     authority: DeviceAuthority,
     settings: DeviceSettings,
-    contacts: Contacts,
-    counted: Counted,
+    contacts: ActiveDevices,
+    counted: DeviceCount,
     listings: Turns,
 }
 
@@ -103,8 +103,8 @@ impl Devices {
             leases,
             authority,
             settings,
-            contacts: Contacts::default(),
-            counted: Counted::default(),
+            contacts: ActiveDevices::default(),
+            counted: DeviceCount::default(),
             listings: Turns::new(Self::LISTINGS),
         }
     }

@@ -25,7 +25,7 @@ const JOB: JobSchedule = JobSchedule {
     ..CLEAN_UP
 };
 /// The number of devices that one command removes.
-const AT_ONCE: usize = 64;
+const BATCH_SIZE: usize = 64;
 
 impl JobOwner for Devices {
     fn is_unsealed(&self) -> bool {
@@ -45,11 +45,11 @@ pub async fn sweep(devices: Weak<Devices>, cluster_name: String, node_name: Stri
     };
     tokio::join!(
         keep_node_keys(devices.clone(), &caller),
-        keep_up(devices, &caller)
+        run_job(devices, &caller)
     );
 }
 
-async fn keep_up(devices: Weak<Devices>, caller: &Caller) {
+async fn run_job(devices: Weak<Devices>, caller: &Caller) {
     let mut swept = Instant::now();
     let mut runner = JobRunner::new(devices, JOB);
     while let Some(run) = runner.next_run().await {
@@ -74,7 +74,7 @@ impl Devices {
         loop {
             let has_ended = |device: &Device| device.has_ended(&self.cluster.view(), now_ms);
             let is_picked = |_: &str, device: &Device| has_ended(device).unwrap_or(false);
-            let page = self.pick(after.as_deref(), AT_ONCE, is_picked, deadline());
+            let page = self.pick(after.as_deref(), BATCH_SIZE, is_picked, deadline());
             let page = page.await?;
             // Check again: a device may have been approved just in time.
             let is_to_go = |device: &Device| Ok(has_ended(device)?);

@@ -22,7 +22,7 @@ pub enum Amended<T> {
 }
 
 /// The number of attempts during concurrent updates.
-const TRIES: usize = 16;
+const MAX_ATTEMPTS: usize = 16;
 
 impl Leases {
     /// Updates or creates the lease with this handle. `change` gets the current content, if the lease is
@@ -36,7 +36,7 @@ impl Leases {
         deadline: Instant,
     ) -> Result<A, OperationError> {
         let about = about::<T>(handle);
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
             let keyring = self.sealer.keyring_by(deadline).await?;
             let store = keyring.lease_store(T::KIND, namespace);

@@ -244,7 +244,7 @@ mod tests {
     use conclave_types::name::{SecretName, Tags};
 
     #[test]
-    fn scaleways_clients_take_its_names() {
+    fn scaleway_keys_have_the_format_that_its_clients_require() {
         let names = ApiKey::scaleway_names();
         assert!(Uuid::is_one(names.bearer.as_bytes()), "a secret key");
         let random = names.handle.strip_prefix("SCW").unwrap();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_tailscales_api_name_their_id_and_kind() {
+    fn tailscale_keys_contain_their_id_and_kind() {
         for (prefix, text) in [
             (TailnetPrefix::Auth, "tskey-auth-"),
             (TailnetPrefix::Api, "tskey-api-"),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn who_can_give_tags_away_can_read_what_these_are_granted() {
+    fn keys_that_assign_tags_count_as_reading_secrets() {
         let caller = |scopes: &str| {
             let (scopes, tags) = (scopes.parse().expect("scopes"), Tags::default());
             Allowed::Tailnet(TailnetRights { scopes, tags }).may_open_secrets()
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_permission_holds_in_its_folder_and_its_store() {
+    fn a_permission_applies_only_to_its_directory_and_store() {
         let rights = |permission, folder| ProjectRights {
             only_mounts: None,
             project: Uuid::from_bytes([0; 16]),

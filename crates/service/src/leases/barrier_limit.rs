@@ -10,7 +10,7 @@ use std::{
 
 /// The counts of waiting callers.
 #[derive(Default)]
-pub(crate) struct Waiting(Mutex<Counts>);
+pub(crate) struct BarrierLimiter(Mutex<Counts>);
 
 #[derive(Default)]
 struct Counts {
@@ -19,19 +19,19 @@ struct Counts {
 }
 
 /// One waiting caller's slot, released on drop.
-pub(crate) struct Place<'a> {
-    waiting: &'a Waiting,
+pub(crate) struct WaitSlot<'a> {
+    waiting: &'a BarrierLimiter,
     source: IpAddr,
 }
 
-impl Waiting {
+impl BarrierLimiter {
     /// The maximum number of waiting callers. Further ones are rejected.
     const ALL_MAX: usize = 1024;
     /// The maximum per source address, which may be a proxy for many clients.
     const OF_SOURCE_MAX: usize = 64;
 
     /// Takes a slot for a caller at this address. `None`: a limit is reached.
-    pub(crate) fn enter(&self, address: IpAddr) -> Option<Place<'_>> {
+    pub(crate) fn enter(&self, address: IpAddr) -> Option<WaitSlot<'_>> {
         let source = source_of(address);
         let mut counts = self.counts();
         let of_source = counts.by_source.get(&source).copied().unwrap_or(0);
@@ -41,7 +41,7 @@ impl Waiting {
         counts.all += 1;
         counts.by_source.insert(source, of_source + 1);
         let waiting = self;
-        Some(Place { waiting, source })
+        Some(WaitSlot { waiting, source })
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -49,7 +49,7 @@ impl Waiting {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for WaitSlot<'_> {
     fn drop(&mut self) {
         let mut counts = self.waiting.counts();
         counts.all -= 1;
@@ -67,10 +67,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_source_has_its_share_and_gives_it_back() {
-        let waiting = Waiting::default();
+    fn slots_are_limited_per_source_and_released() {
+        let waiting = BarrierLimiter::default();
         let enter = |address: &str| waiting.enter(address.parse().unwrap());
-        let mut places: Vec<_> = (0..Waiting::OF_SOURCE_MAX)
+        let mut places: Vec<_> = (0..BarrierLimiter::OF_SOURCE_MAX)
             .map(|_| enter("192.0.2.1").expect("a place"))
             .collect();
         assert!(enter("192.0.2.1").is_none());
@@ -82,10 +82,10 @@ mod tests {
     }
 
     #[test]
-    fn there_are_not_endlessly_many() {
-        let waiting = Waiting::default();
+    fn the_total_number_of_slots_is_limited() {
+        let waiting = BarrierLimiter::default();
         let enter = |number: usize| waiting.enter([10, 0, (number / 250) as u8, (number % 250) as u8].into());
-        let places: Vec<_> = (0..2 * Waiting::ALL_MAX).map_while(enter).collect();
-        assert_eq!(places.len(), Waiting::ALL_MAX);
+        let places: Vec<_> = (0..2 * BarrierLimiter::ALL_MAX).map_while(enter).collect();
+        assert_eq!(places.len(), BarrierLimiter::ALL_MAX);
     }
 }

@@ -1,7 +1,7 @@
 //! A cache of decrypted leases. A holder presents the same lease with every request, and its content rarely
 //! changes.
 
-use super::{Kept, content::Clear};
+use super::{Kept, content::UnencryptedFields};
 use conclave_cluster::{
     command::LeaseView,
     model::{LeaseId, Sealed, Token},
@@ -12,24 +12,24 @@ use std::{
 };
 
 /// A direct-mapped cache by lease ID: a new entry evicts the one in its slot.
-pub(super) struct Opened(Box<[Mutex<Option<Lately>>]>);
+pub(super) struct LeaseCache(Box<[Mutex<Option<CacheEntry>>]>);
 
-struct Lately {
+struct CacheEntry {
     lease: LeaseId,
     store: Token,
     handle_token: Token,
     sealed: Sealed,
-    clear: Clear,
+    clear: UnencryptedFields,
     handle: Arc<str>,
     content: Arc<dyn Any + Send + Sync>,
 }
 
 /// A lease's handle and content.
-pub(super) type Read<T> = (Arc<str>, Arc<T>);
+pub(super) type CachedLease<T> = (Arc<str>, Arc<T>);
 
-impl Opened {
+impl LeaseCache {
     /// The cached handle and content, if the stored lease has not changed.
-    pub fn find<T: Kept>(&self, view: &LeaseView) -> Option<Read<T>> {
+    pub fn find<T: Kept>(&self, view: &LeaseView) -> Option<CachedLease<T>> {
         if !T::IS_REMEMBERED {
             return None;
         }
@@ -43,11 +43,16 @@ impl Opened {
     }
 
     /// Caches content that was decrypted and verified.
-    pub fn note<T: Kept>(&self, view: &LeaseView, clear: Clear, (handle, content): &Read<T>) {
+    pub fn note<T: Kept>(
+        &self,
+        view: &LeaseView,
+        clear: UnencryptedFields,
+        (handle, content): &CachedLease<T>,
+    ) {
         if !T::IS_REMEMBERED || view.content.ciphertext.len() > CONTENT_BYTES_MAX {
             return;
         }
-        let lately = Lately {
+        let lately = CacheEntry {
             lease: view.lease,
             store: view.store,
             handle_token: view.handle,
@@ -71,24 +76,24 @@ impl Opened {
     }
 
     /// The slot of a lease. IDs are digests, so any two bytes are uniformly distributed.
-    fn place(&self, LeaseId(id): LeaseId) -> &Mutex<Option<Lately>> {
+    fn place(&self, LeaseId(id): LeaseId) -> &Mutex<Option<CacheEntry>> {
         let number = usize::from(u16::from_le_bytes([id[0], id[1]]));
         &self.0[number % self.0.len()]
     }
 }
 
 /// The number of slots: enough for the concurrent clients of one node, at about 1 KB per token.
-const PLACES: usize = 4_096;
+const SLOTS: usize = 4_096;
 /// Larger content is not cached, to bound memory use.
 const CONTENT_BYTES_MAX: usize = 8 * 1024;
 
-impl Default for Opened {
+impl Default for LeaseCache {
     fn default() -> Self {
-        Self((0..PLACES).map(|_| Mutex::default()).collect())
+        Self((0..SLOTS).map(|_| Mutex::default()).collect())
     }
 }
 
-impl Lately {
+impl CacheEntry {
     fn is_of(&self, view: &LeaseView) -> bool {
         self.lease == view.lease
             && self.store == view.store
@@ -141,7 +146,7 @@ mod tests {
         }
     }
 
-    const CLEAR: Clear = Clear {
+    const CLEAR: UnencryptedFields = UnencryptedFields {
         parent: None,
         last_ms: None,
         uses: Some(3),
@@ -149,8 +154,8 @@ mod tests {
     };
 
     #[test]
-    fn what_was_opened_is_found_as_long_as_it_is_the_same() {
-        let opened = Opened::default();
+    fn a_cached_lease_is_found_until_it_changes() {
+        let opened = LeaseCache::default();
         let used = LeaseView {
             uses_left: Some(1),
             ..view(1, 1)
@@ -188,8 +193,8 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_values_is_not_remembered() {
-        let opened = Opened::default();
+    fn leases_with_secret_values_are_not_cached() {
+        let opened = LeaseCache::default();
         opened.note(&view(1, 1), CLEAR, &("h".into(), Arc::new(Value(5))));
         assert!(opened.0.iter().all(|place| place.lock().unwrap().is_none()));
     }

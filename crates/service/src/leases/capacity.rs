@@ -15,33 +15,33 @@ use tokio::time::{Instant, timeout_at};
 
 /// This node's allowance for one kind of lease.
 #[derive(Default)]
-pub(super) struct Room {
-    left: Mutex<Option<Left>>,
+pub(super) struct CapacityLimiter {
+    left: Mutex<Option<Allowance>>,
     /// One task counts, and the others wait for its result.
     counting: tokio::sync::Mutex<()>,
 }
 
-struct Left {
+struct Allowance {
     may_make: usize,
     until: Instant,
 }
 
 /// The tokens that each OAuth client got recently, by client ID.
-pub(super) struct Shares(Mutex<LimiterMap<String, Taken>>);
+pub(super) struct ClientShares(Mutex<LimiterMap<String, ShareUsage>>);
 
-impl Default for Shares {
+impl Default for ClientShares {
     fn default() -> Self {
         // Without spare capacity, each new client removes the shares that have expired.
         Self(Mutex::new(LimiterMap::new(0)))
     }
 }
 
-struct Taken {
+struct ShareUsage {
     tokens: usize,
     since: Instant,
 }
 
-impl Shares {
+impl ClientShares {
     /// A client's share is the limit divided by this.
     const PART: usize = 10;
 
@@ -53,7 +53,7 @@ impl Shares {
     fn take_at(&self, client: &str, most: usize, anew: Duration, now: Instant) -> Result<(), OperationError> {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         shares.make_room(client, |taken| now >= taken.since + anew);
-        let new = || Taken {
+        let new = || ShareUsage {
             tokens: 0,
             since: now,
         };
@@ -78,9 +78,9 @@ impl Shares {
     }
 }
 
-impl Room {
+impl CapacityLimiter {
     /// How long a count is used. Leases may expire, or be created at other nodes, in that time.
-    const COUNT_HOLDS: Duration = Duration::from_secs(5 * 60);
+    const COUNT_TTL: Duration = Duration::from_secs(5 * 60);
     /// The number of nodes that can use their allowances concurrently without exceeding the limit.
     const NODES: usize = 8;
 
@@ -99,9 +99,9 @@ impl Room {
     /// Sets the allowance from the remaining capacity, less the lease that is being created.
     fn counted(&self, missing: usize, now: Instant) {
         let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
-        *left = Some(Left {
+        *left = Some(Allowance {
             may_make: (missing / Self::NODES).saturating_sub(1),
-            until: now + Self::COUNT_HOLDS,
+            until: now + Self::COUNT_TTL,
         });
     }
 }
@@ -127,7 +127,7 @@ impl Leases {
     /// Fails if `most` leases of this kind are valid. `what` names them in the error.
     pub(super) async fn check_room_for<T: Kept>(
         &self,
-        room: &Room,
+        room: &CapacityLimiter,
         (most, what): (usize, &str),
         deadline: Instant,
     ) -> Result<(), OperationError> {
@@ -169,7 +169,7 @@ impl Leases {
             let some = self
                 .cluster
                 .view()
-                .leases_of(store, after, Self::READ_AT_ONCE, now_ms)?;
+                .leases_of(store, after, Self::READ_PAGE_SIZE, now_ms)?;
             let Some(last) = some.last() else { break };
             after = Some(last.handle);
             living += some.iter().filter(|lease| lease.is_living).count();
@@ -184,8 +184,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_has_its_share_and_no_more() {
-        let (shares, now, hour) = (Shares::default(), Instant::now(), Duration::from_secs(3_600));
+    fn a_client_cannot_exceed_its_share() {
+        let (shares, now, hour) = (
+            ClientShares::default(),
+            Instant::now(),
+            Duration::from_secs(3_600),
+        );
         let take = |client: &str, now: Instant| shares.take_at(client, 20, hour, now);
         assert!(take("a", now).is_ok() && take("a", now).is_ok());
         let later = now + Duration::from_secs(600);
@@ -205,16 +209,16 @@ mod tests {
     fn nodes_that_count_together_stay_below_the_limit() {
         let now = Instant::now();
         for missing in [1, 2, 7, 8, 9, 100, 10_000] {
-            let room = Room::default();
+            let room = CapacityLimiter::default();
             assert!(!room.take(now), "nothing was counted yet");
             room.counted(missing, now);
             let more = std::iter::repeat_with(|| room.take(now)).take_while(|taken| *taken);
             assert!(
-                (1 + more.count()) * Room::NODES <= missing.max(Room::NODES),
+                (1 + more.count()) * CapacityLimiter::NODES <= missing.max(CapacityLimiter::NODES),
                 "{missing}"
             );
             room.counted(missing, now);
-            assert!(!room.take(now + Room::COUNT_HOLDS));
+            assert!(!room.take(now + CapacityLimiter::COUNT_TTL));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Kept, Lease, Leases,
-    content::{self, Clear},
+    content::{self, UnencryptedFields},
     path_index::{Indexed, Subgroup, handle_key},
     random_text::random_text,
 };
@@ -92,7 +92,7 @@ impl<T> Granted<T> {
 }
 
 /// The number of attempts. A grant that a lagging node encrypted is rejected and must be encrypted again.
-pub(super) const TRIES: usize = 4;
+pub(super) const MAX_ATTEMPTS: usize = 4;
 
 impl Leases {
     /// Grants a lease whose bearer starts with `prefix`.
@@ -124,7 +124,7 @@ impl Leases {
     ) -> Result<Granted<T>, OperationError> {
         let about = about::<T>(&names.handle);
         let call = self.call(caller, action, &about, deadline).await?;
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let (id, grant) = self.granting(&call.keyring, namespace, &names, &new);
             let answer = call.propose(grant).await?;
             match outcome(answer.outcome)? {
@@ -195,7 +195,7 @@ impl Leases {
         names: &Names,
         new: &NewLease<T>,
     ) -> (LeaseId, Operation) {
-        let clear = Clear {
+        let clear = UnencryptedFields {
             parent: new.parent,
             last_ms: new.last_ms,
             uses: new.uses,
@@ -255,7 +255,7 @@ impl Leases {
     ) -> Result<Lease<T>, OperationError> {
         let about = about::<T>(&lease.handle);
         let call = self.call(caller, Action::Renew, &about, deadline).await?;
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let stored = self.cluster.view().lease(lease.id, 0)?;
             let stored = stored.ok_or(OperationError::NotFound)?;
             let renewal = call.step(Operation::Renew {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// The copy of the unencrypted fields.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Clear {
+pub(super) struct UnencryptedFields {
     pub(super) parent: Option<LeaseId>,
     /// The maximum TTL, counted from creation.
     pub(super) last_ms: Option<u64>,
@@ -24,11 +24,11 @@ pub(super) struct Clear {
 
 /// The JSON that is encrypted.
 #[derive(Serialize, Deserialize)]
-struct Written<T> {
+struct Envelope<T> {
     /// Incremented when older versions would misread the content.
     format: u32,
     handle: String,
-    clear: Clear,
+    clear: UnencryptedFields,
     content: T,
 }
 
@@ -51,10 +51,10 @@ pub(super) fn seal<T: Kept>(
     lease: LeaseId,
     store: Token,
     handle: &str,
-    clear: &Clear,
+    clear: &UnencryptedFields,
     content: &T,
 ) -> Sealed {
-    let written = Written {
+    let written = Envelope {
         format: FORMAT,
         handle: handle.to_owned(),
         clear: clear.clone(),
@@ -72,7 +72,14 @@ pub(super) fn refilling<T: Kept>(
 ) -> Operation {
     Operation::Refill {
         lease: seen.lease,
-        content: seal(keyring, seen.lease, seen.store, handle, &Clear::of(seen), content),
+        content: seal(
+            keyring,
+            seen.lease,
+            seen.store,
+            handle,
+            &UnencryptedFields::of(seen),
+            content,
+        ),
         at_revision: seen.revision,
     }
 }
@@ -82,12 +89,12 @@ pub(super) fn read<T: Kept>(
     keyring: &Keyring,
     view: &LeaseView,
     json: &[u8],
-) -> Result<(String, Clear, T), ContentError> {
+) -> Result<(String, UnencryptedFields, T), ContentError> {
     #[derive(Deserialize)]
     struct Format {
         format: u32,
     }
-    let written: Written<T> = match serde_json::from_slice(json) {
+    let written: Envelope<T> = match serde_json::from_slice(json) {
         Ok(written) => written,
         Err(_) => {
             let format = serde_json::from_slice(json).map(|Format { format }| format);
@@ -106,7 +113,7 @@ pub(super) fn read<T: Kept>(
     Ok((written.handle, written.clear, written.content))
 }
 
-impl Clear {
+impl UnencryptedFields {
     /// Copies the unencrypted fields of an existing lease, for its new content.
     fn of(view: &LeaseView) -> Self {
         Self {
@@ -146,8 +153,8 @@ mod tests {
     const LEASE: LeaseId = LeaseId([7; 16]);
     const STORE: Token = Token([8; 16]);
 
-    fn clear() -> Clear {
-        Clear {
+    fn clear() -> UnencryptedFields {
+        UnencryptedFields {
             parent: Some(LeaseId([1; 16])),
             last_ms: Some(500),
             uses: Some(3),
@@ -174,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_in_clear_can_be_changed_but_what_life_changes() {
+    fn tampered_unencrypted_fields_are_detected() {
         let keyring = Keyring::generate();
         let sealed = seal(&keyring, LEASE, STORE, "h", &clear(), &Note("n".to_owned()));
         let json = keyring.open_lease(LEASE.0, STORE, &sealed).unwrap();
@@ -229,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_build_wrote_is_told_from_damage() {
+    fn a_newer_format_is_distinguished_from_corruption() {
         let keyring = Keyring::generate();
         let read = |json: &str| read::<Note>(&keyring, &view(&keyring), json.as_bytes()).err();
         assert_eq!(read(r#"{"format":2,"content":[]}"#), Some(ContentError::Later));

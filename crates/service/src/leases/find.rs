@@ -3,7 +3,7 @@
 
 use super::{
     Kept, Lease, Leases,
-    cache::Read,
+    cache::CachedLease,
     content::{self, ContentError},
     path_index::handle_key,
 };
@@ -124,7 +124,7 @@ impl Leases {
             let views = self
                 .cluster
                 .view()
-                .leases_of(store, after, Self::READ_AT_ONCE, now_ms)?;
+                .leases_of(store, after, Self::READ_PAGE_SIZE, now_ms)?;
             let Some(last) = views.last() else {
                 return Ok(());
             };
@@ -144,7 +144,7 @@ impl Leases {
     }
 
     /// The number of leases that are read from storage together.
-    pub(super) const READ_AT_ONCE: usize = 256;
+    pub(super) const READ_PAGE_SIZE: usize = 256;
 
     /// Whether the bearer belongs to a valid lease of any kind, in any namespace.
     pub async fn is_presented(
@@ -231,7 +231,7 @@ impl Leases {
     ) -> Result<Lease<T>, OperationError> {
         let (handle, content) = match self.opened.find(view) {
             Some(read) => read,
-            None => self.open_anew(keyring, view, deadline).await?,
+            None => self.decrypt_uncached(keyring, view, deadline).await?,
         };
         Ok(Lease {
             id: view.lease,
@@ -247,12 +247,12 @@ impl Leases {
         })
     }
 
-    async fn open_anew<T: Kept>(
+    async fn decrypt_uncached<T: Kept>(
         &self,
         keyring: &Keyring,
         view: &LeaseView,
         deadline: Instant,
-    ) -> Result<Read<T>, OperationError> {
+    ) -> Result<CachedLease<T>, OperationError> {
         let open = |keyring: &Keyring| keyring.open_lease(view.lease.0, view.store, &view.content);
         let opened = match open(keyring) {
             // It was encrypted with a data key that another node has just created.

@@ -205,7 +205,7 @@ impl KeyHolder {
 }
 
 /// Reauthorizes a request by checking that the presented lease is valid.
-struct Held {
+struct LeaseJudge {
     cluster: Cluster,
     lease: LeaseId,
 }
@@ -213,12 +213,12 @@ struct Held {
 /// The preconditions for a request that was authenticated with this lease.
 fn living(cluster: Cluster, lease: LeaseId) -> Basis {
     Basis::new(
-        Arc::new(Held { cluster, lease }),
+        Arc::new(LeaseJudge { cluster, lease }),
         vec![Precondition::Living { lease }],
     )
 }
 
-impl Judge for Held {
+impl Judge for LeaseJudge {
     fn judge(&self, _: identity::By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
         Box::pin(async move {
             let (cluster, lease) = (&self.cluster, self.lease);

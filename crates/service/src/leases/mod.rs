@@ -73,9 +73,9 @@ pub use tailnet_key::AccessToken;
 pub use token::{Role, Token};
 
 use crate::operations::Operations;
-pub(crate) use barrier_limit::Waiting;
-use cache::Opened;
-use capacity::{Room, Shares};
+pub(crate) use barrier_limit::BarrierLimiter;
+use cache::LeaseCache;
+use capacity::{CapacityLimiter, ClientShares};
 use conclave_cluster::{model::LeaseId, node::Cluster};
 use conclave_seal::{KeepsOpened, Sealer};
 use quota::Allowances;
@@ -86,15 +86,15 @@ pub struct Leases {
     cluster: Cluster,
     sealer: Arc<Sealer>,
     operations: Arc<Operations>,
-    waiting: Waiting,
+    waiting: BarrierLimiter,
     /// The maximum number of valid API keys, and separately of access tokens.
     keys_max: usize,
-    room_for_keys: Room,
-    room_for_traces: Room,
-    room_for_tokens: Room,
-    shares_of_tokens: Shares,
+    room_for_keys: CapacityLimiter,
+    room_for_traces: CapacityLimiter,
+    room_for_tokens: CapacityLimiter,
+    shares_of_tokens: ClientShares,
     allowances: Allowances,
-    opened: Opened,
+    opened: LeaseCache,
 }
 
 /// A valid, decrypted lease.
@@ -129,14 +129,14 @@ impl Leases {
             cluster,
             sealer,
             operations,
-            waiting: Waiting::default(),
+            waiting: BarrierLimiter::default(),
             keys_max,
-            room_for_keys: Room::default(),
-            room_for_traces: Room::default(),
-            room_for_tokens: Room::default(),
-            shares_of_tokens: Shares::default(),
+            room_for_keys: CapacityLimiter::default(),
+            room_for_traces: CapacityLimiter::default(),
+            room_for_tokens: CapacityLimiter::default(),
+            shares_of_tokens: ClientShares::default(),
             allowances: Allowances::default(),
-            opened: Opened::default(),
+            opened: LeaseCache::default(),
         }
     }
 }

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handle_leads_to_a_key_in_its_subgroup() {
+    fn a_handle_maps_to_a_key_in_its_subgroup() {
         let keyring = Keyring::generate();
         let subgroup = keys(&keyring, "auth/token/create/ci");
         let key_of = |handle: &str| number(handle_key::<VaultToken>(&keyring, STORE, handle));

@@ -158,7 +158,7 @@ impl<T: Indexed> PathScan<'_, T> {
             let state = self.leases.cluster.view();
             let page = state.leases_of(self.store, self.after, self.page_size, self.now_ms)?;
             self.page = page.into();
-            self.page_size = (2 * self.page_size).min(Leases::READ_AT_ONCE);
+            self.page_size = (2 * self.page_size).min(Leases::READ_PAGE_SIZE);
         }
         let view = self.page.pop_front();
         if let Some(view) = &view {

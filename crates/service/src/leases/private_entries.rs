@@ -23,7 +23,7 @@ pub struct Within {
 }
 
 /// The number of attempts during concurrent writes.
-const TRIES: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
 impl Leases {
     /// The maximum number of entries of one kind per lease. Concurrent writes can exceed it slightly.
@@ -82,7 +82,7 @@ impl Leases {
         };
         // The limits must include earlier writes through any node.
         self.cluster.read_barrier(deadline).await?;
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             self.check_room::<T>(&call.keyring, within, name)?;
             let operation = match self.seen_within::<T>(&call.keyring, within, name)? {
                 Some(found) => {
@@ -145,7 +145,7 @@ impl Leases {
         let (view, store) = (self.cluster.view(), store::<T>(&call.keyring, within));
         let (mut names, mut after) = (Vec::new(), None);
         loop {
-            let some = view.leases_of(store, after, Self::READ_AT_ONCE, now_ms)?;
+            let some = view.leases_of(store, after, Self::READ_PAGE_SIZE, now_ms)?;
             let Some(last) = some.last() else { break };
             after = Some(last.handle);
             for seen in &some {
@@ -175,7 +175,7 @@ impl Leases {
         let own = keyring.lease_handle(store, name);
         let (mut others, mut bytes, mut after) = (0, 0, None);
         loop {
-            let some = view.leases_of(store, after, Self::READ_AT_ONCE, 0)?;
+            let some = view.leases_of(store, after, Self::READ_PAGE_SIZE, 0)?;
             let Some(last) = some.last() else { return Ok(()) };
             after = Some(last.handle);
             for other in some.iter().filter(|other| other.handle != own) {

@@ -140,7 +140,7 @@ impl Leases {
             if after.is_none_or(|after| number(after) >= keys.last) {
                 break;
             }
-            page_size = (2 * page_size).min(Self::READ_AT_ONCE);
+            page_size = (2 * page_size).min(Self::READ_PAGE_SIZE);
             tokio::task::yield_now().await;
         }
         Ok(quota)

@@ -40,7 +40,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn it_has_its_prefix_and_every_character_of_the_alphabet() {
+    fn random_text_has_its_prefix_and_uses_the_whole_alphabet() {
         let texts: Vec<_> = (0..200).map(|_| random_text("s.", ".t")).collect();
         let mut seen = BTreeSet::new();
         for text in &texts {

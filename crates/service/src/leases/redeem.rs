@@ -3,7 +3,7 @@
 
 use super::{
     Granted, Kept, Lease, Leases, Names, NewLease,
-    change::{TRIES, about, unexpected_answer},
+    change::{MAX_ATTEMPTS, about, unexpected_answer},
     path_index::subgroup_in,
 };
 use crate::operations::{Call, Caller, OperationError};
@@ -79,7 +79,7 @@ impl Leases {
         let (about_former, about_new) = (about::<T>(handle), about::<T>(&names.handle));
         let spending = self.call(caller, Action::Redeem, &about_former, deadline).await?;
         let making = self.call(caller, Action::Grant, &about_new, deadline).await?;
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let (id, grant) = self.granting(&making.keyring, namespace, &names, &new);
             let redeeming = Operation::Redeem {
                 lease: former,

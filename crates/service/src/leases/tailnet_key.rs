@@ -3,7 +3,7 @@
 
 use super::{
     Allowed, Anchor, ApiKey, Granted, Kept, Lease, Leases, Names, NewLease, OauthClient, TailnetPrefix,
-    change::{TRIES, about, unexpected_answer},
+    change::{MAX_ATTEMPTS, about, unexpected_answer},
     content,
     key_trace::{KeyTrace, KnownKey},
 };
@@ -39,7 +39,7 @@ impl AccessToken {
 }
 
 /// One step of a command: its audited action, its audit text and its operation.
-type Planned = (Action, String, Operation);
+type PlannedStep = (Action, String, Operation);
 
 impl Leases {
     /// Creates a key that expires after `lifetime`. A single-use auth key ends earlier, when it is used.
@@ -77,7 +77,7 @@ impl Leases {
                 (Action::Grant, about::<KeyTrace>(&names.handle), tracing),
             ])
         };
-        let (answers, time_ms) = self.change_together(&call, plan).await?;
+        let (answers, time_ms) = self.apply_plan(&call, plan).await?;
         let id = LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
         let ends_ms = ends(answers.first())?;
         Ok(Granted::new(id, names, new, (time_ms, ends_ms)))
@@ -97,7 +97,7 @@ impl Leases {
         let call = self.call(caller, Action::Grant, ApiKey::KIND, deadline).await?;
         let id_of = |names: &Names| LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
         let tokens = id_of(&its_tokens);
-        let new = endless(
+        let new = without_expiry(
             None,
             ApiKey {
                 owner,
@@ -113,7 +113,7 @@ impl Leases {
                 self.anchoring_tokens(&call, id, &names.handle, &its_tokens),
             ])
         };
-        let (_, time_ms) = self.change_together(&call, plan).await?;
+        let (_, time_ms) = self.apply_plan(&call, plan).await?;
         Ok(Granted::new(id, names, new, (time_ms, None)))
     }
 
@@ -157,7 +157,7 @@ impl Leases {
                 self.anchoring_tokens(&call, client.id, handle, &its_tokens),
             ])
         };
-        self.change_together(&call, plan).await?;
+        self.apply_plan(&call, plan).await?;
         Ok(Lease {
             content: key.into(),
             ..client.clone()
@@ -177,7 +177,7 @@ impl Leases {
     ) -> Result<Granted<AccessToken>, OperationError> {
         self.shares_of_tokens
             .take(client, self.keys_max, AccessToken::LIFETIME)?;
-        let made = self.make_token_at_once(caller, (client, tokens), rights, deadline);
+        let made = self.grant_access_token(caller, (client, tokens), rights, deadline);
         let made = made.await;
         if made.is_err() {
             self.shares_of_tokens.give_back(client);
@@ -185,7 +185,7 @@ impl Leases {
         made
     }
 
-    async fn make_token_at_once(
+    async fn grant_access_token(
         &self,
         caller: &Caller,
         (client, tokens): (&str, LeaseId),
@@ -245,24 +245,24 @@ impl Leases {
             });
             Ok(revoking.into_iter().chain(traced).collect())
         };
-        self.change_together(&call, plan).await.map(drop)
+        self.apply_plan(&call, plan).await.map(drop)
     }
 
     /// Builds the step that grants the parent lease of a client's future tokens.
-    fn anchoring_tokens(&self, call: &Call<'_>, client: LeaseId, handle: &str, names: &Names) -> Planned {
-        let anchor = endless(Some(client), Anchor {});
+    fn anchoring_tokens(&self, call: &Call<'_>, client: LeaseId, handle: &str, names: &Names) -> PlannedStep {
+        let anchor = without_expiry(Some(client), Anchor {});
         let (_, granting) = self.granting(&call.keyring, &NamespacePath::root(), names, &anchor);
         (Action::Grant, its_tokens_of(handle), granting)
     }
 
     /// Applies the planned steps atomically, and plans again after a conflict. Also returns the state time in
     /// milliseconds.
-    async fn change_together(
+    async fn apply_plan(
         &self,
         call: &Call<'_>,
-        plan: impl Fn() -> Result<Vec<Planned>, OperationError>,
+        plan: impl Fn() -> Result<Vec<PlannedStep>, OperationError>,
     ) -> Result<(Vec<Done>, u64), OperationError> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let planned = plan()?;
             let steps = planned.into_iter().map(|(action, what, operation)| -> Step {
                 call.step_about(Subject::Other(&what), action, operation)
@@ -289,7 +289,7 @@ fn its_tokens_of(client: &str) -> String {
     format!("{}s of API key {client}", AccessToken::KIND)
 }
 
-fn endless<T>(parent: Option<LeaseId>, content: T) -> NewLease<T> {
+fn without_expiry<T>(parent: Option<LeaseId>, content: T) -> NewLease<T> {
     NewLease {
         parent,
         lifetime_ms: None,

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn it_can_be_used_where_it_is_bound_to() {
+    fn a_token_is_usable_only_from_its_bound_networks() {
         let token = |bound_to: &[&str]| Token {
             bound_to: bound_to.iter().map(|network| network.parse().unwrap()).collect(),
             ..Token::default()

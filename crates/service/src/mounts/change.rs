@@ -2,9 +2,9 @@
 
 use super::{
     Engine, Mount, Mounted, Mounts, Moved, Namespace,
-    drafts::{invalid, lying},
-    removed::{Removed, What},
-    table::{Away, SECRET, Table},
+    drafts::{invalid, mount_table},
+    removed::{RemovalRecord, RemovedItem},
+    table::{DefaultMountMarker, MountTable, SECRET},
     uuid,
 };
 use crate::{
@@ -20,7 +20,7 @@ use conclave_types::name::is_format_character;
 use tokio::time::Instant;
 
 /// Reserved paths. No secrets engine can be mounted below them, and their built-in mounts cannot be removed.
-const STAYING: [&str; 5] = ["audit/", "auth/", "cubbyhole/", "identity/", "sys/"];
+const RESERVED_PATHS: [&str; 5] = ["audit/", "auth/", "cubbyhole/", "identity/", "sys/"];
 /// The prefix of auth method mounts.
 pub(super) const LOGINS: &str = "auth/";
 const TOKENS: &str = "auth/token/";
@@ -44,8 +44,8 @@ impl Mounts {
         mount.check_supported()?;
         check_size(mount)?;
         let change = |draft: &mut Draft<'_>| {
-            lying(draft, namespace)?.check_free(path)?;
-            self.lay(draft, namespace, path, mount.clone())
+            mount_table(draft, namespace)?.check_free(path)?;
+            self.mount_at(draft, namespace, path, mount.clone())
         };
         let what = format!("mount {path}");
         self.operations
@@ -66,7 +66,7 @@ impl Mounts {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let change = |draft: &mut Draft<'_>| {
-            let table = lying(draft, namespace)?;
+            let table = mount_table(draft, namespace)?;
             let present = table.mount(path).ok_or(OperationError::NotFound)?;
             present.mount.check_supported()?;
             let changed = change(present)?;
@@ -94,24 +94,24 @@ impl Mounts {
         if path == TOKENS {
             return Err(invalid("token credential backend cannot be disabled"));
         }
-        if !path.starts_with(LOGINS) && is_staying(path) {
+        if !path.starts_with(LOGINS) && is_reserved(path) {
             return Err(invalid(format!("cannot unmount {path:?}")));
         }
         let removed_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let change = |draft: &mut Draft<'_>| {
-            let table = lying(draft, namespace)?;
+            let table = mount_table(draft, namespace)?;
             let Some(found) = table.mount(path) else {
                 // This audits the attempt.
                 return Ok(draft.delete::<Mount>(&namespace.home, path)?);
             };
             let mount = Mount::clone(&found.mount);
-            lift(draft, found)?;
+            unmount(draft, found)?;
             self.revoke(draft, mount.anchor)?;
-            Removed {
+            RemovalRecord {
                 removed_ms,
                 namespace: namespace.path.as_str().to_owned(),
                 home: namespace.home.as_str().to_owned(),
-                what: What::Mount {
+                what: RemovedItem::Mount {
                     path: path.to_owned(),
                     mount: Box::new(mount),
                 },
@@ -136,7 +136,7 @@ impl Mounts {
     ) -> Result<String, OperationError> {
         check_path(to)?;
         let change = |draft: &mut Draft<'_>| {
-            let table = lying(draft, namespace)?;
+            let table = mount_table(draft, namespace)?;
             let no_mount = || invalid(format!("no matching mount at {from:?}"));
             let found = table.mount(from).ok_or_else(no_mount)?;
             found.mount.check_supported()?;
@@ -145,7 +145,7 @@ impl Mounts {
                 let reason = format!("cannot remount auth mount to non-auth mount {to:?}");
                 return Err(invalid(reason));
             }
-            if from == TOKENS || !engine.is_login() && is_staying(from) {
+            if from == TOKENS || !engine.is_login() && is_reserved(from) {
                 return Err(invalid(format!("cannot remount {from:?}")));
             }
             check_place(to, engine, "remount to destination")?;
@@ -159,7 +159,7 @@ impl Mounts {
                 moved: Some(moved),
                 ..Mount::clone(&found.mount)
             };
-            lift(draft, found)?;
+            unmount(draft, found)?;
             put(draft, namespace, to, &mount)?;
             Ok(id)
         };
@@ -170,7 +170,7 @@ impl Mounts {
     }
 
     /// Puts a mount at a free path. An auth method gets new anchors for its leases and its tokens.
-    pub(super) fn lay(
+    pub(super) fn mount_at(
         &self,
         draft: &mut Draft<'_>,
         namespace: &Namespace,
@@ -237,11 +237,11 @@ impl Mounts {
 }
 
 /// Removes a mount from its path.
-fn lift(draft: &mut Draft<'_>, mounted: &Mounted) -> Result<(), OperationError> {
+fn unmount(draft: &mut Draft<'_>, mounted: &Mounted) -> Result<(), OperationError> {
     mounted.mount.check_supported()?;
     let home = &mounted.namespace.home;
     if mounted.mount.is_setec() && mounted.path == SECRET {
-        draft.put(home, SECRET, &Away)?;
+        draft.put(home, SECRET, &DefaultMountMarker)?;
     }
     Ok(draft.delete::<Mount>(home, &mounted.path)?)
 }
@@ -254,12 +254,12 @@ pub(super) fn put(
 ) -> Result<(), OperationError> {
     mount.check_supported()?;
     if mount.is_setec() && path == SECRET {
-        draft.delete::<Away>(&namespace.home, SECRET)?;
+        draft.delete::<DefaultMountMarker>(&namespace.home, SECRET)?;
     }
     Ok(draft.put(&namespace.home, path, mount)?)
 }
 
-impl Table {
+impl MountTable {
     /// Fails if the path is above or below an existing mount, or inside a child namespace.
     pub(super) fn check_free(&self, path: &str) -> Result<(), OperationError> {
         let mounts = self.mounts().map(|mounted| mounted.path.as_str());
@@ -275,8 +275,8 @@ impl Table {
     }
 }
 
-fn is_staying(path: &str) -> bool {
-    STAYING.iter().any(|staying| path.starts_with(staying))
+fn is_reserved(path: &str) -> bool {
+    RESERVED_PATHS.iter().any(|staying| path.starts_with(staying))
 }
 
 /// Checks that auth methods, and only they, are mounted below `auth/`, and that the path is not reserved.
@@ -284,7 +284,7 @@ fn check_place(path: &str, engine: Engine, to_do: &str) -> Result<(), OperationE
     let may_be_there = if engine.is_login() {
         path.starts_with(LOGINS) && path.len() > LOGINS.len()
     } else {
-        !is_staying(path)
+        !is_reserved(path)
     };
     if may_be_there {
         Ok(())

@@ -1,14 +1,17 @@
 //! Helpers for the commands that change mounts and namespaces.
 
-use super::{Namespace, table::Table};
+use super::{Namespace, table::MountTable};
 use crate::operations::OperationError;
 use conclave_catalog::registry::Draft;
 use std::sync::Arc;
 
 /// Reads a namespace's mount table. The command is rejected if the table changes before it applies.
-pub(super) fn lying(draft: &mut Draft<'_>, namespace: &Namespace) -> Result<Arc<Table>, OperationError> {
+pub(super) fn mount_table(
+    draft: &mut Draft<'_>,
+    namespace: &Namespace,
+) -> Result<Arc<MountTable>, OperationError> {
     let records = draft.records(&namespace.home)?;
-    Ok(Table::of(&records, namespace)?)
+    Ok(MountTable::of(&records, namespace)?)
 }
 
 pub(super) fn invalid(reason: impl Into<String>) -> OperationError {

@@ -2,8 +2,8 @@
 
 use super::{
     Engine, Mount, Mounted, Mounts, Namespace,
-    namespace::Kept,
-    table::{Away, SECRET, Table},
+    namespace::NamespaceRecord,
+    table::{DefaultMountMarker, MountTable, SECRET},
 };
 use crate::operations::OperationError;
 use conclave_cluster::command::Precondition;
@@ -66,7 +66,7 @@ impl Mounts {
         by: By,
         deadline: Instant,
     ) -> Result<Option<Found<'a>>, OperationError> {
-        let (mut within, mut path) = (from_the_root(within), path);
+        let (mut within, mut path) = (normalize_namespace(within), path);
         let (mut namespace, mut above, mut looked_at) = (Namespace::root(), Vec::new(), Vec::new());
         loop {
             let table = self.table(&namespace, deadline).await?;
@@ -78,7 +78,9 @@ impl Mounts {
             if let Some(below) = table.namespace(first) {
                 if by == By::Records {
                     let registry = self.operations.registry();
-                    let seen = registry.look::<Kept>(&namespace.home, first, deadline).await?;
+                    let seen = registry
+                        .look::<NamespaceRecord>(&namespace.home, first, deadline)
+                        .await?;
                     // The namespace was deleted after the table was read.
                     if seen.record.is_none_or(|kept| kept.uuid != below.uuid) {
                         return Ok(None);
@@ -98,7 +100,7 @@ impl Mounts {
             }
             let mut mounted = table.mount_of(path).cloned();
             if let (By::Records, Some(found)) = (by, &mounted) {
-                let (still, unchanged) = self.look_at_mount(found, deadline).await?;
+                let (still, unchanged) = self.reread_mount(found, deadline).await?;
                 mounted = still;
                 looked_at.extend(unchanged);
             }
@@ -114,7 +116,7 @@ impl Mounts {
 
     /// Rereads a mount from its own record, with preconditions on that record. Built-in mounts have no
     /// record.
-    async fn look_at_mount(
+    async fn reread_mount(
         &self,
         found: &Arc<Mounted>,
         deadline: Instant,
@@ -129,7 +131,9 @@ impl Mounts {
             })),
             None if found.is_from_the_start() => Some(found.clone()),
             None if found.mount.is_setec() && found.path == SECRET => {
-                let away = registry.look::<Away>(home, SECRET, deadline).await?;
+                let away = registry
+                    .look::<DefaultMountMarker>(home, SECRET, deadline)
+                    .await?;
                 by.push(away.unchanged);
                 away.record.is_none().then(|| found.clone())
             }
@@ -187,16 +191,20 @@ impl Mounts {
         Ok(all)
     }
 
-    async fn table(&self, namespace: &Namespace, deadline: Instant) -> Result<Arc<Table>, OperationError> {
+    async fn table(
+        &self,
+        namespace: &Namespace,
+        deadline: Instant,
+    ) -> Result<Arc<MountTable>, OperationError> {
         let registry = self.operations.registry();
         let records = registry.records(&namespace.home, deadline).await?;
-        Ok(Table::of(&records, namespace)?)
+        Ok(MountTable::of(&records, namespace)?)
     }
 }
 
 /// Normalizes a namespace from a request. Surrounding slashes are optional, and `root` names the root
 /// namespace.
-fn from_the_root(said: &str) -> &str {
+fn normalize_namespace(said: &str) -> &str {
     match said.trim_matches('/') {
         "root" => "",
         said => said,

@@ -1,7 +1,7 @@
 //! Revokes all tokens that an auth mount issued. They share one parent lease, so a single revocation is
 //! enough.
 
-use super::{Mount, Mounted, Mounts, change::put, drafts::lying};
+use super::{Mount, Mounted, Mounts, change::put, drafts::mount_table};
 use crate::operations::{Caller, OperationError};
 use conclave_catalog::registry::Draft;
 use tokio::time::Instant;
@@ -16,7 +16,7 @@ impl Mounts {
     ) -> Result<(), OperationError> {
         let (namespace, path) = (&mounted.namespace, mounted.path.as_str());
         let change = |draft: &mut Draft<'_>| {
-            let table = lying(draft, namespace)?;
+            let table = mount_table(draft, namespace)?;
             // If the mount is gone, its tokens are already revoked.
             let Some(present) = table.mount(path) else {
                 return Ok(());

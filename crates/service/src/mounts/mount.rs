@@ -359,12 +359,12 @@ impl Mount {
             accessor: Self::SETEC.to_owned(),
             description: "secrets, which setec's API and `conclave get` read too".to_owned(),
             options: Some([("version".to_owned(), "2".to_owned())].into()),
-            ..Self::from_the_start(Engine::KvV2, &Namespace::root())
+            ..Self::new_built_in(Engine::KvV2, &Namespace::root())
         }
     }
 
     /// One of the built-in mounts that every namespace has.
-    pub(super) fn from_the_start(engine: Engine, namespace: &Namespace) -> Self {
+    pub(super) fn new_built_in(engine: Engine, namespace: &Namespace) -> Self {
         let in_its_namespace = &namespace.uuid[..namespace.uuid.len() - 2];
         Self {
             uuid: format!("{in_its_namespace}{:02x}", engine.built_in_number()),
@@ -456,7 +456,7 @@ impl Record for Mount {
 impl Mounted {
     /// Whether it is one of the built-in mounts that every namespace has permanently.
     pub fn is_from_the_start(&self) -> bool {
-        table::FROM_THE_START.iter().any(|(path, _)| *path == self.path)
+        table::BUILT_IN_MOUNTS.iter().any(|(path, _)| *path == self.path)
     }
 
     /// The store of its secrets.
@@ -527,7 +527,7 @@ mod tests {
             (Engine::System, "04", "system"),
             (Engine::Token, "05", "token"),
         ] {
-            let mount = Mount::from_the_start(engine, &Namespace::root());
+            let mount = Mount::new_built_in(engine, &Namespace::root());
             assert!(mount.uuid.ends_with(uuid_end), "{}", mount.uuid);
             assert_eq!(
                 serde_json::from_slice::<Value>(&mount.write()).unwrap()["engine"],

@@ -32,14 +32,14 @@ pub type Metadata = BTreeMap<String, String>;
 
 /// The record of a namespace, stored by name in its parent's registry. New fields must have defaults.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct NamespaceRecord {
     pub(super) uuid: String,
     pub(super) anchor: Option<LeaseId>,
     #[serde(default)]
     pub(super) metadata: Metadata,
 }
 
-impl Record for Kept {
+impl Record for NamespaceRecord {
     const KIND: &'static str = "namespace";
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
@@ -88,7 +88,7 @@ impl Namespace {
     }
 
     /// Builds a child namespace from its record.
-    pub(super) fn child(&self, name: &str, kept: &Kept) -> Result<Self, NameError> {
+    pub(super) fn child(&self, name: &str, kept: &NamespaceRecord) -> Result<Self, NameError> {
         let path = self.path_of(name);
         Ok(Self {
             home: NamespacePath::new(format!("{path}~{}", kept.uuid))?,
@@ -105,8 +105,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_that_is_made_anew_is_stored_elsewhere() {
-        let make = || Kept {
+    fn a_recreated_namespace_has_a_new_storage_path() {
+        let make = || NamespaceRecord {
             uuid: uuid::random(),
             anchor: None,
             metadata: Metadata::new(),

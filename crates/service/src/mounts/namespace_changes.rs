@@ -2,10 +2,10 @@
 
 use super::{
     Metadata, Mounts, Namespace,
-    drafts::{invalid, lying},
+    drafts::{invalid, mount_table},
     ids::NamespaceId,
-    namespace::Kept,
-    removed::{Removed, What},
+    namespace::NamespaceRecord,
+    removed::{RemovalRecord, RemovedItem},
     uuid,
 };
 use crate::operations::{Caller, OperationError};
@@ -45,8 +45,8 @@ impl Mounts {
         check_name(name)?;
         let new_uuid = self.unused_uuid(deadline).await?;
         let change = |draft: &mut Draft<'_>| {
-            let table = lying(draft, parent)?;
-            let present = draft.get::<Kept>(&parent.home, name)?;
+            let table = mount_table(draft, parent)?;
+            let present = draft.get::<NamespaceRecord>(&parent.home, name)?;
             let metadata = change(present.as_ref().map(|kept| &kept.metadata))?;
             let size: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
             if size > METADATA_BYTES_MAX {
@@ -54,15 +54,15 @@ impl Mounts {
                 return Err(invalid(reason));
             }
             let mut kept = match &present {
-                Some(present) => Kept::clone(present),
-                None => Kept {
+                Some(present) => NamespaceRecord::clone(present),
+                None => NamespaceRecord {
                     uuid: new_uuid.clone(),
                     anchor: None,
                     metadata: Metadata::new(),
                 },
             };
             kept.metadata = metadata;
-            let child = |kept: &Kept| {
+            let child = |kept: &NamespaceRecord| {
                 let child = parent.child(name, kept);
                 child.map_err(|error| invalid(error.to_string()))
             };
@@ -107,23 +107,23 @@ impl Mounts {
     ) -> Result<bool, OperationError> {
         let removed_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let change = |draft: &mut Draft<'_>| {
-            let table = lying(draft, parent)?;
+            let table = mount_table(draft, parent)?;
             let Some(namespace) = table.namespace(name) else {
                 // This audits the attempt.
-                draft.delete::<Kept>(&parent.home, name)?;
+                draft.delete::<NamespaceRecord>(&parent.home, name)?;
                 return Ok(false);
             };
-            if lying(draft, namespace)?.namespaces().next().is_some() {
+            if mount_table(draft, namespace)?.namespaces().next().is_some() {
                 return Err(invalid("unable to delete namespace containing child namespaces"));
             }
-            draft.delete::<Kept>(&parent.home, name)?;
+            draft.delete::<NamespaceRecord>(&parent.home, name)?;
             draft.delete::<NamespaceId>(&NamespacePath::root(), namespace.id())?;
             self.revoke(draft, namespace.anchor)?;
-            let removed = Removed {
+            let removed = RemovalRecord {
                 removed_ms,
                 namespace: namespace.path.as_str().to_owned(),
                 home: namespace.home.as_str().to_owned(),
-                what: What::Namespace {
+                what: RemovedItem::Namespace {
                     uuid: namespace.uuid.clone(),
                 },
                 is_doomed: false,
@@ -167,7 +167,7 @@ fn check_name(name: &str) -> Result<(), OperationError> {
     Ok(())
 }
 
-impl super::table::Table {
+impl super::table::MountTable {
     fn check_room_for(&self, parent: &Namespace, name: &str) -> Result<(), OperationError> {
         let path = format!("{name}/");
         let mut mounts = self.mounts().map(|mounted| mounted.path.as_str());
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn some_names_lead_elsewhere() {
+    fn reserved_and_invalid_names_are_rejected() {
         for name in ["team", "team-1", "équipe", "a~b", "secret"] {
             assert!(check_name(name).is_ok(), "{name}");
         }

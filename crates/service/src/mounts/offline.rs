@@ -1,6 +1,6 @@
 //! Lists the namespaces of a state that no node is serving.
 
-use super::{Namespace, namespace::Kept};
+use super::{Namespace, namespace::NamespaceRecord};
 use conclave_catalog::registry::stored_records;
 use conclave_cluster::state::StateView;
 use conclave_seal::Keyring;
@@ -10,7 +10,7 @@ use std::io;
 pub fn stored_namespaces(view: &StateView, keyring: &Keyring) -> io::Result<Vec<Namespace>> {
     let (mut found, mut unvisited) = (Vec::new(), vec![Namespace::root()]);
     while let Some(parent) = unvisited.pop() {
-        for (name, kept) in stored_records::<Kept>(view, keyring, &parent.home)? {
+        for (name, kept) in stored_records::<NamespaceRecord>(view, keyring, &parent.home)? {
             unvisited.push(parent.child(&name, &kept).map_err(io::Error::other)?);
         }
         found.push(parent);

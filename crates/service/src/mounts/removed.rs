@@ -3,7 +3,7 @@
 
 use super::{
     Mount, Mounts, Namespace,
-    drafts::{invalid, lying},
+    drafts::{invalid, mount_table},
 };
 use crate::operations::{Caller, OperationError};
 use conclave_catalog::registry::{Draft, Record};
@@ -21,13 +21,13 @@ pub(super) const REMOVED: &str = "removed";
 
 /// A removed mount or namespace. The record is named by the mount's accessor or the namespace's UUID.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Removed {
+pub(super) struct RemovalRecord {
     /// State time of the removal, in milliseconds.
     pub(super) removed_ms: u64,
     /// The path of the namespace that was removed or contained the mount. `home` is its storage path.
     pub(super) namespace: String,
     pub(super) home: String,
-    pub(super) what: What,
+    pub(super) what: RemovedItem,
     /// Whether its destruction has begun. Then it cannot be restored.
     #[serde(default)]
     pub(super) is_doomed: bool,
@@ -35,7 +35,7 @@ pub(super) struct Removed {
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum What {
+pub(super) enum RemovedItem {
     Mount { path: String, mount: Box<Mount> },
     Namespace { uuid: String },
 }
@@ -70,7 +70,7 @@ impl Restorable {
     }
 }
 
-impl Record for Removed {
+impl Record for RemovalRecord {
     const KIND: &'static str = "removed mount or namespace";
     const ARE_MANY: bool = true;
 
@@ -83,12 +83,12 @@ impl Record for Removed {
     }
 }
 
-impl Removed {
+impl RemovalRecord {
     /// Stores this record in the command that removes the mount or namespace.
     pub(super) fn keep(&self, draft: &mut Draft<'_>) -> Result<(), OperationError> {
         let id = match &self.what {
-            What::Mount { mount, .. } => &mount.accessor,
-            What::Namespace { uuid } => uuid,
+            RemovedItem::Mount { mount, .. } => &mount.accessor,
+            RemovedItem::Namespace { uuid } => uuid,
         };
         Ok(draft.put(&NamespacePath::root(), &name(id), self)?)
     }
@@ -96,7 +96,7 @@ impl Removed {
     /// When the data can be destroyed. `None`: never. The period restarts after a [restore or
     /// recovery](Mounts::founded_ms), because the backup may have been restored to get this very mount back.
     pub(super) fn until_ms(&self, restorable: Duration, founded_ms: u64) -> Option<u64> {
-        let is_setec = matches!(&self.what, What::Mount { mount, .. } if mount.is_setec());
+        let is_setec = matches!(&self.what, RemovedItem::Mount { mount, .. } if mount.is_setec());
         let restorable_ms = u64::try_from(restorable.as_millis()).unwrap_or(u64::MAX);
         (!is_setec).then(|| self.removed_ms.max(founded_ms).saturating_add(restorable_ms))
     }
@@ -106,7 +106,7 @@ impl Removed {
             return None;
         }
         let until_ms = self.until_ms(RESTORABLE, founded_ms);
-        let What::Mount { path, mount } = self.what else {
+        let RemovedItem::Mount { path, mount } = self.what else {
             return None;
         };
         Some(Restorable {
@@ -141,8 +141,8 @@ impl Mounts {
         let (mut found, mut after) = (Vec::<Restorable>::new(), None::<String>);
         loop {
             let path = path.map(str::to_owned);
-            let pick = move |_: &str, removed: Arc<Removed>| {
-                let restorable = Removed::clone(&removed).restorable(founded_ms)?;
+            let pick = move |_: &str, removed: Arc<RemovalRecord>| {
+                let restorable = RemovalRecord::clone(&removed).restorable(founded_ms)?;
                 let is_meant = path.as_ref().is_none_or(|path| restorable.full_path() == *path);
                 is_meant.then_some(restorable)
             };
@@ -181,17 +181,17 @@ impl Mounts {
         let (root, founded_ms) = (NamespacePath::root(), self.founded_ms()?);
         let change = |draft: &mut Draft<'_>| {
             let removed = draft
-                .get::<Removed>(&root, &name(accessor))?
+                .get::<RemovalRecord>(&root, &name(accessor))?
                 .ok_or(OperationError::NotFound)?;
-            let restorable = Removed::clone(&removed).restorable(founded_ms);
+            let restorable = RemovalRecord::clone(&removed).restorable(founded_ms);
             let restorable = restorable.ok_or(OperationError::NotFound)?;
             let namespace = self.namespace_in(draft, &restorable.namespace)?;
             let namespace = namespace.filter(|namespace| namespace.home.as_str() == removed.home);
             let gone = || invalid(format!("its namespace {:?} is gone", restorable.namespace));
             let namespace = namespace.ok_or_else(gone)?;
-            lying(draft, &namespace)?.check_free(&restorable.path)?;
-            self.lay(draft, &namespace, &restorable.path, restorable.mount.clone())?;
-            draft.delete::<Removed>(&root, &name(accessor))?;
+            mount_table(draft, &namespace)?.check_free(&restorable.path)?;
+            self.mount_at(draft, &namespace, &restorable.path, restorable.mount.clone())?;
+            draft.delete::<RemovalRecord>(&root, &name(accessor))?;
             Ok(restorable)
         };
         let what = format!("mount restore {accessor}");
@@ -204,7 +204,7 @@ impl Mounts {
     fn namespace_in(&self, draft: &mut Draft<'_>, path: &str) -> Result<Option<Namespace>, OperationError> {
         let mut namespace = Namespace::root();
         for name in path.split('/').filter(|name| !name.is_empty()) {
-            match lying(draft, &namespace)?.namespace(name) {
+            match mount_table(draft, &namespace)?.namespace(name) {
                 Some(child) => namespace = child.clone(),
                 None => return Ok(None),
             }
@@ -219,12 +219,12 @@ mod tests {
     use crate::mounts::Engine;
 
     #[test]
-    fn the_time_begins_anew_where_a_cluster_was_founded() {
-        let removed = Removed {
+    fn the_recovery_period_restarts_after_a_restore() {
+        let removed = RemovalRecord {
             removed_ms: 5_000,
             namespace: String::new(),
             home: String::new(),
-            what: What::Mount {
+            what: RemovedItem::Mount {
                 path: "kv/".to_owned(),
                 mount: Box::new(Mount::new(Engine::KvV2)),
             },

@@ -26,10 +26,10 @@ use zeroize::Zeroizing;
 /// The certificates with one subject that a mount's roles trust. Stored as `ACCESSOR/SUBJECT` next to the
 /// roles.
 #[derive(Clone, Default)]
-pub struct RoleCertificates(BTreeMap<Fingerprint, Named>);
+pub struct RoleCertificates(BTreeMap<Fingerprint, TrustedCertificate>);
 
 #[derive(Clone)]
-struct Named {
+struct TrustedCertificate {
     certificate: CertificateDer<'static>,
     /// The number of roles that trust it.
     times: u32,
@@ -37,17 +37,17 @@ struct Named {
 
 /// The same certificates for handshakes. Stored as `SUBJECT/ACCESSOR` in the root namespace.
 #[derive(PartialEq)]
-struct Vouching(Vec<CertificateDer<'static>>);
+struct HandshakeCertificates(Vec<CertificateDer<'static>>);
 
 /// The maximum size of one record.
 const BYTES_MAX: usize = 64 * 1024;
 /// The most certificates that a handshake checks. If more match, it accepts the client and leaves the
 /// decision to the login.
-const LOOKED_AT: usize = 16;
+const CHECKED_MAX: usize = 16;
 /// The number of subjects that one command deletes.
-const AT_ONCE: usize = 64;
+const BATCH_SIZE: usize = 64;
 /// How long a handshake waits for a read barrier.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The version of the stored format.
 const FORMAT: u8 = 1;
@@ -66,13 +66,16 @@ impl Record for RoleCertificates {
         let (format, named) = codec::decode::<(u8, Vec<(Vec<u8>, u32)>)>(bytes).ok()?;
         let named = named.into_iter().map(|(certificate, times)| {
             let certificate = CertificateDer::from(certificate);
-            (Fingerprint::of(&certificate), Named { certificate, times })
+            (
+                Fingerprint::of(&certificate),
+                TrustedCertificate { certificate, times },
+            )
         });
         (format == FORMAT).then(|| Self(named.collect()))
     }
 }
 
-impl Record for Vouching {
+impl Record for HandshakeCertificates {
     const KIND: &'static str = "certificates for handshakes";
     const ARE_MANY: bool = true;
 
@@ -110,7 +113,7 @@ impl RoleCertificates {
             let next = present.after(before.iter().filter(is_its), now.iter().filter(is_its));
             if next.0.is_empty() {
                 draft.delete::<Self>(home, &own)?;
-                draft.delete::<Vouching>(&root, &shared)?;
+                draft.delete::<HandshakeCertificates>(&root, &shared)?;
                 continue;
             }
             let written = next.write();
@@ -123,8 +126,10 @@ impl RoleCertificates {
                 }
                 draft.put(home, &own, &next)?;
             }
-            let vouching = Vouching(next.0.into_values().map(|named| named.certificate).collect());
-            let is_same = whole(draft.get::<Vouching>(&root, &shared))?.is_some_and(|now| *now == vouching);
+            let vouching =
+                HandshakeCertificates(next.0.into_values().map(|named| named.certificate).collect());
+            let is_same = whole(draft.get::<HandshakeCertificates>(&root, &shared))?
+                .is_some_and(|now| *now == vouching);
             if !is_same {
                 draft.put(&root, &shared, &vouching)?;
             }
@@ -144,7 +149,7 @@ impl RoleCertificates {
         let before: BTreeMap<_, _> = before.map(by_fingerprint).collect();
         let now: BTreeMap<_, _> = now.map(by_fingerprint).collect();
         for (fingerprint, &certificate) in &now {
-            let named = next.0.entry(*fingerprint).or_insert_with(|| Named {
+            let named = next.0.entry(*fingerprint).or_insert_with(|| TrustedCertificate {
                 certificate: certificate.clone(),
                 times: 0,
             });
@@ -209,13 +214,13 @@ impl Mounts {
         let mut after = None::<String>;
         loop {
             let pick = |name: &str, _: Arc<RoleCertificates>| Some(name.to_owned());
-            let due = Instant::now() + PATIENCE;
+            let due = Instant::now() + TIMEOUT;
             let page = registry
-                .page(home, accessor, after.as_deref(), AT_ONCE, pick, due)
+                .page(home, accessor, after.as_deref(), BATCH_SIZE, pick, due)
                 .await?;
             let forget = |draft: &mut Draft<'_>| {
                 for (accessor, subject) in page.picked.iter().filter_map(|name| name.split_once('/')) {
-                    draft.delete::<Vouching>(&root, &format!("{subject}/{accessor}"))?;
+                    draft.delete::<HandshakeCertificates>(&root, &format!("{subject}/{accessor}"))?;
                 }
                 Ok(())
             };
@@ -230,17 +235,17 @@ impl Mounts {
     }
 
     /// Whether some role may trust this chain, in this node's applied state.
-    fn know_role_for(&self, chain: &[CertificateDer<'_>]) -> Result<bool, RegistryError> {
+    fn has_role_for(&self, chain: &[CertificateDer<'_>]) -> Result<bool, RegistryError> {
         let (root, registry) = (NamespacePath::root(), self.operations.registry());
         let mut found = Vec::new();
         for subject in subjects_for(chain) {
-            let first = registry.first::<Vouching>(&root, &subject)?;
+            let first = registry.first::<HandshakeCertificates>(&root, &subject)?;
             if first.has_more {
                 return Ok(true);
             }
             found.extend(first.picked);
         }
-        if found.iter().map(|vouching| vouching.0.len()).sum::<usize>() > LOOKED_AT {
+        if found.iter().map(|vouching| vouching.0.len()).sum::<usize>() > CHECKED_MAX {
             return Ok(true);
         }
         let now = UnixTime::now();
@@ -253,14 +258,14 @@ impl Mounts {
 impl KnowsRoles for Mounts {
     fn speak_for(&self, chain: &[CertificateDer<'_>]) -> Option<bool> {
         // A client may be accepted from local state, but is rejected only after a read barrier.
-        if self.know_role_for(chain).ok()? {
+        if self.has_role_for(chain).ok()? {
             return Some(true);
         }
         let _waiting = self.strangers.try_acquire().ok()?;
-        let asking = self.cluster.read_barrier(Instant::now() + PATIENCE);
+        let asking = self.cluster.read_barrier(Instant::now() + TIMEOUT);
         // The TLS verifier is synchronous. The runtime moves this thread's other tasks to another thread.
         block_in_place(|| Handle::current().block_on(asking)).ok()?;
-        self.know_role_for(chain).ok()
+        self.has_role_for(chain).ok()
     }
 }
 
@@ -278,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_speak_for_a_client_is_found_by_its_chain() {
+    fn trusted_certificates_are_found_by_the_clients_chain() {
         let (ours, others) = (authority("ours"), authority("others"));
         let client = CertificateParams::default()
             .signed_by(&KeyPair::generate().unwrap(), &ours)
@@ -290,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_named_while_one_role_names_it() {
+    fn a_certificate_stays_indexed_while_a_role_trusts_it() {
         let [one, two] = ["one", "one"].map(|name| authority(name).der().clone());
         let (twice, both) = ([one.clone(), one.clone()], [one, two]);
         let mut named = RoleCertificates::default();
@@ -313,16 +318,19 @@ mod tests {
 
     /// Stored records must stay readable.
     #[test]
-    fn they_are_written_as_they_always_were() {
+    fn the_stored_format_is_stable() {
         let certificate = CertificateDer::from(vec![7, 8]);
         let written = RoleCertificates::default()
             .after([].iter(), [certificate.clone()].iter())
             .write();
         assert_eq!(written.as_slice(), b"\x01\x01\x01\x02\x07\x08\x01");
         assert_eq!(RoleCertificates::read(&written).unwrap().write(), written);
-        let written = Vouching(vec![certificate.clone()]).write();
+        let written = HandshakeCertificates(vec![certificate.clone()]).write();
         assert_eq!(written.as_slice(), b"\x01\x01\x01\x02\x07\x08");
-        assert!(Vouching::read(&written) == Some(Vouching(vec![certificate])));
-        assert!(Vouching::read(b"\x01\x02\x00").is_none(), "a later build's");
+        assert!(HandshakeCertificates::read(&written) == Some(HandshakeCertificates(vec![certificate])));
+        assert!(
+            HandshakeCertificates::read(b"\x01\x02\x00").is_none(),
+            "a later build's"
+        );
     }
 }

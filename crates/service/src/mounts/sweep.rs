@@ -5,7 +5,7 @@
 
 use super::{
     Engine, Mount, Mounts, Namespace,
-    removed::{REMOVED, RESTORABLE, Removed, What},
+    removed::{REMOVED, RESTORABLE, RemovalRecord, RemovedItem},
 };
 use crate::operations::{
     Caller, OperationError,
@@ -30,9 +30,9 @@ use tokio::time::{Instant, sleep};
 const LOG_TARGET: &str = "conclave::mounts::sweep";
 
 /// The number of removed mounts and namespaces that are read together.
-const LOOKED_AT: usize = 64;
+const SCAN_PAGE_SIZE: usize = 64;
 /// The number of secrets that one command destroys.
-const AT_ONCE: usize = 32;
+const BATCH_SIZE: usize = 32;
 /// The subject of the audit entries.
 const SWEPT: &str = "what was stored in a removed mount or namespace";
 /// The directories of uncached records that belong to a namespace and not to one of its mounts.
@@ -70,13 +70,13 @@ impl Mounts {
         let founded_ms = self.founded_ms()?;
         let (mut after, mut failed) = (None::<String>, None);
         loop {
-            let is_due = move |id: &str, removed: Arc<Removed>| {
+            let is_due = move |id: &str, removed: Arc<RemovalRecord>| {
                 let until_ms = removed.until_ms(restorable, founded_ms)?;
                 (until_ms <= now_ms).then(|| (id.to_owned(), removed))
             };
             let registry = self.operations.registry();
             let page = registry
-                .page(&root, REMOVED, after.as_deref(), LOOKED_AT, is_due, due())
+                .page(&root, REMOVED, after.as_deref(), SCAN_PAGE_SIZE, is_due, due())
                 .await?;
             for (id, removed) in page.picked {
                 // One failure must not block the others.
@@ -91,48 +91,60 @@ impl Mounts {
         }
     }
 
-    async fn destroy(&self, caller: &Caller, id: &str, removed: &Removed) -> Result<(), OperationError> {
-        if !self.doom(caller, id, removed).await? {
+    async fn destroy(
+        &self,
+        caller: &Caller,
+        id: &str,
+        removed: &RemovalRecord,
+    ) -> Result<(), OperationError> {
+        if !self.mark_final(caller, id, removed).await? {
             return Ok(());
         }
         self.destroy_stored(caller, removed).await?;
         let root = NamespacePath::root();
         let forget = self
             .operations
-            .change_record::<Removed>(caller, &root, id, &|_| Ok(None), due());
+            .change_record::<RemovalRecord>(caller, &root, id, &|_| Ok(None), due());
         forget.await
     }
 
     /// Marks a removal as final. Returns false if the mount was restored. If it was restored and removed
     /// again, the record has the same name but a new recovery period.
-    async fn doom(&self, caller: &Caller, id: &str, removed: &Removed) -> Result<bool, OperationError> {
+    async fn mark_final(
+        &self,
+        caller: &Caller,
+        id: &str,
+        removed: &RemovalRecord,
+    ) -> Result<bool, OperationError> {
         let root = NamespacePath::root();
-        let doom = |draft: &mut Draft<'_>| {
-            let present = draft.get::<Removed>(&root, id)?;
+        let mark_final = |draft: &mut Draft<'_>| {
+            let present = draft.get::<RemovalRecord>(&root, id)?;
             if present.is_none_or(|present| present.removed_ms != removed.removed_ms) {
                 return Ok(false);
             }
-            let doomed = Removed {
+            let doomed = RemovalRecord {
                 is_doomed: true,
                 ..removed.clone()
             };
             draft.put(&root, id, &doomed)?;
             Ok(true)
         };
-        self.operations.change_records(caller, SWEPT, doom, due()).await
+        self.operations
+            .change_records(caller, SWEPT, mark_final, due())
+            .await
     }
 
-    async fn destroy_stored(&self, caller: &Caller, removed: &Removed) -> Result<(), OperationError> {
+    async fn destroy_stored(&self, caller: &Caller, removed: &RemovalRecord) -> Result<(), OperationError> {
         let home = NamespacePath::new(removed.home.as_str());
         let home = home.map_err(|error| OperationError::Damaged(error.to_string()))?;
         let uuid = match &removed.what {
-            What::Mount { mount, .. } => {
+            RemovedItem::Mount { mount, .. } => {
                 if let Some(others) = self.others.get().filter(|_| mount.engine.is_login()) {
                     others(caller.clone(), home.clone(), mount.accessor.clone()).await?;
                 }
                 return self.destroy_mount(caller, &home, mount).await;
             }
-            What::Namespace { uuid } => uuid,
+            RemovedItem::Namespace { uuid } => uuid,
         };
         let records = self.operations.registry().records(&home, due()).await?;
         for path in records.names::<Mount>() {
@@ -147,7 +159,7 @@ impl Mounts {
             uuid: uuid.clone(),
             ..Namespace::root()
         };
-        let tokens = Mount::from_the_start(Engine::Token, &namespace);
+        let tokens = Mount::new_built_in(Engine::Token, &namespace);
         self.forget(caller, &home, Some(&tokens.accessor)).await?;
         self.forget(caller, &home, None).await
     }
@@ -207,7 +219,7 @@ impl Mounts {
             let places = self
                 .cluster
                 .view()
-                .places_after(namespace, store, &[], after, AT_ONCE)?;
+                .places_after(namespace, store, &[], after, BATCH_SIZE)?;
             let Some((last, _)) = places.last() else {
                 return Ok(());
             };

@@ -1,13 +1,13 @@
 //! The mount table of one namespace, as of one log index.
 
-use super::{Engine, Mount, Mounted, Namespace, namespace::Kept};
+use super::{Engine, Mount, Mounted, Namespace, namespace::NamespaceRecord};
 use conclave_catalog::registry::{DamagedRecord, Record, Records};
 use conclave_cluster::command::Precondition;
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use zeroize::Zeroizing;
 
 /// The mounts and child namespaces of a namespace.
-pub(super) struct Table {
+pub(super) struct MountTable {
     /// The precondition that no authorization record of the namespace has changed, including these.
     pub(super) unchanged: Precondition,
     namespaces: Arc<BTreeMap<String, Namespace>>,
@@ -18,7 +18,7 @@ pub(super) struct Table {
 pub(super) const SECRET: &str = "secret/";
 
 /// The built-in mounts of every namespace. They cannot be removed.
-pub(super) const FROM_THE_START: [(&str, Engine); 4] = [
+pub(super) const BUILT_IN_MOUNTS: [(&str, Engine); 4] = [
     ("auth/token/", Engine::Token),
     ("cubbyhole/", Engine::Cubbyhole),
     ("identity/", Engine::Identity),
@@ -26,9 +26,9 @@ pub(super) const FROM_THE_START: [(&str, Engine); 4] = [
 ];
 
 /// A marker record in the root namespace: the default mount is not at its initial path.
-pub(super) struct Away;
+pub(super) struct DefaultMountMarker;
 
-impl Record for Away {
+impl Record for DefaultMountMarker {
     const KIND: &'static str = "mount taken away";
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
@@ -40,12 +40,12 @@ impl Record for Away {
     }
 }
 
-impl Table {
+impl MountTable {
     /// Builds the table from a namespace's records, or returns the cached one.
     pub(super) fn of(records: &Records, namespace: &Namespace) -> Result<Arc<Self>, DamagedRecord> {
         let read = || {
             // The maps survive changes to other kinds of records. The precondition does not.
-            let kinds = &[Mount::KIND, Kept::KIND, Away::KIND];
+            let kinds = &[Mount::KIND, NamespaceRecord::KIND, DefaultMountMarker::KIND];
             let maps = records.index_of(kinds, || Self::read(records, namespace))?;
             Ok(Self {
                 unchanged: records.unchanged(),
@@ -66,10 +66,10 @@ impl Table {
             };
             mounts.insert(path.to_owned(), Arc::new(mounted));
         };
-        for (path, engine) in FROM_THE_START {
-            lay(path, Mount::from_the_start(engine, namespace).into());
+        for (path, engine) in BUILT_IN_MOUNTS {
+            lay(path, Mount::new_built_in(engine, namespace).into());
         }
-        if namespace.is_root() && records.get::<Away>(SECRET)?.is_none() {
+        if namespace.is_root() && records.get::<DefaultMountMarker>(SECRET)?.is_none() {
             lay(SECRET, Mount::setec().into());
         }
         for path in records.names::<Mount>() {
@@ -78,8 +78,8 @@ impl Table {
             }
         }
         let mut namespaces = BTreeMap::new();
-        for name in records.names::<Kept>() {
-            let kept = records.get::<Kept>(&name)?;
+        for name in records.names::<NamespaceRecord>() {
+            let kept = records.get::<NamespaceRecord>(&name)?;
             // A namespace whose path is too long cannot have been created.
             if let Some(Ok(below)) = kept.map(|kept| namespace.child(&name, &kept)) {
                 namespaces.insert(name, below);
@@ -130,7 +130,7 @@ impl Table {
 mod tests {
     use super::*;
 
-    fn table(paths: &[&str]) -> Table {
+    fn table(paths: &[&str]) -> MountTable {
         let mounted = |path: &&str| {
             let mounted = Mounted {
                 namespace: Namespace::root(),
@@ -139,7 +139,7 @@ mod tests {
             };
             ((*path).to_owned(), Arc::new(mounted))
         };
-        Table {
+        MountTable {
             unchanged: Precondition::Unchanged {
                 secret: conclave_cluster::model::SecretId([0; 16]),
                 revision: 0,
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_leads_into_the_mount_above_it() {
+    fn a_path_resolves_to_the_mount_that_contains_it() {
         let table = table(&["a-b/", "a/", "a0/b/", "auth/approle/", "b/c/d/"]);
         for (path, mount) in [
             ("a/x/y", Some("a/")),

@@ -15,7 +15,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_has_the_form_of_a_random_one() {
+    fn uuids_have_the_version_4_format() {
         let one = random();
         assert_eq!(one.len(), NIL.len());
         assert!(

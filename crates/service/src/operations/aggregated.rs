@@ -28,11 +28,11 @@ const LOG_TARGET: &str = "conclave::operations::shared";
 
 /// How often due entries are written, and the timeout for writing them.
 const PAUSE: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pending aggregated entries, by kind. Clones share the counts.
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(super) struct AggregatedEntries {
     refusals: Arc<Mutex<SharedRecords>>,
     over_rate: Arc<Mutex<SharedRecords>>,
     looks: Arc<Mutex<SharedRecords>>,
@@ -51,7 +51,7 @@ enum Kind {
     Looks,
 }
 
-impl Shared {
+impl AggregatedEntries {
     /// `own_refusal_records` is the burst of denials per caller and action that get their own entries.
     pub(super) fn new(own_refusal_records: u32) -> Self {
         Self {
@@ -147,7 +147,7 @@ impl Shared {
 }
 
 /// Writes aggregated entries as their windows end, until [`Operations`] is dropped.
-pub(super) async fn keep_writing(operations: Weak<Operations>) {
+pub(super) async fn write_periodically(operations: Weak<Operations>) {
     loop {
         tokio::time::sleep(PAUSE).await;
         let Some(operations) = operations.upgrade() else {
@@ -157,7 +157,7 @@ pub(super) async fn keep_writing(operations: Weak<Operations>) {
         if operations.sealer.keyring().is_err() {
             continue;
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         operations
             .write_shared(deadline, |counts| counts.take_ended(Instant::now()))
             .await;

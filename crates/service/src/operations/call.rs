@@ -3,7 +3,7 @@
 
 use super::{
     Caller, OperationError, Operations,
-    resolved_target::{Aim, Found},
+    resolved_target::{ResolvedTarget, SecretById},
     version_gate::propose,
 };
 use conclave_audit::{PlainRecord, Subject, Verdict};
@@ -33,32 +33,32 @@ pub struct Call<'a> {
     /// need the lease set this, because spending the last use ends it.
     pub spends_last: bool,
     /// The target secret, if the request named it by ID.
-    pub(super) found: Option<Found>,
+    pub(super) found: Option<SecretById>,
     /// A precondition on the state from which the steps were built. If it fails, nothing is applied or
     /// audited, and the call fails with [`OperationError::Changing`] so that the operation can start over.
-    pub(super) made_of: Option<Precondition>,
+    pub(super) based_on: Option<Precondition>,
     /// The permissions checked so far. They are checked again if the caller is reauthorized.
     pub(super) required: Mutex<Vec<grants::Action>>,
 }
 
 /// How a metadata read was audited.
-pub enum Looked {
+pub enum AuditedRead {
     /// It got its own audit entry, and this is the command's result.
-    Recorded(Done, Applied),
+    Recorded(Done, LogPosition),
     /// It was aggregated with an identical recent read. This node has passed a read barrier.
     Again(Freshness),
 }
 
 /// The log position and time at which a command was applied.
 #[derive(Clone, Copy)]
-pub struct Applied {
+pub struct LogPosition {
     /// The entry's index.
     pub index: u64,
     /// State time in milliseconds.
     pub time_ms: u64,
 }
 
-impl From<&Answer> for Applied {
+impl From<&Answer> for LogPosition {
     fn from(answer: &Answer) -> Self {
         Self {
             index: answer.index,
@@ -109,7 +109,7 @@ impl<'a> Call<'a> {
             deadline,
             spends_last: false,
             found: None,
-            made_of: None,
+            based_on: None,
             required: Mutex::default(),
         })
     }
@@ -119,7 +119,7 @@ impl<'a> Call<'a> {
         operations: &'a Operations,
         caller: &'a Caller,
         action: Action,
-        aim: &'a Aim<'_>,
+        aim: &'a ResolvedTarget<'_>,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
         let call = Self::begin(operations, caller, action, Subject::Secret(&aim.name), deadline).await?;
@@ -132,12 +132,12 @@ impl<'a> Call<'a> {
     /// How commands refer to the call's secret, whose name is `name`.
     pub(super) fn expected(&self, name: &FullName) -> Expected {
         let by_name = || at(self.keyring.place(name));
-        self.found.as_ref().map_or_else(by_name, Found::expected)
+        self.found.as_ref().map_or_else(by_name, SecretById::expected)
     }
 
     /// Whether the secret was named by ID and is soft-deleted.
-    pub(super) fn is_about_a_deleted_one(&self) -> bool {
-        self.found.as_ref().is_some_and(Found::is_deleted)
+    pub(super) fn targets_deleted_secret(&self) -> bool {
+        self.found.as_ref().is_some_and(SecretById::is_deleted)
     }
 
     /// The name of the call's secret, if it is about one.
@@ -155,7 +155,7 @@ impl<'a> Call<'a> {
         version: Option<Version>,
     ) -> Result<(), OperationError> {
         if !self.has(right) {
-            self.look_at_rights_again().await?;
+            self.refresh_permissions().await?;
             if !self.has(right) {
                 return self.refuse(version).await;
             }
@@ -176,7 +176,7 @@ impl<'a> Call<'a> {
     /// Checks that the caller has at least one grant. Other callers do not even get an empty list.
     pub async fn require_any(&self) -> Result<(), OperationError> {
         if self.caller.rights().is_empty() {
-            self.look_at_rights_again().await?;
+            self.refresh_permissions().await?;
             if self.caller.rights().is_empty() {
                 return self.refuse(None).await;
             }
@@ -224,8 +224,8 @@ impl<'a> Call<'a> {
         if is_counted {
             self.operations.take_record(self.caller, self.action)?;
         }
-        let still_there = self.found.as_ref().map(Found::is_still_there);
-        let conditions: Vec<Precondition> = still_there.into_iter().chain(self.made_of).collect();
+        let still_there = self.found.as_ref().map(SecretById::is_still_there);
+        let conditions: Vec<Precondition> = still_there.into_iter().chain(self.based_on).collect();
         let added = if refuses { 0 } else { conditions.len() };
         if added > 0
             && let Some(first) = steps.first_mut()
@@ -234,14 +234,14 @@ impl<'a> Call<'a> {
         }
         // Boxed to keep the future of a poll small, which rarely gets here.
         let answer = if refuses || self.caller.basis.is_empty() {
-            Box::pin(self.propose_as_it_is(steps)).await
+            Box::pin(self.propose_unchecked(steps)).await
         } else {
-            Box::pin(self.propose_as_judged(steps)).await
+            Box::pin(self.propose_authorized(steps)).await
         };
         // Nothing was proposed, so nothing was audited.
         let left_none = matches!(&answer, Err(error) if !matches!(error, OperationError::OutcomeUnknown));
         if is_counted && left_none {
-            self.operations.give_record_back(self.caller);
+            self.operations.refund_record(self.caller);
         }
         let mut answer = answer?;
         if let Outcome::Refused { step, refusal } = &mut answer.outcome
@@ -259,7 +259,7 @@ impl<'a> Call<'a> {
         Ok(answer)
     }
 
-    pub(super) async fn propose_as_it_is(&self, steps: Vec<Step>) -> Result<Answer, OperationError> {
+    pub(super) async fn propose_unchecked(&self, steps: Vec<Step>) -> Result<Answer, OperationError> {
         let command = Command {
             guards: Vec::new(),
             steps,
@@ -274,11 +274,16 @@ impl<'a> Call<'a> {
 
     /// Like [`Self::step`], audited as another action.
     pub fn step_as(&self, action: Action, operation: Operation) -> Step {
-        self.step_saying(action, self.detail.clone(), operation)
+        self.step_with_detail(action, self.detail.clone(), operation)
     }
 
     /// Like [`Self::step_as`], with its own detail text.
-    pub(super) fn step_saying(&self, action: Action, detail: Option<String>, operation: Operation) -> Step {
+    pub(super) fn step_with_detail(
+        &self,
+        action: Action,
+        detail: Option<String>,
+        operation: Operation,
+    ) -> Step {
         let mut record = PlainRecord::new(self.caller, &self.operations.node_name, self.subject);
         if let Some(detail) = detail {
             record.detail = Some(detail.into());
@@ -308,30 +313,30 @@ impl<'a> Call<'a> {
 
     /// Audits a metadata read of a name key, individually or aggregated with identical reads. The result says
     /// from which state to respond.
-    pub async fn look_at(&self, place: Place, look: Look) -> Result<Looked, OperationError> {
+    pub async fn look_at(&self, place: Place, look: Look) -> Result<AuditedRead, OperationError> {
         let shared = &self.operations.shared;
         let subject = (self.subject, place);
         let verdict = shared
             .equal_looks()
             .count(self.caller, self.action, subject, Instant::now());
         if verdict == Verdict::Counted {
-            return Ok(Looked::Again(self.read_barrier().await?));
+            return Ok(AuditedRead::Again(self.read_barrier().await?));
         }
         let answer = self.propose(Operation::Look(look)).await?;
-        let applied = Applied::from(&answer);
+        let applied = LogPosition::from(&answer);
         let looked = outcome(answer.outcome)?;
         if matches!(looked, Ok(_) | Err(Refusal::NotFound)) {
             shared
                 .equal_looks()
                 .note_recorded(self.caller, place, Instant::now());
         }
-        Ok(Looked::Recorded(looked?, applied))
+        Ok(AuditedRead::Recorded(looked?, applied))
     }
 
     /// Audits a request that fails because of the secret's state, since the error reveals that state. Returns
     /// `reason`, or the error that prevented auditing.
     pub async fn record_failure(&self, place: Place, reason: OperationError) -> OperationError {
-        let expected = self.found.as_ref().map_or(at(place), Found::expected);
+        let expected = self.found.as_ref().map_or(at(place), SecretById::expected);
         let look = self.step_as(Action::Info, Operation::Look(Look::Secret(expected)));
         let looked = async { outcome(self.propose_steps(vec![look]).await?.outcome) };
         match looked.await {

@@ -16,15 +16,15 @@ use tokio::{
 };
 
 /// Striped locks by name key.
-pub(super) struct PlaceTurns([Mutex<()>; 64]);
+pub(super) struct StripedLocks([Mutex<()>; 64]);
 
-impl Default for PlaceTurns {
+impl Default for StripedLocks {
     fn default() -> Self {
         Self(std::array::from_fn(|_| Mutex::default()))
     }
 }
 
-impl PlaceTurns {
+impl StripedLocks {
     /// Locks a name key.
     pub(super) async fn take(
         &self,
@@ -64,9 +64,9 @@ impl PlaceTurns {
 
 /// The backoff state of one change.
 #[derive(Default)]
-pub(super) struct Tries(u32);
+pub(super) struct Backoff(u32);
 
-impl Tries {
+impl Backoff {
     /// The longest delay is two to this power, in milliseconds.
     const PAUSE_EXPONENT_MAX: u32 = 6;
 

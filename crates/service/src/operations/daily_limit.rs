@@ -17,11 +17,11 @@ pub(super) struct DailyRecords {
     per_day: f64,
     /// The burst size. Any 24 hours have at most this many entries plus one day's refill.
     at_once: f64,
-    callers: Mutex<LimiterMap<Principal, Spent>>,
+    callers: Mutex<LimiterMap<Principal, Usage>>,
 }
 
 /// The part of a caller's bucket that has not been refilled yet.
-struct Spent {
+struct Usage {
     records: f64,
     as_of: Instant,
 }
@@ -54,14 +54,14 @@ impl DailyRecords {
             if excess > 0.0 {
                 return Err(Self::DAY.mul_f64(excess / self.per_day));
             }
-            *spent = Spent {
+            *spent = Usage {
                 records: records + 1.0,
                 as_of: now,
             };
             return Ok(());
         }
         if callers.make_room(caller, |spent| self.left_of(spent, now) <= 0.0) {
-            callers.get_or_grow(caller, || Spent {
+            callers.get_or_grow(caller, || Usage {
                 records: 1.0,
                 as_of: now,
             });
@@ -73,14 +73,14 @@ impl DailyRecords {
     pub(super) fn give_back(&self, caller: &Principal, now: Instant) {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(spent) = callers.get_mut(caller) {
-            *spent = Spent {
+            *spent = Usage {
                 records: (self.left_of(spent, now) - 1.0).max(0.0),
                 as_of: now,
             };
         }
     }
 
-    fn left_of(&self, spent: &Spent, now: Instant) -> f64 {
+    fn left_of(&self, spent: &Usage, now: Instant) -> f64 {
         let days = now.saturating_duration_since(spent.as_of).as_secs_f64() / Self::DAY.as_secs_f64();
         (spent.records - days * self.per_day).max(0.0)
     }
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_service_is_never_refused_by_default() {
+    fn a_busy_service_is_within_the_default_limit() {
         const PER_S: usize = 115;
         let records = daily(OperationLimits::default().records_per_day_per_principal);
         let (began, service) = (Instant::now(), "cn:service".parse().unwrap());
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn no_day_has_more_than_so_many_records_of_a_caller() {
+    fn a_callers_entries_are_bounded_in_any_day() {
         let records = daily(1_000);
         let (began, alice) = (Instant::now(), "cn:alice".parse().unwrap());
         let minute = |number: u64| began + Duration::from_secs(60 * number);

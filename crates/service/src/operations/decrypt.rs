@@ -2,7 +2,7 @@
 
 use super::{
     Call, OperationError, Operations, SecretFacts, SecretMetadata, Seen, VersionFacts, VersionMetadata,
-    call::Applied,
+    call::LogPosition,
 };
 use conclave_catalog::metadata::MetadataError;
 use conclave_cluster::{
@@ -68,7 +68,7 @@ impl Call<'_> {
         &self,
         name: &FullName,
         view: &SecretView,
-        applied: Applied,
+        applied: LogPosition,
     ) -> Result<Seen, OperationError> {
         let mut versions = Vec::with_capacity(view.versions.len());
         for version in &view.versions {
@@ -91,7 +91,7 @@ impl Call<'_> {
         name: &FullName,
         secret: SecretId,
         view: &VersionView,
-        applied: Applied,
+        applied: LogPosition,
     ) -> Result<VersionFacts, OperationError> {
         let sealed = view.metadata.as_ref();
         let metadata = self

@@ -75,7 +75,7 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test(start_paused = true)]
-    async fn one_caller_keeps_nobody_else_waiting() {
+    async fn one_caller_cannot_starve_others() {
         let turns = Turns::new(4);
         let soon = || Instant::now() + Duration::from_secs(1);
         let (greedy, other) = ("cn:greedy".parse().unwrap(), "cn:other".parse().unwrap());

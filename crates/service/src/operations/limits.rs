@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn principals_that_rest_are_forgotten() {
+    fn idle_principals_are_removed() {
         let (admission, began) = (admission(10, 5), Instant::now());
         for number in 0..3 * Admission::REMEMBERED {
             let now = began + Duration::from_millis(number as u64);

@@ -3,7 +3,7 @@
 
 use super::{
     Caller, OperationError, Operations,
-    call::{Call, Looked},
+    call::{AuditedRead, Call},
     fair_semaphore::Turn,
 };
 use conclave_audit::Subject;
@@ -187,11 +187,11 @@ impl Operations {
         call.require_any().await?;
         let place = call.keyring.store_place(store);
         let (index, now_ms) = match call.look_at(place, Look::Store(place)).await? {
-            Looked::Recorded(_, applied) => {
+            AuditedRead::Recorded(_, applied) => {
                 call.wait_applied(applied.index).await?;
                 (applied.index, applied.time_ms)
             }
-            Looked::Again(freshness) => (freshness.index, freshness.time_ms),
+            AuditedRead::Again(freshness) => (freshness.index, freshness.time_ms),
         };
         let (found, turn) = self.read_index(caller, now_ms, deadline, read.clone()).await?;
         if found.is_complete {

@@ -62,8 +62,8 @@ pub use store_settings::StoreSettings;
 pub use stream::Streamed;
 pub use target::Target;
 
-use aggregated::Shared;
-use cas_retry::PlaceTurns;
+use aggregated::AggregatedEntries;
+use cas_retry::StripedLocks;
 use conclave_audit::{Commitments, SharedLooks, SharedRecords};
 use conclave_catalog::{index::NameIndex, registry::Registry};
 use conclave_cluster::{model::Action, node::Cluster};
@@ -91,12 +91,12 @@ pub struct Operations {
     admission: Arc<Admission>,
     /// `None`: no daily limit.
     daily_records: Option<DailyRecords>,
-    shared: Shared,
+    shared: AggregatedEntries,
     listings: Turns,
     /// Serializes read-modify-write changes of the same secret or record.
-    changes: PlaceTurns,
+    changes: StripedLocks,
     /// Changes that depend on all records of a namespace. Always taken after `changes`.
-    namespace_changes: PlaceTurns,
+    namespace_changes: StripedLocks,
     /// Limits audit queries, which share blocking threads with the state machine.
     audit_readings: Turns,
     commitments: Commitments,
@@ -128,10 +128,10 @@ impl Operations {
             registry: Registry::new(cluster.clone(), sealer.clone()),
             admission: Admission::new(&limits),
             daily_records: NonZeroU32::new(limits.records_per_day_per_principal).map(DailyRecords::new),
-            shared: Shared::new(limits.refusal_records_per_ten_seconds),
+            shared: AggregatedEntries::new(limits.refusal_records_per_ten_seconds),
             listings: Turns::new(Self::LISTINGS),
-            changes: PlaceTurns::default(),
-            namespace_changes: PlaceTurns::default(),
+            changes: StripedLocks::default(),
+            namespace_changes: StripedLocks::default(),
             audit_readings: Turns::new(Self::AUDIT_READINGS),
             commitments: Commitments::default(),
             background_records: Arc::new(Semaphore::new(Self::BACKGROUND_RECORDS)),
@@ -143,7 +143,7 @@ impl Operations {
         });
         let keeper: Weak<Self> = Arc::downgrade(&operations);
         operations.sealer.forget_with(keeper);
-        tokio::spawn(aggregated::keep_writing(Arc::downgrade(&operations)));
+        tokio::spawn(aggregated::write_periodically(Arc::downgrade(&operations)));
         tokio::spawn(restore_audit::record(Arc::downgrade(&operations)));
         tokio::spawn(sweep::sweep(Arc::downgrade(&operations)));
         operations
@@ -176,7 +176,7 @@ impl Operations {
     }
 
     /// Refunds an audit entry that was counted but not written.
-    fn give_record_back(&self, caller: &Caller) {
+    fn refund_record(&self, caller: &Caller) {
         if let Some(daily_records) = &self.daily_records {
             daily_records.give_back(caller.account(), Instant::now());
         }

@@ -33,7 +33,7 @@ pub enum Recording {
 }
 
 /// How long the node tries to write one of its own audit entries before it aggregates it.
-const OWN_PATIENCE: Duration = Duration::from_secs(10);
+const OWN_ENTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Operations {
     /// Queries the audit log. Requires `audit`. The query is audited, and may find its own entry.
@@ -212,11 +212,12 @@ impl Operations {
     /// Audits, in the background, an action that this node took on its own. `caller` is the node itself.
     pub fn record_own(&self, caller: &Caller, what: &str) {
         let (action, subject) = (Action::Operate, Subject::Other(what));
-        let recorded = match Call::begin_now(self, caller, action, subject, Instant::now() + OWN_PATIENCE) {
-            Ok(call) => self.record_in_background(&call),
-            // The node is sealed.
-            Err(_) => self.shared.share_look(caller, action, subject),
-        };
+        let recorded =
+            match Call::begin_now(self, caller, action, subject, Instant::now() + OWN_ENTRY_TIMEOUT) {
+                Ok(call) => self.record_in_background(&call),
+                // The node is sealed.
+                Err(_) => self.shared.share_look(caller, action, subject),
+            };
         if let Err(error) = recorded {
             tracing::error!(target: LOG_TARGET, %error, what, "what this node did could not be recorded");
         }

@@ -25,7 +25,7 @@ impl Operations {
     /// Whether the secret exists, for APIs that have separate permissions to create and update.
     pub async fn is_there(&self, name: &FullName, deadline: Instant) -> Result<bool, OperationError> {
         self.cluster.read_barrier(deadline).await?;
-        let (_, _, secret) = self.lying_there(name, deadline).await?;
+        let (_, _, secret) = self.current_secret(name, deadline).await?;
         Ok(secret.is_some())
     }
 
@@ -36,7 +36,7 @@ impl Operations {
         deadline: Instant,
     ) -> Result<Option<SecretMetadata>, OperationError> {
         let index = self.cluster.read_barrier(deadline).await?.index;
-        let (_, view, Some(secret)) = self.lying_there(name, deadline).await? else {
+        let (_, view, Some(secret)) = self.current_secret(name, deadline).await? else {
             return Ok(None);
         };
         let Some(record) = view.secret(&secret)? else {
@@ -55,14 +55,14 @@ impl Operations {
     /// based on metadata.
     pub async fn standing(&self, name: &FullName, deadline: Instant) -> Result<Precondition, OperationError> {
         self.cluster.read_barrier(deadline).await?;
-        let (place, _, secret) = self.lying_there(name, deadline).await?;
+        let (place, _, secret) = self.current_secret(name, deadline).await?;
         Ok(Precondition::StillThere { place, secret })
     }
 
     /// The secret's version numbers, for writes that depend on them. Empty if the secret does not exist.
     pub async fn versions_of(&self, name: &FullName, deadline: Instant) -> Result<Numbers, OperationError> {
         self.cluster.read_barrier(deadline).await?;
-        let (_, view, secret) = self.lying_there(name, deadline).await?;
+        let (_, view, secret) = self.current_secret(name, deadline).await?;
         let seen = secret.map(|secret| view.secret_view_at(&secret, view.time_ms()));
         let numbers = seen.transpose()?.flatten().map(|seen| Numbers {
             with_value: seen
@@ -76,7 +76,7 @@ impl Operations {
         Ok(numbers.unwrap_or_default())
     }
 
-    async fn lying_there(
+    async fn current_secret(
         &self,
         name: &FullName,
         deadline: Instant,

@@ -2,9 +2,9 @@
 
 use super::{
     Caller, Fetched, OperationError, Operations, Polled, SecretFacts, SecretInfo, SecretValue, Seen, Target,
-    call::{Applied, Call, Looked, at, outcome, unexpected_answer},
-    resolved_target::Aim,
-    target::Aiming,
+    call::{AuditedRead, Call, LogPosition, at, outcome, unexpected_answer},
+    resolved_target::ResolvedTarget,
+    target::TargetResolver,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -59,11 +59,11 @@ impl Operations {
         which: Which,
         deadline: Instant,
     ) -> Result<Fetched, OperationError> {
-        let mut aiming = Aiming::at(self, caller, target.into(), deadline);
+        let mut aiming = TargetResolver::at(self, caller, target.into(), deadline);
         loop {
             let aim = aiming.next().await?;
             let fetched = self.fetch_once(caller, &aim, which, deadline).await;
-            if !Aiming::missed(&fetched) {
+            if !TargetResolver::missed(&fetched) {
                 return fetched;
             }
         }
@@ -72,7 +72,7 @@ impl Operations {
     async fn fetch_once(
         &self,
         caller: &Caller,
-        aim: &Aim<'_>,
+        aim: &ResolvedTarget<'_>,
         which: Which,
         deadline: Instant,
     ) -> Result<Fetched, OperationError> {
@@ -86,11 +86,11 @@ impl Operations {
         #[cfg(feature = "planted-faults")]
         let read_before = self.value_before_it_is_counted(&call, name, which);
         let answer = call.propose(operation).await?;
-        let applied = Applied::from(&answer);
+        let applied = LogPosition::from(&answer);
         let fetched = match outcome(answer.outcome)? {
             Ok(Done::Fetched(fetched)) => fetched,
             Ok(_) => return Err(unexpected_answer()),
-            Err(Refusal::NotFound) if call.is_about_a_deleted_one() => return Err(OperationError::Deleted),
+            Err(Refusal::NotFound) if call.targets_deleted_secret() => return Err(OperationError::Deleted),
             Err(refusal) => return Err(refusal.into()),
         };
         #[cfg(feature = "planted-faults")]
@@ -182,11 +182,11 @@ impl Operations {
         target: impl Into<Target<'t>>,
         deadline: Instant,
     ) -> Result<Seen, OperationError> {
-        let mut aiming = Aiming::at(self, caller, target.into(), deadline);
+        let mut aiming = TargetResolver::at(self, caller, target.into(), deadline);
         loop {
             let aim = aiming.next().await?;
             let seen = self.look_once(caller, &aim, deadline).await;
-            if !Aiming::missed(&seen) {
+            if !TargetResolver::missed(&seen) {
                 return seen;
             }
         }
@@ -195,7 +195,7 @@ impl Operations {
     async fn look_once(
         &self,
         caller: &Caller,
-        aim: &Aim<'_>,
+        aim: &ResolvedTarget<'_>,
         deadline: Instant,
     ) -> Result<Seen, OperationError> {
         let call = Call::about(self, caller, Action::Info, aim, deadline).await?;
@@ -209,15 +209,15 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-    ) -> Result<(SecretView, Applied), OperationError> {
+    ) -> Result<(SecretView, LogPosition), OperationError> {
         let place = call.keyring.place(name);
         let look = Look::Secret(call.expected(name));
         let (view, applied) = match call.look_at(place, look).await? {
-            Looked::Recorded(Done::Secret(view), applied) => (*view, applied),
-            Looked::Recorded(..) => return Err(unexpected_answer()),
-            Looked::Again(freshness) => self.seen_now(call, place, freshness)?,
+            AuditedRead::Recorded(Done::Secret(view), applied) => (*view, applied),
+            AuditedRead::Recorded(..) => return Err(unexpected_answer()),
+            AuditedRead::Again(freshness) => self.seen_now(call, place, freshness)?,
         };
-        if view.place.is_none() && !call.is_about_a_deleted_one() {
+        if view.place.is_none() && !call.targets_deleted_secret() {
             // The secret existed when the read was audited, but was gone when the result was replayed for a
             // retry.
             return Err(OperationError::NotFound);
@@ -233,7 +233,7 @@ impl Operations {
         call: &Call<'_>,
         place: Place,
         freshness: Freshness,
-    ) -> Result<(SecretView, Applied), OperationError> {
+    ) -> Result<(SecretView, LogPosition), OperationError> {
         let view = self.cluster.view();
         let now_ms = view.time_ms().max(freshness.time_ms);
         let secret = match &call.found {
@@ -243,7 +243,7 @@ impl Operations {
         };
         let secret = secret.ok_or(OperationError::NotFound)?;
         let seen = view.secret_view_at(&secret, now_ms)?;
-        let applied = Applied {
+        let applied = LogPosition {
             index: view.applied_index().unwrap_or(0),
             time_ms: now_ms,
         };

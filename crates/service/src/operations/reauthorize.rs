@@ -26,9 +26,9 @@ use std::sync::{MutexGuard, PoisonError};
 use tokio::time::Instant;
 
 /// The number of attempts while permissions keep changing.
-const TRIES: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 /// From this attempt on, preconditions name individual records instead of a namespace's change counter.
-const TRIES_BY_NAMESPACES: usize = 2;
+const FIRST_ATTEMPT_BY_RECORDS: usize = 2;
 
 impl Operations {
     /// Spends a use of the caller's lease, for a request that the API serves without an operation. Returns
@@ -123,9 +123,9 @@ impl Call<'_> {
     /// Proposes steps with the caller's authorization preconditions, and reauthorizes and retries if they
     /// fail. If the caller's lease has limited uses, the same command first spends one, which stays spent
     /// even if the steps are rejected.
-    pub(super) async fn propose_as_judged(&self, steps: Vec<Step>) -> Result<Answer, OperationError> {
+    pub(super) async fn propose_authorized(&self, steps: Vec<Step>) -> Result<Answer, OperationError> {
         let basis = &self.caller.basis;
-        for tried in 1..=TRIES {
+        for tried in 1..=MAX_ATTEMPTS {
             let (by, to_spend) = (basis.by(), basis.to_spend());
             #[cfg(feature = "planted-faults")]
             let (by, to_spend) = self.planted(by, to_spend);
@@ -172,13 +172,13 @@ impl Call<'_> {
     /// Spends a use of the caller's lease in a command of its own. Returns the uses left.
     async fn spend_use(&self) -> Result<Option<u32>, OperationError> {
         let basis = &self.caller.basis;
-        for tried in 1..=TRIES {
+        for tried in 1..=MAX_ATTEMPTS {
             let Some(lease) = basis.to_spend() else {
                 return Ok(None);
             };
             let (by, mut step) = (basis.by(), self.redeeming(lease));
             step.preconditions = by.to_vec();
-            let answer = self.propose_as_it_is(vec![step]).await?;
+            let answer = self.propose_unchecked(vec![step]).await?;
             if self.is_outdated(&answer, &by).await? {
                 self.judge_again(tried).await?;
                 continue;
@@ -234,7 +234,7 @@ impl Call<'_> {
             // Boxed to keep the future small: few leases have limited uses.
             Box::pin(self.spend_use()).await?;
         }
-        for tried in 1..=TRIES {
+        for tried in 1..=MAX_ATTEMPTS {
             let freshness = self.operations.cluster.read_barrier(self.deadline).await?;
             if self.stands(&self.operations.cluster.view(), freshness.now_ms())? {
                 return Ok(freshness);
@@ -246,7 +246,7 @@ impl Call<'_> {
 
     /// Refreshes the caller's permissions. Call it before a denial, because another node may just have
     /// granted the permission.
-    pub(super) async fn look_at_rights_again(&self) -> Result<(), OperationError> {
+    pub(super) async fn refresh_permissions(&self) -> Result<(), OperationError> {
         if self.caller.basis.is_empty() {
             return Ok(());
         }
@@ -279,7 +279,7 @@ impl Call<'_> {
     }
 
     async fn judge_again(&self, tried: usize) -> Result<(), OperationError> {
-        let by = if tried < TRIES_BY_NAMESPACES {
+        let by = if tried < FIRST_ATTEMPT_BY_RECORDS {
             By::Namespaces
         } else {
             By::Records

@@ -3,8 +3,8 @@
 
 use super::{
     Caller, OperationError, Operations,
-    call::{Applied, Call},
-    cas_retry::Tries,
+    call::{Call, LogPosition},
+    cas_retry::Backoff,
 };
 use conclave_audit::Subject;
 use conclave_catalog::registry::{
@@ -97,7 +97,7 @@ impl Operations {
         call.require(Right::Operate, None).await?;
         self.wait_briefly_for_rules(FETCH, deadline).await?;
         let _turn = self.changes.take_for(what, deadline).await?;
-        let mut tries = Tries::default();
+        let mut tries = Backoff::default();
         let mut namespace_turn = None;
         loop {
             let index = self.cluster.read_barrier(deadline).await?.index;
@@ -145,7 +145,7 @@ impl Operations {
                 ..call.step_about(Subject::Other(&planned.what), planned.action, planned.operation)
             });
             let answer = call.propose_steps(steps.collect()).await?;
-            let applied = Applied::from(&answer);
+            let applied = LogPosition::from(&answer);
             match answer.outcome {
                 // Wait, so that this node's next request sees the change.
                 Outcome::Done(_) => {

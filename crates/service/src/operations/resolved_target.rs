@@ -9,15 +9,15 @@ use conclave_types::name::FullName;
 use std::{borrow::Cow, io};
 
 /// A resolved target.
-pub(super) struct Aim<'a> {
+pub(super) struct ResolvedTarget<'a> {
     pub(super) name: Cow<'a, FullName>,
     /// Set if the request named the secret by ID.
-    pub(super) found: Option<Found>,
+    pub(super) found: Option<SecretById>,
 }
 
 /// A secret that was looked up by ID.
 #[derive(Clone, Copy)]
-pub(super) struct Found {
+pub(super) struct SecretById {
     secret: SecretId,
     /// Its name key, or the one that it had when it was deleted.
     pub(super) place: Place,
@@ -25,7 +25,7 @@ pub(super) struct Found {
     is_deleted: bool,
 }
 
-impl Found {
+impl SecretById {
     /// How commands refer to it: by name key if it has one, so that their audit entries are indexed under it.
     pub(super) fn expected(&self) -> Expected {
         match self.is_deleted {

@@ -11,7 +11,7 @@ const LOG_TARGET: &str = "conclave::operations::founding";
 
 /// The pause between attempts, and the timeout of each.
 const PAUSE: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Retries until the entry is written or [`Operations`] is dropped.
 pub(super) async fn record(operations: Weak<Operations>) {
@@ -37,7 +37,7 @@ impl Operations {
         };
         // The user who ran the command is unknown. It ran on this node's host.
         let caller = Caller::node_itself(self.cluster.name(), &self.node_name);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let call = Call::begin(self, &caller, Action::Operate, Subject::Other(&note), deadline).await?;
         call.record_look(Look::Other).await?;
         tracing::warn!(

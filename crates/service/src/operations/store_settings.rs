@@ -5,8 +5,8 @@
 
 use super::{
     Caller, OperationError, Operations, Rules, SecretMetadata,
-    call::{Applied, Call, outcome},
-    cas_retry::Tries,
+    call::{Call, LogPosition, outcome},
+    cas_retry::Backoff,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -53,7 +53,7 @@ impl Operations {
         let call = Call::begin(self, caller, Action::Info, Subject::Store(store), deadline).await?;
         call.require_any().await?;
         call.read_barrier().await?;
-        Ok(Stored::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
+        Ok(StoredSettings::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
     }
 
     /// Updates a store's settings. `change` gets the current ones, and is called again after a conflict.
@@ -69,16 +69,16 @@ impl Operations {
         let call = Call::begin(self, caller, Action::Configure, Subject::Store(store), deadline).await?;
         call.require(Right::Operate, None).await?;
         if !may_set_rules(&caller.rights(), store) {
-            call.look_at_rights_again().await?;
+            call.refresh_permissions().await?;
             if !may_set_rules(&caller.rights(), store) {
                 return call.refuse(None).await;
             }
         }
         let place = place(&call.keyring, store);
-        let mut tries = Tries::default();
+        let mut tries = Backoff::default();
         loop {
             self.cluster.read_barrier(deadline).await?;
-            let stored = Stored::read(&self.cluster.view(), &place)?;
+            let stored = StoredSettings::read(&self.cluster.view(), &place)?;
             let settings = change(stored.settings())?;
             if settings.applies_to_setec {
                 // A node that predates this state machine version would ignore the option.
@@ -86,7 +86,7 @@ impl Operations {
             }
             let settings = SecretSettings::from(settings);
             let mut step = call.step(match stored {
-                Stored::Nothing => Operation::Create {
+                StoredSettings::Nothing => Operation::Create {
                     place,
                     secret: SecretId(random_bytes()),
                     create: Create {
@@ -96,17 +96,17 @@ impl Operations {
                         settings,
                     },
                 },
-                Stored::Settings { .. } => Operation::Configure {
+                StoredSettings::Settings { .. } => Operation::Configure {
                     at: Expected::At(place),
                     metadata: None,
                     settings: Some(settings),
                 },
             });
-            if let Stored::Settings { secret, revision, .. } = stored {
+            if let StoredSettings::Settings { secret, revision, .. } = stored {
                 step.preconditions = vec![Precondition::AtRevision { secret, revision }];
             }
             let answer = call.propose_steps(vec![step]).await?;
-            let applied = Applied::from(&answer);
+            let applied = LogPosition::from(&answer);
             match outcome(answer.outcome)? {
                 // Wait, so that this node's next write obeys the new settings.
                 Ok(_) => {
@@ -124,13 +124,13 @@ impl Operations {
 
     /// Reads a store's settings for a write, after a read barrier. A stale, lower version limit would destroy
     /// values.
-    pub(super) async fn obeyed_settings(
+    pub(super) async fn current_store_settings(
         &self,
         call: &Call<'_>,
         store: &StorePath,
     ) -> Result<StoreSettings, OperationError> {
         self.cluster.read_barrier(call.deadline).await?;
-        Ok(Stored::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
+        Ok(StoredSettings::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
     }
 
     /// The settings that a setec write obeys, if the store opted in.
@@ -143,14 +143,14 @@ impl Operations {
         store: &StorePath,
     ) -> Result<(Option<StoreSettings>, Option<Precondition>), OperationError> {
         let place = place(&call.keyring, store);
-        let stored = Stored::read(&self.cluster.view(), &place)?;
+        let stored = StoredSettings::read(&self.cluster.view(), &place)?;
         if stored.settings().applies_to_setec {
-            let settings = self.obeyed_settings(call, store).await?;
+            let settings = self.current_store_settings(call, store).await?;
             return Ok((settings.applies_to_setec.then_some(settings), None));
         }
         let unchanged = match stored {
-            Stored::Nothing => Precondition::StillThere { place, secret: None },
-            Stored::Settings { secret, revision, .. } => Precondition::Unchanged { secret, revision },
+            StoredSettings::Nothing => Precondition::StillThere { place, secret: None },
+            StoredSettings::Settings { secret, revision, .. } => Precondition::Unchanged { secret, revision },
         };
         Ok((
             None,
@@ -166,7 +166,7 @@ fn may_set_rules(grants: &Grants, store: &StorePath) -> bool {
 }
 
 /// The stored settings of a store, if any.
-enum Stored {
+enum StoredSettings {
     Nothing,
     Settings {
         secret: SecretId,
@@ -175,7 +175,7 @@ enum Stored {
     },
 }
 
-impl Stored {
+impl StoredSettings {
     fn read(view: &StateView, place: &Place) -> io::Result<Self> {
         let Some(secret) = view.place(place)?.and_then(|place| place.secret) else {
             return Ok(Self::Nothing);
@@ -230,14 +230,14 @@ impl From<&SecretSettings> for StoreSettings {
 
 /// The effect of a store's and a secret's settings on one write.
 #[derive(Default)]
-pub(super) struct Obeyed {
+pub(super) struct EffectiveSettings {
     /// The store's TTL, if it is shorter than the secret's own.
     pub(super) lifetime_ms: Option<u64>,
     /// New settings for the secret, if they must change, and the revision that they are based on.
     pub(super) settings: Option<(SecretSettings, u64)>,
 }
 
-impl Obeyed {
+impl EffectiveSettings {
     /// For a write to an existing secret with this metadata.
     ///
     /// A secret that has versions and no limit stays unlimited until a user sets one. So an API's default
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_versions_are_kept_as_somebody_said() {
+    fn the_configured_version_limit_applies() {
         let rules = Rules::activating(Some(10));
         for (own, store, in_force, then) in [
             (None, None, Some(10), Some(10)),
@@ -342,7 +342,7 @@ mod tests {
                 keep_versions: own,
                 ..SecretMetadata::default()
             };
-            let obeyed = Obeyed::new(&store, &rules, &keeping(in_force), &metadata);
+            let obeyed = EffectiveSettings::new(&store, &rules, &keeping(in_force), &metadata);
             let changed = obeyed
                 .settings
                 .map(|(settings, revision)| (settings.keep_versions, revision));
@@ -351,24 +351,24 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_sets_nothing_only_raises_the_number() {
+    fn a_write_without_store_settings_only_raises_the_limit() {
         for (in_force, kept, then) in [
             (Some(3), Some(10), Some(10)),
             (Some(10), Some(3), None),
             (Some(3), None, None),
             (None, Some(10), None),
         ] {
-            let settings = Obeyed::raising(kept, &keeping(in_force)).settings;
+            let settings = EffectiveSettings::raising(kept, &keeping(in_force)).settings;
             assert_eq!(settings.and_then(|(settings, _)| settings.keep_versions), then);
         }
     }
 
     #[test]
-    fn what_never_had_a_version_has_the_default() {
+    fn a_secret_without_versions_gets_the_default_limit() {
         let mut present = keeping(None);
         present.used = NumberRanges::default();
         let (store, rules) = (StoreSettings::default(), Rules::activating(Some(10)));
-        let obeyed = Obeyed::new(&store, &rules, &present, &SecretMetadata::default());
+        let obeyed = EffectiveSettings::new(&store, &rules, &present, &SecretMetadata::default());
         assert_eq!(
             obeyed.settings.and_then(|(settings, _)| settings.keep_versions),
             Some(10)
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_lifetimes_the_shorter_counts() {
+    fn the_shorter_of_two_ttls_applies() {
         let store = StoreSettings {
             lifetime_ms: Some(5),
             ..StoreSettings::default()

@@ -29,7 +29,7 @@ pub const PAUSE: Duration = Duration::from_secs(600);
 /// The pause after a batch of deletions.
 pub const BREATH: Duration = Duration::from_millis(100);
 /// The pause after scanning a page. There may be 100,000 secrets with many versions each.
-const GLANCE: Duration = Duration::from_millis(10);
+const SCAN_PAUSE: Duration = Duration::from_millis(10);
 /// The timeout of one command.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 /// The timing of clean-up jobs. Nothing in them is urgent, so other nodes leave them to the leader for a day.
@@ -38,8 +38,8 @@ pub(crate) const CLEAN_UP: JobSchedule = JobSchedule {
     takeover_delay: Duration::from_secs(24 * 60 * 60),
 };
 /// The number of secrets per scanned page, and per batch of deletions.
-const LOOKED_AT: usize = 512;
-const AT_ONCE: usize = 32;
+const SCAN_PAGE_SIZE: usize = 512;
+const BATCH_SIZE: usize = 32;
 /// The detail text of the audit entries.
 const OVERDUE: &str = "it could no longer be restored";
 
@@ -69,7 +69,7 @@ pub async fn sweep(operations: Weak<Operations>) {
 }
 
 /// The part of one secret that is due for destruction.
-struct Overdue {
+struct OverdueSecret {
     secret: SecretId,
     revision: u64,
     at: Expected,
@@ -107,7 +107,7 @@ impl Operations {
                     // Any other error would affect the remaining secrets too.
                     Err(error) => return Err(error),
                 }
-                if destroyed % AT_ONCE == 0 {
+                if destroyed % BATCH_SIZE == 0 {
                     sleep(BREATH).await;
                 }
             }
@@ -115,12 +115,12 @@ impl Operations {
                 Some(_) => after = last,
                 None => return failed.map_or(Ok(destroyed), Err),
             }
-            sleep(GLANCE).await;
+            sleep(SCAN_PAUSE).await;
         }
     }
 
-    async fn destroy_one(&self, caller: &Caller, overdue: &Overdue) -> Result<(), OperationError> {
-        let Overdue {
+    async fn destroy_one(&self, caller: &Caller, overdue: &OverdueSecret) -> Result<(), OperationError> {
+        let OverdueSecret {
             secret, revision, at, ..
         } = *overdue;
         let deadline = Instant::now() + PATIENCE;
@@ -133,7 +133,7 @@ impl Operations {
         };
         let mut call = Call::begin(self, caller, action, Subject::Secret(&name), deadline).await?;
         call.detail = Some(OVERDUE.to_owned());
-        call.made_of = Some(Precondition::Unchanged { secret, revision });
+        call.based_on = Some(Precondition::Unchanged { secret, revision });
         let operation = match &overdue.versions {
             None => Operation::Delete {
                 at,
@@ -165,8 +165,8 @@ fn overdue(
     view: &StateView,
     after: Option<SecretId>,
     due_ms: u64,
-) -> io::Result<(Vec<Overdue>, Option<SecretId>)> {
-    let secrets = view.secrets(after, LOOKED_AT)?;
+) -> io::Result<(Vec<OverdueSecret>, Option<SecretId>)> {
+    let secrets = view.secrets(after, SCAN_PAGE_SIZE)?;
     let last = secrets.last().map(|(secret, _)| *secret);
     let mut all = Vec::new();
     for (secret, record) in secrets {
@@ -187,7 +187,7 @@ fn overdue(
         let Some(record) = view.secret(&secret)? else {
             continue;
         };
-        all.push(Overdue {
+        all.push(OverdueSecret {
             secret,
             revision: record.revision,
             at,

@@ -6,8 +6,8 @@
 use super::{
     Caller, OperationError, Operations,
     call::Call,
-    cas_retry::Tries,
-    resolved_target::{Aim, Found},
+    cas_retry::Backoff,
+    resolved_target::{ResolvedTarget, SecretById},
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -39,15 +39,15 @@ impl<'a> From<&'a FullName> for Target<'a> {
 }
 
 /// Resolves a target for each attempt of an operation.
-pub(super) struct Aiming<'a> {
+pub(super) struct TargetResolver<'a> {
     operations: &'a Operations,
     caller: &'a Caller,
     target: Target<'a>,
     deadline: Instant,
-    tries: Option<Tries>,
+    tries: Option<Backoff>,
 }
 
-impl<'a> Aiming<'a> {
+impl<'a> TargetResolver<'a> {
     pub(super) fn at(
         operations: &'a Operations,
         caller: &'a Caller,
@@ -64,10 +64,10 @@ impl<'a> Aiming<'a> {
     }
 
     /// Resolves the target. Retries start with a backoff.
-    pub(super) async fn next(&mut self) -> Result<Aim<'a>, OperationError> {
+    pub(super) async fn next(&mut self) -> Result<ResolvedTarget<'a>, OperationError> {
         let is_again = self.tries.is_some();
         match &mut self.tries {
-            None => self.tries = Some(Tries::default()),
+            None => self.tries = Some(Backoff::default()),
             Some(tries) => tries.again(self.deadline).await?,
         }
         let (name, found) = match self.target {
@@ -80,7 +80,7 @@ impl<'a> Aiming<'a> {
                 (Cow::Owned(name), Some(found))
             }
         };
-        Ok(Aim { name, found })
+        Ok(ResolvedTarget { name, found })
     }
 
     /// Whether the attempt failed because the target changed concurrently, and must be retried.
@@ -99,7 +99,7 @@ impl Operations {
         store: &StorePath,
         is_again: bool,
         deadline: Instant,
-    ) -> Result<(FullName, Found), OperationError> {
+    ) -> Result<(FullName, SecretById), OperationError> {
         let call = Call::begin(self, caller, Action::Info, Subject::Store(store), deadline).await?;
         if !is_again && let Ok(found) = self.find_here(&call, secret, store).await? {
             return Ok(found);
@@ -107,7 +107,7 @@ impl Operations {
         self.cluster.read_barrier(deadline).await?;
         match self.find_here(&call, secret, store).await? {
             Ok(found) => Ok(found),
-            Err(Missing::Nowhere) => {
+            Err(MissReason::Nowhere) => {
                 let look = Operation::Look(Look::Secret(Expected::Id(secret)));
                 Err(match call.carry_out(look).await {
                     // It was just created.
@@ -116,7 +116,7 @@ impl Operations {
                 })
             }
             // The secret is in another store. Audit a denial, but do not reveal that it exists.
-            Err(Missing::Here) => Err(match call.refuse(None).await {
+            Err(MissReason::Here) => Err(match call.refuse(None).await {
                 Err(OperationError::Denied) | Ok(()) => OperationError::NotFound,
                 Err(error) => error,
             }),
@@ -128,24 +128,24 @@ impl Operations {
         call: &Call<'_>,
         secret: SecretId,
         store: &StorePath,
-    ) -> Result<Result<(FullName, Found), Missing>, OperationError> {
+    ) -> Result<Result<(FullName, SecretById), MissReason>, OperationError> {
         let view = self.cluster.view();
         let record = view.secret(&secret)?;
-        let found = record.and_then(|record| Some((Found::new(secret, &record)?, record)));
+        let found = record.and_then(|record| Some((SecretById::new(secret, &record)?, record)));
         let Some((found, record)) = found else {
-            return Ok(Err(Missing::Nowhere));
+            return Ok(Err(MissReason::Nowhere));
         };
         let index = view.applied_index().unwrap_or(0);
         let opening = call.with_keys(index, |keyring| keyring.open_name(secret, &record.name));
         // Internal records have no valid name in the store, and the name must match the name key.
         let name = opening.await.ok().filter(|name| store.contains(name));
         let name = name.filter(|name| call.keyring.place(name) == found.place);
-        Ok(name.map(|name| (name, found)).ok_or(Missing::Here))
+        Ok(name.map(|name| (name, found)).ok_or(MissReason::Here))
     }
 }
 
 /// Why a secret was not found.
-enum Missing {
+enum MissReason {
     /// No secret has this ID.
     Nowhere,
     /// It is not in the required store.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 /// How often the state machine version is checked.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The short wait. A new cluster reaches the latest version within seconds of its first start.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Proposes a command once the state machine version supports all of it, including its audit entries and
 /// preconditions. An older version would reject it as malformed.
@@ -46,7 +46,7 @@ async fn wait_briefly(cluster: &Cluster, rules: u32, deadline: Instant) -> Resul
     if cluster.rules_in_force() >= rules {
         return Ok(());
     }
-    wait(cluster, rules, deadline.min(Instant::now() + PATIENCE)).await
+    wait(cluster, rules, deadline.min(Instant::now() + TIMEOUT)).await
 }
 
 async fn wait(cluster: &Cluster, rules: u32, deadline: Instant) -> Result<(), OperationError> {

@@ -12,10 +12,10 @@ use tokio::time::{Instant, timeout_at};
 
 /// How long a status read waits for other nodes. It is short, because the status is needed most when they are
 /// down.
-const LOOK_TIME: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long to wait for information that only the leader has.
-const LEADER_TIME: Duration = Duration::from_secs(5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The members as this node knows them.
 pub struct Members {
@@ -39,7 +39,7 @@ impl Operator {
     pub async fn standing_members(&self, caller: &Caller) -> Result<StandingMembers, OperatorError> {
         self.record(caller, "cluster list", Recording::WhenPossible)
             .await?;
-        let deadline = Instant::now() + LEADER_TIME;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         let standing = self.cluster.members_standing(deadline).await?;
         Ok(StandingMembers {
             raft: self.raft_status(deadline).await,
@@ -52,7 +52,7 @@ impl Operator {
         self.record(caller, "cluster list", Recording::WhenPossible)
             .await?;
         // The barrier lets a CLI command see the previous one's change, whichever node served that.
-        let deadline = Instant::now() + LOOK_TIME;
+        let deadline = Instant::now() + STATUS_TIMEOUT;
         let barrier = self.cluster.read_barrier(deadline).await;
         let raft = self.raft_status(deadline).await;
         Ok(Members {
@@ -83,7 +83,10 @@ impl Operator {
     ) -> Result<Vec<(String, Option<u32>)>, OperationError> {
         self.record(caller, "cluster versions", Recording::WhenPossible)
             .await?;
-        Ok(self.cluster.supported_rules(Instant::now() + LOOK_TIME).await)
+        Ok(self
+            .cluster
+            .supported_rules(Instant::now() + STATUS_TIMEOUT)
+            .await)
     }
 
     /// Adds a node that is waiting with an empty data directory. `patience` is the timeout.
@@ -158,7 +161,7 @@ impl Operator {
         let deadline = Instant::now() + patience;
         let members = self
             .cluster
-            .raft_status_now(Instant::now() + LOOK_TIME)
+            .raft_status_now(Instant::now() + STATUS_TIMEOUT)
             .await
             .members;
         if members.values().filter(|member| member.voter).count() < 2 {
@@ -175,7 +178,7 @@ impl Operator {
         called: &str,
         patience: Duration,
     ) -> Result<(), OperatorError> {
-        let id = self.member_called(called).await?;
+        let id = self.resolve_member(called).await?;
         self.promote_member(caller, id, patience).await
     }
 
@@ -186,12 +189,12 @@ impl Operator {
         called: &str,
         patience: Duration,
     ) -> Result<(), OperatorError> {
-        let id = self.member_called(called).await?;
+        let id = self.resolve_member(called).await?;
         self.remove_member(caller, id, patience).await
     }
 
     /// Resolves a member's name or ID after a read barrier.
-    async fn member_called(&self, called: &str) -> Result<RaftId, OperatorError> {
+    async fn resolve_member(&self, called: &str) -> Result<RaftId, OperatorError> {
         let deadline = self.deadline();
         let barrier = self.cluster.read_barrier(deadline).await;
         barrier.map_err(OperationError::from)?;
@@ -226,7 +229,7 @@ mod tests {
 
     /// A wrong guess would remove a healthy member.
     #[test]
-    fn only_whoever_is_called_so_alone_is_meant() {
+    fn a_member_name_or_id_must_be_unambiguous() {
         let member = |(id, name): (u64, &str)| {
             let record = NodeRecord {
                 name: name.to_owned(),

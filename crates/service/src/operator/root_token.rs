@@ -16,13 +16,13 @@ impl Operator {
         self.require_every_secret(caller, "vault root-token").await?;
         let (namespace, deadline) = (NamespacePath::root(), self.deadline());
         self.leases
-            .grant(caller, &namespace, Token::PREFIX, unending(), deadline)
+            .grant(caller, &namespace, Token::PREFIX, root_token_lease(), deadline)
             .await
     }
 }
 
 /// The lease of a root token without an expiry.
-pub(super) fn unending() -> NewLease<Token> {
+pub(super) fn root_token_lease() -> NewLease<Token> {
     NewLease {
         parent: None,
         lifetime_ms: None,

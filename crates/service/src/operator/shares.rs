@@ -93,7 +93,7 @@ impl Operator {
             let root = NamespacePath::root();
             let (_, grant) = self
                 .leases
-                .granting(keyring, &root, &names, &root_token::unending());
+                .granting(keyring, &root, &names, &root_token::root_token_lease());
             let looked = Operation::Look(Look::Other);
             let step = |action, what: &str, operation| {
                 self.operations
@@ -115,7 +115,7 @@ impl Operator {
     pub async fn enter_share(&self, caller: &Caller, share: Share) -> Result<SharedSeal, SharesError> {
         let was_open = matches!(self.shared_seal(), Some(SharedSeal::Open(_)));
         let entered = self.sealer.enter_share(share, caller.remote.ip()).await;
-        let entered = entered.inspect_err(|error| self.note_guess(caller, error))?;
+        let entered = entered.inspect_err(|error| self.audit_wrong_share(caller, error))?;
         if !was_open {
             self.operations.record_own(caller, "seal unseal, a share");
         }
@@ -148,7 +148,7 @@ impl Operator {
     ) -> Result<Rekeyed, SharesError> {
         let (from, deadline) = (caller.remote.ip(), self.deadline());
         let rekeyed = self.sealer.rekey_with(nonce, share, from, deadline).await;
-        let rekeyed = rekeyed.inspect_err(|error| self.note_guess(caller, error))?;
+        let rekeyed = rekeyed.inspect_err(|error| self.audit_wrong_share(caller, error))?;
         self.operations.record_own(
             caller,
             match &rekeyed {
@@ -172,7 +172,7 @@ impl Operator {
     ) -> Result<Verified, SharesError> {
         let (from, deadline) = (caller.remote.ip(), self.deadline());
         let verified = self.sealer.verify_rekey(nonce, share, from, deadline).await;
-        let verified = verified.inspect_err(|error| self.note_guess(caller, error))?;
+        let verified = verified.inspect_err(|error| self.audit_wrong_share(caller, error))?;
         self.operations.record_own(
             caller,
             match &verified {
@@ -228,7 +228,7 @@ impl Operator {
     ) -> Result<RootToken, SharesError> {
         let (from, deadline) = (caller.remote.ip(), self.deadline());
         let proven = self.sealer.prove_with(nonce, share, from, deadline).await;
-        let Some(new) = proven.inspect_err(|error| self.note_guess(caller, error))? else {
+        let Some(new) = proven.inspect_err(|error| self.audit_wrong_share(caller, error))? else {
             self.operations
                 .record_own(caller, "vault root-token by shares, a share");
             let (gathering, _) = self.sealer.proof().ok_or(ShareError::NotBegun)?;
@@ -248,7 +248,7 @@ impl Operator {
                 (names, RootToken::Encrypted(encrypted))
             }
         };
-        let (root, token) = (NamespacePath::root(), root_token::unending());
+        let (root, token) = (NamespacePath::root(), root_token::root_token_lease());
         self.leases
             .grant_as(caller, Action::Grant, &root, names, token, deadline)
             .await?;
@@ -269,7 +269,7 @@ impl Operator {
     }
 
     /// Audits a wrong share.
-    fn note_guess(&self, caller: &Caller, error: &ShareError) {
+    fn audit_wrong_share(&self, caller: &Caller, error: &ShareError) {
         if matches!(error, ShareError::WrongShare) {
             self.operations
                 .note_refused(caller, "a wrong share of the seal key");

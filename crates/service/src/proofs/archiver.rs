@@ -45,9 +45,9 @@ struct OwnAudit {
 }
 
 /// The most unarchived entries that count as idle. Several nodes may audit the same archiving.
-const RESTING_RECORDS: usize = 16;
+const IDLE_RECORDS_MAX: usize = 16;
 /// The timeout of one cluster operation.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl JobOwner for Archiver {
     fn is_unsealed(&self) -> bool {
@@ -115,13 +115,13 @@ impl Archiver {
         let view = self.cluster.view();
         let archived = view.audit_keeping()?.unwrap_or_default().archived;
         let signed = view.newest_roots(1)?.pop().map_or(0, |(_, roots)| roots.size);
-        let has_more = signed > archived && !self.is_at_rest(&view, keyring, archived)?;
+        let has_more = signed > archived && !self.is_idle(&view, keyring, archived)?;
         Ok(has_more.then_some(archived))
     }
 
     /// Whether the unarchived entries are only about archiving and pruning. Archiving those would create more
     /// of them forever, so they wait until they are halfway to being pruned by age.
-    fn is_at_rest(&self, view: &StateView, keyring: &Keyring, archived: u64) -> io::Result<bool> {
+    fn is_idle(&self, view: &StateView, keyring: &Keyring, archived: u64) -> io::Result<bool> {
         let keep_ms = view.audit_keeping()?.unwrap_or_default().keep_ms;
         let wall_ms = SystemClocks::default().wall_ms();
         let is_young = |record: &AuditRecord| {
@@ -137,12 +137,10 @@ impl Archiver {
         let Some(first) = view.audit_tree()?.record_of(archived)? else {
             return Ok(false);
         };
-        let left = view.audit(&AuditFilter::default(), Some(first), RESTING_RECORDS + 1, false)?;
+        let left = view.audit(&AuditFilter::default(), Some(first), IDLE_RECORDS_MAX + 1, false)?;
         let left = left.records;
-        Ok(
-            left.len() <= RESTING_RECORDS
-                && left.iter().all(|(_, record)| is_own(record) && is_young(record)),
-        )
+        Ok(left.len() <= IDLE_RECORDS_MAX
+            && left.iter().all(|(_, record)| is_own(record) && is_young(record)))
     }
 
     /// Archives everything that is signed.
@@ -182,7 +180,7 @@ impl ArchiveSource for OwnAudit {
 
     fn checkpoint(&self, previous_size: Option<u64>) -> Result<SignedCheckpoint, OperationError> {
         let cluster = &self.archiver.cluster;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         // Another node may have archived more than this one has applied.
         self.runtime.block_on(cluster.read_barrier(deadline))?;
         let view = cluster.view();
@@ -228,7 +226,7 @@ impl ArchiveSource for OwnAudit {
 
     fn archived(&self) -> Result<u64, OperationError> {
         let cluster = &self.archiver.cluster;
-        let now = cluster.read_barrier(Instant::now() + PATIENCE);
+        let now = cluster.read_barrier(Instant::now() + TIMEOUT);
         self.runtime.block_on(now)?;
         Ok(cluster.view().audit_keeping()?.unwrap_or_default().archived)
     }
@@ -248,7 +246,7 @@ impl ArchiveSource for OwnAudit {
             guards: Vec::new(),
             steps: vec![step],
         };
-        let noted = cluster.propose(command, Instant::now() + PATIENCE);
+        let noted = cluster.propose(command, Instant::now() + TIMEOUT);
         match self.runtime.block_on(noted)?.outcome {
             Outcome::Done(_) => Ok(()),
             Outcome::Refused { refusal, .. } => Err(refusal.into()),

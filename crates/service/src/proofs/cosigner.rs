@@ -33,7 +33,7 @@ pub struct Cosigner {
 }
 
 /// The timeout for signing, and the delay before a retry.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before a retry while the audit log is full.
 const PAUSE_WHILE_FULL: Duration = Duration::from_secs(600);
 
@@ -67,7 +67,7 @@ impl Cosigner {
                         tracing::warn!(target: LOG_TARGET, %error, "the audit's newest checkpoint could not be signed or compared yet");
                         // Each attempt adds an entry to the Raft log.
                         let is_full = matches!(error, OperationError::AuditFull);
-                        sleep(if is_full { PAUSE_WHILE_FULL } else { PATIENCE }).await;
+                        sleep(if is_full { PAUSE_WHILE_FULL } else { TIMEOUT }).await;
                     }
                 }
             };
@@ -80,7 +80,7 @@ impl Cosigner {
 
     /// Signs the checkpoints that this node has not signed yet, and stores the signatures.
     async fn sign(self: &Arc<Self>) -> Result<(), OperationError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         // Without the barrier, a node that was down would not find its own stored signatures.
         self.cluster.read_barrier(deadline).await?;
         let (cosigner, keyring) = (self.clone(), self.sealer.keyring()?);
@@ -174,7 +174,7 @@ impl Cosigner {
         };
         let keyring = self.sealer.keyring()?;
         let checkpoint = Checkpoint::new(&Log::of(&view, &keyring)?, entry, roots);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let cosigned = Cosigned::collect(&self.cluster, &keyring, &checkpoint, deadline).await?;
         for node in cosigned.contradicted_by {
             tracing::error!(

@@ -1,7 +1,7 @@
 //! A batch of consecutive audit entries, decrypted and rendered as events.
 
 use super::{
-    event::{self, Numbered},
+    event::{self, EntryPosition},
     numbering::Numbering,
 };
 use crate::operations::Streamed;
@@ -93,7 +93,7 @@ impl Batch {
         let (mut audit_events, mut change_events) = (String::new(), String::new());
         let entries = AuditEntry::open_all(view, keyring, commitments, &page.records)?;
         for (entry, leaf) in entries.into_iter().zip(after..) {
-            let place = Numbered {
+            let place = EntryPosition {
                 log: &log,
                 leaf,
                 number: numbering.number(leaf + 1),

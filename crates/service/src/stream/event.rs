@@ -15,7 +15,7 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// The position of an audit entry.
 #[derive(Clone, Copy)]
-pub(super) struct Numbered<'l> {
+pub(super) struct EntryPosition<'l> {
     /// The audit log's name.
     pub(super) log: &'l str,
     /// Its leaf index in the Merkle tree.
@@ -25,7 +25,10 @@ pub(super) struct Numbered<'l> {
 }
 
 /// The audit event for an entry.
-pub(super) fn of_record(Numbered { log, leaf, number }: Numbered<'_>, entry: &AuditEntry) -> String {
+pub(super) fn of_record(
+    EntryPosition { log, leaf, number }: EntryPosition<'_>,
+    entry: &AuditEntry,
+) -> String {
     let record = entry.into();
     let mut event = CloudEvent::new(
         number.to_string(),
@@ -40,7 +43,7 @@ pub(super) fn of_record(Numbered { log, leaf, number }: Numbered<'_>, entry: &Au
 
 /// The audit event for an entry, in the format of Vault's audit devices.
 pub(super) fn of_record_for_vault(
-    Numbered { log, number, .. }: Numbered<'_>,
+    EntryPosition { log, number, .. }: EntryPosition<'_>,
     keyring: &Keyring,
     entry: &AuditEntry,
 ) -> String {
@@ -55,7 +58,10 @@ pub(super) fn of_record_for_vault(
 }
 
 /// The change event for an entry, if it changed a secret.
-pub(super) fn of_change(Numbered { log, number, .. }: Numbered<'_>, entry: &AuditEntry) -> Option<String> {
+pub(super) fn of_change(
+    EntryPosition { log, number, .. }: EntryPosition<'_>,
+    entry: &AuditEntry,
+) -> Option<String> {
     let became = became(entry.action).filter(|_| entry.outcome == OutcomeKind::Done)?;
     // Creating a secret without a version is audited as a write, but no value was stored.
     if matches!(entry.action, Action::Put | Action::CreateVersion) && entry.version.is_none() {

@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_PER_STREAM: Duration = Duration::from_micros(100);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// How often an idle feed checks whether it still has subscribers.
-const LOOK: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Feed {
     pub(super) fn new(source: Source) -> Self {
@@ -82,7 +82,9 @@ async fn tell(source: Source, batches: broadcast::Sender<Arc<Batch>>) {
         }
         if is_all {
             sleep_until(next_batch).await;
-            source.wait_beyond(applied_index, Instant::now() + LOOK).await;
+            source
+                .wait_beyond(applied_index, Instant::now() + CHECK_INTERVAL)
+                .await;
         }
     }
 }

@@ -102,7 +102,7 @@ mod tests {
     use conclave_types::name::SecretName;
 
     #[test]
-    fn patterns_mean_setecs_secrets_alone() {
+    fn patterns_match_only_the_default_mount() {
         let of = |store: StorePath| store.secret(SecretName::new("prod/db").unwrap());
         let pattern = Pattern::new("prod/*");
         assert!(means(&pattern, &of(StorePath::setec())));

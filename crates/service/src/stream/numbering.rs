@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_jump_where_records_were_lost() {
+    fn ids_jump_where_entries_were_lost() {
         assert_eq!(Numbering::default().number(7), 7);
         assert_eq!(Numbering::default().records(7), 7);
         let restored = Numbering(vec![founded_on(5, 1_000)]);
@@ -64,7 +64,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_record_is_found_by_its_number(
+        fn each_entry_is_found_by_its_id(
             foundings in prop::collection::vec((0_u64..50, 1_u64..1_000), 0..4), records in 0_u64..300
         ) {
             let (mut known, mut last, mut time_us) = (Vec::new(), 0, 1_000);

@@ -14,11 +14,11 @@ use std::{
 /// The open streams of one node.
 pub(super) struct OpenStreams {
     limit: usize,
-    open: Mutex<Open>,
+    open: Mutex<OpenCounts>,
 }
 
 #[derive(Default)]
-struct Open {
+struct OpenCounts {
     /// The position of each stream.
     positions: Vec<Arc<AtomicU64>>,
     /// The counts of the principals that have a stream.
@@ -75,7 +75,7 @@ impl OpenStreams {
         lags.max().unwrap_or(0)
     }
 
-    fn state(&self) -> MutexGuard<'_, Open> {
+    fn state(&self) -> MutexGuard<'_, OpenCounts> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_principal_has_a_quarter_and_all_together_no_more_than_the_limit() {
+    fn streams_are_limited_per_principal_and_in_total() {
         let streams = OpenStreams::new(8);
         let open = |name: &str| streams.open(&format!("cn:{name}").parse().unwrap());
         let first = open("a").unwrap();

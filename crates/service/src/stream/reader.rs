@@ -29,7 +29,7 @@ pub(super) struct Reader {
 }
 
 /// The next entries of a stream.
-pub(super) struct Following {
+pub(super) struct NextEntries {
     /// The number of entries that were pruned before the first.
     pub(super) pruned: u64,
     batch: Arc<Batch>,
@@ -62,7 +62,7 @@ impl Reader {
     }
 
     /// The next entries, or `None` if there are none by `until`.
-    pub(super) async fn next(&mut self, until: Instant) -> Result<Option<Following>, OperationError> {
+    pub(super) async fn next(&mut self, until: Instant) -> Result<Option<NextEntries>, OperationError> {
         loop {
             if self.is_behind {
                 let batch = self.source.catch_up(self.position, PAGE).await?;
@@ -75,9 +75,9 @@ impl Reader {
             match timeout_at(until, self.live.recv()).await {
                 Err(_) => return Ok(None),
                 Ok(Ok(batch)) => match batch.continues(self.position) {
-                    Continues::Later => self.is_behind = true,
-                    Continues::Known => {}
-                    Continues::Here => return Ok(Some(self.take(batch))),
+                    Continuity::Later => self.is_behind = true,
+                    Continuity::Known => {}
+                    Continuity::Here => return Ok(Some(self.take(batch))),
                 },
                 Ok(Err(RecvError::Lagged(_))) => self.is_behind = true,
                 Ok(Err(RecvError::Closed)) => {
@@ -88,8 +88,8 @@ impl Reader {
         }
     }
 
-    fn take(&mut self, batch: Arc<Batch>) -> Following {
-        let following = Following {
+    fn take(&mut self, batch: Arc<Batch>) -> NextEntries {
+        let following = NextEntries {
             pruned: batch.after.saturating_sub(self.position),
             known: self.position.saturating_sub(batch.after) as usize,
             batch,
@@ -99,7 +99,7 @@ impl Reader {
     }
 }
 
-impl Following {
+impl NextEntries {
     /// The number of entries before the first.
     pub(super) fn after(&self) -> u64 {
         self.batch.after + self.known as u64
@@ -117,7 +117,7 @@ impl Following {
 
 /// How a batch relates to a position.
 #[derive(PartialEq, Eq, Debug)]
-enum Continues {
+enum Continuity {
     /// It contains the next entry.
     Here,
     /// There is a gap before it.
@@ -127,13 +127,13 @@ enum Continues {
 }
 
 impl Batch {
-    fn continues(&self, position: u64) -> Continues {
+    fn continues(&self, position: u64) -> Continuity {
         if self.after > position {
-            Continues::Later
+            Continuity::Later
         } else if self.through() > position {
-            Continues::Here
+            Continuity::Here
         } else {
-            Continues::Known
+            Continuity::Known
         }
     }
 }

@@ -7,9 +7,9 @@
 use super::{
     Filter, OpenStream, Reader, Streams,
     batch::Record,
-    event::{self, Numbered},
+    event::{self, EntryPosition},
     numbering::Numbering,
-    reader::Following,
+    reader::NextEntries,
 };
 use crate::{
     metric_definitions,
@@ -64,10 +64,10 @@ enum Phase {
 /// The longest time without a message.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How often the caller is checked again.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const A_YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// The timeout for writing an audit entry, and the delay before a retry.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Telling {
     /// Creates a stream of the entries after `position`. Its opening must already be audited.
@@ -94,7 +94,7 @@ impl Telling {
             filter,
             phase: Phase::Beginning,
             heartbeat_due: now + HEARTBEAT,
-            look_due: now + LOOK,
+            look_due: now + CHECK_INTERVAL,
             open,
         })
     }
@@ -153,7 +153,7 @@ impl Telling {
     }
 
     /// The next entries, or `None` if a heartbeat or another check is due.
-    async fn following(&mut self) -> Result<Option<Following>, OperationError> {
+    async fn following(&mut self) -> Result<Option<NextEntries>, OperationError> {
         let due = self
             .asks_time
             .map_or(self.heartbeat_due, |asks| asks.min(self.heartbeat_due));
@@ -165,7 +165,7 @@ impl Telling {
             return Ok(following);
         }
         // State time advances only with a write. If it has passed the end time, this entry closes the stream.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let asked = self
             .streams
             .operations
@@ -174,10 +174,10 @@ impl Telling {
             Ok(time_ms) => Duration::from_millis(until_ms.saturating_sub(time_ms)),
             Err(error) => {
                 tracing::debug!(target: LOG_TARGET, %error, "whether a stream is at its end is asked again");
-                PATIENCE
+                TIMEOUT
             }
         };
-        self.asks_time = Some(Instant::now() + left.clamp(LOOK, A_YEAR));
+        self.asks_time = Some(Instant::now() + left.clamp(CHECK_INTERVAL, A_YEAR));
         self.reader.look_again();
         self.reader.next(due).await
     }
@@ -189,7 +189,7 @@ impl Telling {
 
     /// The chunk for this caller. If it is one range with at least half of the batch, it shares the batch's
     /// buffer. Less is copied, so that a slow client does not keep the whole batch in memory.
-    fn told(&mut self, following: &Following) -> Bytes {
+    fn told(&mut self, following: &NextEntries) -> Bytes {
         let ends_at = following
             .records()
             .iter()
@@ -247,12 +247,12 @@ impl Telling {
     }
 
     /// Renders the first `wanted` entries in Vault's format. Few streams use it, so it is not shared.
-    fn events_for_vault(&self, following: &Following, wanted: usize) -> Result<Bytes, SealedReason> {
+    fn events_for_vault(&self, following: &NextEntries, wanted: usize) -> Result<Bytes, SealedReason> {
         let keyring = self.streams.sealer.keyring()?;
         let (log, mut events) = (log_name(&keyring), String::new());
         for (record, leaf) in following.records()[..wanted].iter().zip(following.after()..) {
             if self.filter.wants(record) {
-                let place = Numbered {
+                let place = EntryPosition {
                     log: &log,
                     leaf,
                     number: self.numbering.number(leaf + 1),
@@ -270,7 +270,7 @@ impl Telling {
         let names_mounts = self.caller.grants.mount_paths().next().is_some();
         if let Some(mounts) = self.mounts.clone().filter(|_| names_mounts) {
             let grants = self.caller.grants.clone();
-            let resolved = mounts.resolve_grants(&grants, Instant::now() + PATIENCE).await;
+            let resolved = mounts.resolve_grants(&grants, Instant::now() + TIMEOUT).await;
             self.caller.grants = resolved.map_err(|error| reason(&error))?;
         }
         Ok(())
@@ -281,15 +281,15 @@ impl Telling {
         if now < self.look_due && self.streams.operations.still_stands(&self.caller) {
             return Ok(());
         }
-        self.look_due = now + LOOK;
+        self.look_due = now + CHECK_INTERVAL;
         if self.streams.sealer.keyring().is_err() {
             return Err(ClosingReason::Sealed);
         }
         let grants = match self.caller.basis.grants_now() {
-            Some(grants) => self.still_known(now + LOOK).await.map(|()| grants),
+            Some(grants) => self.still_known(now + CHECK_INTERVAL).await.map(|()| grants),
             // The connection does not identify a JWT caller. Its stream closes when the JWT expires.
             None if self.caller.principal.kind() == PrincipalKind::Jwt => Ok(self.caller.grants.clone()),
-            None => self.recognised(now + LOOK).await,
+            None => self.recognised(now + CHECK_INTERVAL).await,
         }?;
         if !self.filter.streamed.is_allowed(&grants) {
             return Err(ClosingReason::Denied);

@@ -39,7 +39,7 @@ pub enum Beginning {
 /// The maximum number of concurrent catch-up reads. Further ones wait.
 const READINGS: usize = 4;
 /// How long a stream waits for such a read before it is closed.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Source {
     pub(super) fn new(cluster: Cluster, sealer: Arc<Sealer>) -> Self {
@@ -76,7 +76,7 @@ impl Source {
 
     /// Reads the entries after a position, for a lagging stream.
     pub(super) async fn catch_up(&self, after: u64, most: usize) -> Result<Batch, OperationError> {
-        let permit = timeout_at(Instant::now() + PATIENCE, self.readings.acquire())
+        let permit = timeout_at(Instant::now() + TIMEOUT, self.readings.acquire())
             .await
             .map_err(|_| OperationError::Overloaded)?
             .map_err(|_| OperationError::Stopping)?;
@@ -99,7 +99,7 @@ impl Source {
         }
         // Another node added a data key that this one has not loaded yet.
         let index = view.applied_index().unwrap_or(0);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
         self.opened(view, &keyring, after, most).await
     }

@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_and_its_answer_say_who_asked_for_what() {
+    fn request_and_response_lines_name_the_caller_and_path() {
         let keyring = Keyring::generate();
         let asked = asked("sys/policies/acl/app", &keyring);
         let lines = written_of(&keyring, Action::Put, OutcomeKind::Done, asked);
@@ -413,7 +413,7 @@ mod tests {
 
     /// A caller who creates a token keeps its identity. One who logs in becomes the new token.
     #[test]
-    fn whoever_gets_a_token_is_found_by_it() {
+    fn an_issued_token_appears_in_the_response_line() {
         let keyring = Keyring::generate();
         for (action, of_asker) in [(Action::Grant, "s.own"), (Action::Login, "s.new")] {
             let mut fields = asked("auth/token/create", &keyring);
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_named_as_vaults_clients_name_them() {
+    fn secrets_have_their_vault_paths() {
         let keyring = Keyring::generate();
         let of_setec = json!({ "api": "setec", "name": "app/a", "namespace": "", "store": "secret" });
         for (action, fields, path, mount) in [

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// Only the test signs here, in the role of a dishonest node.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_signs_another_history_is_found() {
+async fn a_node_that_signs_another_history_is_detected() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let keyring = edge.sealer.keyring().expect("it is unsealed");

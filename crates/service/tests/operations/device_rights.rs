@@ -59,7 +59,7 @@ fn tags(tag: &str) -> Tags {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_goes_on_by_the_rights_that_its_machine_has_by_then() {
+async fn a_request_in_flight_uses_the_devices_current_permissions() {
     let node = OneNode::start().await;
     let joins = Joins::of(&node, DeviceSettings::default()).await;
     let (edge, devices) = (&joins.edge, &joins.devices);

@@ -148,7 +148,7 @@ pub(super) fn often() -> EnrolsMachines {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_lets_one_in_and_whoever_was_let_in_hears_it_again_from_every_edge() {
+async fn a_single_use_key_enrolls_one_device_and_retries_succeed_on_every_node() {
     let node = OneNode::start().await;
     let edges = [
         Joins::of(&node, DeviceSettings::default()).await,
@@ -196,7 +196,7 @@ async fn a_key_lets_one_in_and_whoever_was_let_in_hears_it_again_from_every_edge
 
 /// A device that retries after more than an hour keeps its identity and gets a new certificate.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_certificate_is_given_for_an_hour() {
+async fn a_retry_gets_the_same_certificate_for_an_hour() {
     /// Clocks that run ahead.
     struct Ahead(Arc<AtomicU64>);
     impl Clocks for Ahead {
@@ -238,7 +238,7 @@ async fn the_same_certificate_is_given_for_an_hour() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_is_taken_burns_no_key() {
+async fn a_name_conflict_does_not_spend_the_key() {
     let node = OneNode::start().await;
     let joins = Joins::of(&node, DeviceSettings::default()).await;
     let ((first, _), (second, second_id)) = (joins.key(once()).await, joins.key(once()).await);
@@ -271,7 +271,7 @@ async fn a_name_that_is_taken_burns_no_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_joins_again_after_being_deleted_is_another_device() {
+async fn a_deleted_device_rejoins_as_a_new_one() {
     let node = OneNode::start().await;
     let joins = Joins::of(&node, DeviceSettings::default()).await;
     let ((key, key_id), machine) = (joins.key(often()).await, key_pair());
@@ -310,7 +310,7 @@ async fn who_joins_again_after_being_deleted_is_another_device() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_waits_for_approval_has_no_rights_until_then() {
+async fn a_device_has_no_permissions_until_approved() {
     let node = OneNode::start().await;
     let settings = DeviceSettings {
         needs_approval: true,
@@ -424,7 +424,7 @@ async fn each_has_a_record_of_its_own(joins: &Joins, device: &str, key_id: &str)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_ephemeral_one_lives_while_it_calls() {
+async fn an_ephemeral_device_stays_valid_while_it_makes_requests() {
     let node = OneNode::start().await;
     let settings = DeviceSettings {
         // A loaded host can stall for seconds.
@@ -491,7 +491,7 @@ async fn an_ephemeral_one_lives_while_it_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn there_are_not_endlessly_many() {
+async fn the_number_of_devices_is_limited() {
     let node = OneNode::start().await;
     let settings = DeviceSettings {
         most: 2,
@@ -516,7 +516,7 @@ async fn there_are_not_endlessly_many() {
 /// Devices are not cached, so only the duration of a listing grows with their number.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it makes a hundred thousand devices first, which takes minutes"]
-async fn each_page_of_a_hundred_thousand_is_listed_within_a_requests_time() {
+async fn each_page_of_a_hundred_thousand_devices_is_listed_within_the_timeout() {
     const DEVICES: usize = 100_000;
     let node = OneNode::start().await;
     let settings = DeviceSettings {

@@ -15,7 +15,7 @@ use std::{fs::File, path::Path, process, time::Duration};
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_recorded_in_anothers_name_is_marked() {
+async fn forged_audit_entries_are_flagged() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     for name in ["app", "other"] {

@@ -111,7 +111,7 @@ impl Places {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_removed_is_destroyed_once_its_time_is_over() {
+async fn removed_mounts_are_destroyed_after_their_recovery_period() {
     let node = OneNode::start().await;
     let places = Places::of(&node).await;
     let (mounts, here) = (&places.mounts, Namespace::root());

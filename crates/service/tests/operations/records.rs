@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_only_look_does_not_push_the_records_of_others_out() {
+async fn metadata_reads_do_not_push_out_other_audit_entries() {
     const LOOKS: u32 = 300;
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
@@ -81,7 +81,7 @@ async fn who_may_only_look_does_not_push_the_records_of_others_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_has_so_many_records_a_day() {
+async fn a_caller_has_a_daily_limit_of_audit_entries() {
     let node = OneNode::start().await;
     let limits = OperationLimits {
         records_per_day_per_principal: 100,
@@ -142,7 +142,7 @@ async fn a_caller_has_so_many_records_a_day() {
 
 /// In this mode reads are never rejected, so this estimate is the only warning.
 #[tokio::test(flavor = "multi_thread")]
-async fn it_shows_when_records_come_so_fast_that_they_are_kept_briefly() {
+async fn a_high_entry_rate_shows_as_short_retention() {
     const DAY_MS: u64 = 24 * 60 * 60 * 1000;
     let node = OneNode::start().await;
     let edge = node.unsealed().await;

@@ -98,7 +98,7 @@ fn stored(view: &StateView) -> Vec<(SecretId, Option<u32>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_edge_judges_by_what_was_acknowledged() {
+async fn every_node_sees_acknowledged_changes() {
     let node = OneNode::start().await;
     let (edge, other) = two_edges(&node).await;
     assert_eq!(rule(&other, "a").await, None);
@@ -155,7 +155,7 @@ fn told(entry: &AuditEntry) -> (Action, OutcomeKind, String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_at_the_same_time_are_all_done() {
+async fn concurrent_changes_are_all_applied() {
     let node = OneNode::start().await;
     let (edge, other) = two_edges(&node).await;
     let namespace = NamespacePath::root();
@@ -175,7 +175,7 @@ async fn changes_at_the_same_time_are_all_done() {
 
 /// The attacker has a node certificate but no keys.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_without_keys_puts_an_old_one_back() {
+async fn an_old_record_cannot_be_replayed_without_keys() {
     let node = OneNode::start().await;
     let (edge, other) = two_edges(&node).await;
     set(&edge, &root(), "a", Some("all")).await.unwrap();
@@ -214,7 +214,7 @@ async fn nobody_without_keys_puts_an_old_one_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rotation_seals_them_anew() {
+async fn a_rotation_reencrypts_records() {
     let node = OneNode::start().await;
     let (edge, other) = two_edges(&node).await;
     for name in ["a", "b", "c"] {
@@ -246,7 +246,7 @@ async fn a_rotation_seals_them_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rotation_seals_anew_what_leases_hold() {
+async fn a_rotation_reencrypts_lease_content() {
     let node = OneNode::start().await;
     let (edge, _) = two_edges(&node).await;
     // After this write, the state machine version supports leases.
@@ -350,7 +350,7 @@ async fn judged(judge: &Arc<RuleJudge>) -> Caller {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_holds_only_while_it_would_be_judged_so() {
+async fn a_call_applies_only_while_it_is_authorized() {
     let node = OneNode::start().await;
     let (edge, other) = two_edges(&node).await;
     let edge = Arc::new(edge);
@@ -403,7 +403,7 @@ async fn a_call_holds_only_while_it_would_be_judged_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn steady_changes_of_other_records_starve_nobody() {
+async fn constant_changes_of_other_records_do_not_starve_calls() {
     let node = OneNode::start().await;
     let (edge, other) = two_edges(&node).await;
     let edge = Arc::new(edge);
@@ -477,7 +477,7 @@ async fn users(edge: &Edge, folder: &str, limit: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn those_of_which_there_are_many_lie_apart() {
+async fn uncached_records_change_independently() {
     let node = OneNode::start().await;
     let (edge, other) = two_edges(&node).await;
     let namespace = NamespacePath::root();

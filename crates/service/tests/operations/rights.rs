@@ -16,7 +16,7 @@ fn denied<T>(result: Result<T, OperationError>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_action_needs_its_own_right() {
+async fn each_action_requires_its_own_permission() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     edge.put(&root(), "dev/app", "v").await.unwrap();
@@ -123,7 +123,7 @@ async fn a_list_shows_what_the_caller_has_info_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_tells_who_read_what_and_what_was_refused() {
+async fn the_audit_log_shows_reads_and_denials() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let alice = caller(
@@ -238,7 +238,7 @@ async fn pages_cover_the_log_once_in_both_directions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_without_rights_who_hammers_writes_few_entries_with_the_right_count() {
+async fn repeated_denials_are_aggregated_with_the_right_count() {
     let node = OneNode::start().await;
     let limits = OperationLimits {
         refusal_records_per_ten_seconds: 3,
@@ -265,7 +265,7 @@ async fn a_caller_without_rights_who_hammers_writes_few_entries_with_the_right_c
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_while_the_audit_is_full_is_recorded_once_there_is_room() {
+async fn a_denial_while_the_audit_log_is_full_is_written_later() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let set_limit = async |limit_bytes, at_limit| {
@@ -301,7 +301,7 @@ async fn a_refusal_while_the_audit_is_full_is_recorded_once_there_is_room() {
 
 /// Single-threaded, so that no entry is written while the reads arrive.
 #[tokio::test]
-async fn however_many_look_at_the_status_at_once_every_look_is_recorded() {
+async fn every_concurrent_status_read_is_audited() {
     const LOOKS: u32 = 400;
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
@@ -341,7 +341,7 @@ async fn however_many_look_at_the_status_at_once_every_look_is_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_over_its_limit_is_told_when_to_come_back() {
+async fn a_caller_over_its_limit_gets_a_retry_delay() {
     let node = OneNode::start().await;
     let limits = OperationLimits {
         in_flight_per_principal: 1,

@@ -91,7 +91,7 @@ impl SealSource for Services {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_service_seals_as_a_key_file_does() {
+async fn a_key_service_works_like_a_key_file() {
     let node = OneNode::start().await;
     let (first, second) = (Service::new("service-1"), Service::new("service-2"));
     let start = |services: &[&Arc<Service>]| {
@@ -156,7 +156,7 @@ impl SealSource for PanicsOnce {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_panic_ends_no_attempts_to_unseal() {
+async fn unsealing_is_retried_after_a_panic() {
     let node = OneNode::start().await;
     let source = PanicsOnce(Services(vec![Service::new("service")]), AtomicBool::new(false));
     let (operations, sealer) = node.edge_of(Arc::new(source), OperationLimits::default());
@@ -214,7 +214,7 @@ impl SealSource for HeldUp {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_missed_how_leaked_keys_were_replaced_does_not_put_them_back() {
+async fn a_lagging_node_does_not_restore_leaked_keys() {
     let node = OneNode::start().await;
     let (leaked, new) = (Service::new("leaked"), Service::new("new"));
     let start = |source: Arc<dyn SealSource>| {

@@ -15,7 +15,7 @@ use std::{fs, os::unix::fs::PermissionsExt, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_its_key_is_sealed_until_the_key_comes() {
+async fn a_node_stays_sealed_until_its_key_is_available() {
     let node = OneNode::start().await;
     let path = node.folder.path().join("late.key");
     let edge = node.edge(&path);
@@ -41,7 +41,7 @@ async fn a_node_without_its_key_is_sealed_until_the_key_comes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_that_passes_needs_nobody_to_try_again() {
+async fn a_transient_error_is_retried_automatically() {
     let node = OneNode::start().await;
     let path = node.folder.path().join("late.key");
     let edge = node.edge(&path);
@@ -64,7 +64,7 @@ async fn an_error_that_passes_needs_nobody_to_try_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sealed_node_is_not_operated_and_what_it_served_is_recorded_once_it_has_keys() {
+async fn a_sealed_node_rejects_operations_and_audits_status_reads_later() {
     let node = OneNode::start().await;
     let path = node.folder.path().join("late.key");
     let edge = node.edge(&path);
@@ -135,7 +135,7 @@ async fn a_sealed_node_is_not_operated_and_what_it_served_is_recorded_once_it_ha
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_key_is_named_beside_the_right_one() {
+async fn a_wrong_key_is_reported_with_the_expected_one() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let right = edge.sealer.status().borrow().seal_key_id.clone().unwrap();
@@ -153,7 +153,7 @@ async fn a_wrong_key_is_named_beside_the_right_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn edges_that_start_at_once_end_with_one_keyring() {
+async fn nodes_that_start_concurrently_agree_on_one_keyring() {
     let node = OneNode::start().await;
     let key = node.key_file("seal.key");
     let edges = [node.edge(&key), node.edge(&key), node.edge(&key)];
@@ -172,7 +172,7 @@ async fn edges_that_start_at_once_end_with_one_keyring() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rotation_reseals_everything_under_load_and_changes_nothing_else() {
+async fn a_rotation_reencrypts_everything_under_load_and_changes_nothing_else() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let other = node.edge(&node.folder.path().join("seal.key"));
@@ -230,7 +230,7 @@ async fn a_rotation_reseals_everything_under_load_and_changes_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_waits_for_keys_that_are_on_their_way_and_not_for_a_missing_one() {
+async fn a_call_waits_for_loading_keys_but_not_for_a_missing_key() {
     let node = OneNode::start().await;
     // These are the first calls, made without waiting for the seal status.
     let edge = node.edge(&node.key_file("seal.key"));
@@ -247,7 +247,7 @@ async fn a_call_waits_for_keys_that_are_on_their_way_and_not_for_a_missing_one()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_leaked_are_replaced_on_every_node() {
+async fn leaked_keys_are_replaced_on_every_node() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let other = node.edge(&node.folder.path().join("seal.key"));
@@ -314,7 +314,7 @@ fn under_an_older_term(node: &OneNode, term: u32, expected_values: usize) -> Opt
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_wrapping_needs_the_new_file_at_the_next_start_only() {
+async fn after_a_rekey_the_new_file_is_needed_only_at_the_next_start() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let old_path = node.folder.path().join("seal.key");
@@ -358,7 +358,7 @@ async fn another_wrapping_needs_the_new_file_at_the_next_start_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_wraps_again_and_again_and_follows_its_configuration() {
+async fn a_node_rekeys_repeatedly_and_follows_its_configuration() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     edge.put(&root(), "app", "v").await.unwrap();
@@ -389,7 +389,7 @@ async fn a_node_wraps_again_and_again_and_follows_its_configuration() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_keyring_that_disappears_is_put_back_by_who_holds_it() {
+async fn a_deleted_keyring_is_restored_by_an_unsealed_node() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     edge.put(&root(), "app", "v").await.unwrap();
@@ -453,7 +453,7 @@ async fn a_keyring_that_disappears_is_put_back_by_who_holds_it() {
 
 /// An envelope that a node cannot decrypt may be forged, so it must not make the node drop its keys.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_envelope_that_names_another_seal_key_takes_no_keys_away() {
+async fn an_envelope_that_names_another_seal_key_does_not_seal_the_node() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     edge.put(&root(), "app", "v").await.unwrap();
@@ -492,7 +492,7 @@ async fn an_envelope_that_names_another_seal_key_takes_no_keys_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_keyring_that_nobody_holds_is_not_followed_by_another() {
+async fn a_lost_keyring_is_not_replaced_by_a_new_one() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     edge.put(&root(), "app", "v").await.unwrap();
@@ -585,7 +585,7 @@ pub async fn ended(edge: Edge) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stored_keyring_is_opened_by_its_own_key_after_every_kind_of_write() {
+async fn the_stored_keyring_decrypts_with_its_seal_key_after_every_kind_of_write() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     for term in 2..5 {

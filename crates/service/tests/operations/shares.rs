@@ -112,7 +112,7 @@ async fn gone(keyring: Weak<Keyring>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_are_opened_closed_and_given_other_shares() {
+async fn three_nodes_are_unsealed_sealed_and_rekeyed() {
     let folder = tempfile::tempdir().unwrap();
     let nodes = lone_node::start_three(folder.path()).await;
     let nodes: Vec<OneNode> = nodes.into_iter().map(OneNode::of).collect();
@@ -208,7 +208,7 @@ async fn three_nodes_are_opened_closed_and_given_other_shares() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_opens_a_node_but_enough_of_its_own_shares() {
+async fn only_enough_valid_shares_unseal_a_node() {
     let (node, elsewhere) = tokio::join!(OneNode::start(), OneNode::start());
     let foreign = initialise(&edge(&elsewhere), sharing(3, 3)).await.unwrap();
     let first = edge(&node);
@@ -269,7 +269,7 @@ async fn nothing_opens_a_node_but_enough_of_its_own_shares() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shares_that_leaked_open_nothing_that_came_after_them() {
+async fn leaked_shares_are_useless_after_a_rekey() {
     let node = OneNode::start().await;
     let (edges, stranger) = ([edge(&node), edge(&node)], caller("cn:mallory", json!([])));
     let leaked = initialise(&edges[0], sharing(3, 2)).await.unwrap();
@@ -334,7 +334,7 @@ async fn come(moment: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_closed_while_its_seal_key_is_replaced_stays_closed() {
+async fn a_node_that_is_sealed_during_a_rekey_stays_sealed() {
     let node = OneNode::start().await;
     let edge = edge(&node);
     let mut present = initialise(&edge, sharing(1, 1)).await.unwrap();
@@ -373,7 +373,7 @@ async fn a_node_that_is_closed_while_its_seal_key_is_replaced_stays_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_did_not_hear_the_new_shares_gets_them_once_more() {
+async fn lost_new_shares_can_be_fetched_again() {
     let node = OneNode::start().await;
     let edge = edge(&node);
     let mut present = initialise(&edge, sharing(1, 1)).await.unwrap();

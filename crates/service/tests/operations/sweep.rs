@@ -45,7 +45,7 @@ async fn removed(operations: &Operations, name: &str, recoverable_ms: u64) -> Se
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_leader_destroys_what_the_last_one_left() {
+async fn a_new_leader_finishes_the_sweep() {
     let folder = tempfile::tempdir().unwrap();
     let clusters = lone_node::start_three(folder.path()).await;
     let mut nodes: Vec<OneNode> = clusters.into_iter().map(OneNode::of).collect();

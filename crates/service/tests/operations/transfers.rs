@@ -84,7 +84,7 @@ impl Transfers<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_is_recorded_at_both_secrets_and_a_move_can_be_undone() {
+async fn a_copy_is_audited_under_both_secrets_and_a_move_can_be_undone() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = Transfers {
@@ -132,7 +132,7 @@ async fn a_copy_is_recorded_at_both_secrets_and_a_move_can_be_undone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_arrive_does_not_leave() {
+async fn a_failed_transfer_leaves_the_source_unchanged() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = Transfers {
@@ -221,7 +221,7 @@ async fn what_cannot_arrive_does_not_leave() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_decides_about_a_call_knows_whose_the_secret_is_and_leaves_no_record() {
+async fn the_owner_lookup_for_authorization_is_not_audited() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = Transfers {

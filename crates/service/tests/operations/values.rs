@@ -76,7 +76,7 @@ async fn puts_number_and_activate_as_setec_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chosen_version_is_made_and_activated_once() {
+async fn a_chosen_version_is_created_and_activated_once() {
     let node = OneNode::start().await;
     let (edge, root, app) = (node.unsealed().await, root(), full_name("app"));
     let create = async |number: u32, value: &str| {
@@ -104,7 +104,7 @@ async fn a_chosen_version_is_made_and_activated_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_poll_discloses_only_what_changed_and_records_only_what_it_discloses() {
+async fn a_poll_returns_and_audits_only_changed_values() {
     let node = OneNode::start().await;
     let (edge, root, app) = (node.unsealed().await, root(), full_name("app"));
     edge.put(&root, "app", "one").await.unwrap();
@@ -145,7 +145,7 @@ fn stored_name(node: &OneNode) -> Sealed {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_poll_is_unchanged_only_while_the_version_is_available_and_the_caller_may_have_it() {
+async fn a_poll_is_unchanged_only_while_the_version_is_available_and_permitted() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     let poll = async |caller: &Caller, name: &str| {
@@ -334,7 +334,7 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_edges_that_put_at_once_agree() {
+async fn concurrent_puts_at_two_nodes_agree() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     let other = node.edge(&node.folder.path().join("seal.key"));
@@ -371,7 +371,7 @@ async fn two_edges_that_put_at_once_agree() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_value_over_the_limit_is_refused_without_a_record() {
+async fn an_oversized_value_is_rejected_without_an_audit_entry() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     let value = Plaintext::new(vec![7; (1 << 20) + 1]);

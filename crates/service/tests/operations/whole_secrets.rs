@@ -179,7 +179,7 @@ async fn a_secret_keeps_its_id_and_its_versions_under_another_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rights_are_those_for_the_name_that_the_secret_has_now() {
+async fn permissions_apply_to_the_secrets_current_name() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
@@ -212,7 +212,7 @@ async fn rights_are_those_for_the_name_that_the_secret_has_now() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_may_write_takes_nothing_from_those_who_read() {
+async fn a_writer_cannot_take_a_secret_from_its_readers() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
@@ -259,7 +259,7 @@ async fn a_key_that_may_write_takes_nothing_from_those_who_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_deleted_comes_back_as_it_was_while_its_place_is_free() {
+async fn a_deleted_secret_is_restored_intact_while_its_name_is_free() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
@@ -320,7 +320,7 @@ async fn what_is_deleted_comes_back_as_it_was_while_its_place_is_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_deletes_a_protected_secret() {
+async fn a_protected_secret_cannot_be_deleted() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
@@ -352,7 +352,7 @@ async fn nobody_deletes_a_protected_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hiding_the_newest_version_takes_every_reader_back_to_the_one_before() {
+async fn hiding_the_newest_version_makes_every_reader_fall_back() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
@@ -432,7 +432,7 @@ async fn hiding_the_newest_version_takes_every_reader_back_to_the_one_before() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_that_nobody_activated_is_not_activated_by_going_back() {
+async fn a_fallback_never_activates_a_staged_version() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
@@ -470,7 +470,7 @@ async fn a_version_that_nobody_activated_is_not_activated_by_going_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_says_all_of_its_version_in_one_command() {
+async fn a_write_sets_all_version_properties_in_one_command() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
@@ -531,7 +531,7 @@ async fn a_write_says_all_of_its_version_in_one_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_hundred_who_race_for_a_single_access_one_wins() {
+async fn one_of_a_hundred_readers_gets_a_single_read_value() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
@@ -547,7 +547,7 @@ async fn of_a_hundred_who_race_for_a_single_access_one_wins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_races_is_refused_or_done_and_nothing_in_between() {
+async fn racing_changes_are_atomic() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);
@@ -588,7 +588,7 @@ async fn whoever_races_is_refused_or_done_and_nothing_in_between() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_can_restore_any_more_is_destroyed_with_a_record() {
+async fn unrestorable_secrets_are_destroyed_with_an_audit_entry() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let api = ById::new(&edge);

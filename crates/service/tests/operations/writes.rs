@@ -118,7 +118,7 @@ async fn check_and_set_compares_with_the_active_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn for_setec_what_is_deleted_is_absent() {
+async fn setec_treats_deleted_versions_as_absent() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     let kv = Activating {
@@ -151,7 +151,7 @@ async fn for_setec_what_is_deleted_is_absent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_made_of_the_present_value_loses_nobodys_change() {
+async fn concurrent_patches_lose_no_update() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     let kv = Activating {
@@ -187,7 +187,7 @@ async fn what_is_made_of_the_present_value_loses_nobodys_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn versions_are_deleted_and_come_back_or_not() {
+async fn versions_are_deleted_undeleted_and_destroyed() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let kv = Activating {
@@ -238,7 +238,7 @@ async fn versions_are_deleted_and_come_back_or_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_secret_sets_is_kept_and_obeyed() {
+async fn a_secrets_settings_are_stored_and_enforced() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let kv = Activating {
@@ -290,7 +290,7 @@ async fn what_a_secret_sets_is_kept_and_obeyed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_store_sets_holds_for_secrets_that_set_nothing() {
+async fn store_settings_apply_to_secrets_without_their_own() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     let kv = Activating {
@@ -365,7 +365,7 @@ async fn what_a_store_sets_holds_for_secrets_that_set_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_write_destroys_what_its_store_keeps_by_now() {
+async fn writes_respect_a_raised_store_version_limit() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     let kv = Activating {
@@ -395,7 +395,7 @@ async fn no_write_destroys_what_its_store_keeps_by_now() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_write_goes_by_a_number_that_nobody_says_any_more() {
+async fn writes_ignore_a_removed_version_limit() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     let kv = Activating {
@@ -480,7 +480,7 @@ async fn a_page_shows_what_its_reader_may_see() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rights_are_those_of_what_is_done() {
+async fn each_kind_of_write_requires_its_permissions() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     edge.put(&root, "app", "v").await.unwrap();
@@ -520,7 +520,7 @@ async fn rights_are_those_of_what_is_done() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_are_set_only_with_permission_to_delete_what_they_cover() {
+async fn setting_version_rules_requires_delete_on_what_they_cover() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let other = StorePath {

@@ -112,7 +112,7 @@ impl Network for PartitionedNetwork {
 
 /// The state machine version in effect would reject a command with such preconditions as malformed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_with_conditions_waits_until_every_node_knows_them() {
+async fn a_call_with_preconditions_waits_until_every_node_supports_them() {
     let folder = tempfile::tempdir().unwrap();
     let three = Three::within(folder.path());
     let partition = Arc::new(Partition::default());

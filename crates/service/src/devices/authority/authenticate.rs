@@ -5,7 +5,7 @@
 //! joined at another node.
 
 use super::{Authorities, Devices};
-use crate::{leases::Waiting, operations::OperationError};
+use crate::{leases::BarrierLimiter, operations::OperationError};
 use conclave_cluster::command::Precondition;
 use conclave_identity::{
     Basis, By, Identity, Judge, Judgement, KnowsDevices, Recognised, ShownDevice, Unjudged,
@@ -29,11 +29,11 @@ struct Callers {
     devices: Arc<Devices>,
     grants: Arc<ConfiguredGrants>,
     /// Limits the unknown callers that wait for a read barrier.
-    unknown: Waiting,
+    unknown: BarrierLimiter,
 }
 
 /// A device's grants, and the preconditions under which they apply.
-struct Judged {
+struct DeviceAuthorization {
     grants: Arc<Grants>,
     by: Vec<Precondition>,
 }
@@ -54,12 +54,16 @@ impl DeviceCallers {
         Self(Arc::new(Callers {
             devices,
             grants,
-            unknown: Waiting::default(),
+            unknown: BarrierLimiter::default(),
         }))
     }
 
     /// Authorizes a device from this node's applied state.
-    async fn look(&self, shown: &ShownDevice, deadline: Instant) -> Result<Option<Judged>, OperationError> {
+    async fn look(
+        &self,
+        shown: &ShownDevice,
+        deadline: Instant,
+    ) -> Result<Option<DeviceAuthorization>, OperationError> {
         let Callers { devices, grants, .. } = &*self.0;
         let (registry, root) = (devices.operations.registry(), NamespacePath::root());
         let seen = registry
@@ -70,7 +74,7 @@ impl DeviceCallers {
         };
         if !shown.is_vouched(seen.unchanged) {
             let now_ms = devices.cluster.view().time_ms();
-            if !authorities.vouch_for(&shown.certificate, now_ms) {
+            if !authorities.trusts(&shown.certificate, now_ms) {
                 return Ok(None);
             }
             shown.note_vouched(seen.unchanged);
@@ -80,7 +84,7 @@ impl DeviceCallers {
         };
         let mut by = standing.by;
         by.push(seen.unchanged);
-        Ok(Some(Judged {
+        Ok(Some(DeviceAuthorization {
             grants: grants.of_tagged(&principal(shown), &standing.device.tags),
             by,
         }))
@@ -91,7 +95,7 @@ impl DeviceCallers {
         &self,
         shown: &ShownDevice,
         deadline: Instant,
-    ) -> Result<Option<Judged>, OperationError> {
+    ) -> Result<Option<DeviceAuthorization>, OperationError> {
         self.0.devices.cluster.read_barrier(deadline).await?;
         self.look(shown, deadline).await
     }
@@ -101,7 +105,7 @@ impl DeviceCallers {
         shown: &ShownDevice,
         from: IpAddr,
         deadline: Instant,
-    ) -> Result<Option<Judged>, OperationError> {
+    ) -> Result<Option<DeviceAuthorization>, OperationError> {
         // Anyone can forge such a certificate, so a known-bad one is rejected without further work.
         if shown.is_strange() {
             return Ok(None);
@@ -133,7 +137,7 @@ impl KnowsDevices for DeviceCallers {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Option<Recognised>, Unjudged>> {
         Box::pin(async move {
-            let Some(Judged { grants, by }) = self.find(&shown, from, deadline).await? else {
+            let Some(DeviceAuthorization { grants, by }) = self.find(&shown, from, deadline).await? else {
                 return Ok(None);
             };
             let identity = Identity {

@@ -15,16 +15,16 @@ use zeroize::Zeroizing;
 
 /// All trusted device CAs.
 pub(super) struct Authorities {
-    signing: Signing,
+    signing: SigningCa,
     /// Previous CAs whose certificates are still valid, newest first.
-    earlier: Vec<Earlier>,
+    earlier: Vec<PreviousCa>,
     /// Certificates signed before this time are invalid, because the key may have been compromised. 0: no
     /// limit.
     since_ms: u64,
 }
 
 #[derive(Clone)]
-struct Signing {
+struct SigningCa {
     certificate_pem: String,
     private_key_pem: Zeroizing<String>,
     /// When the CA certificate expires. No device certificate outlives it.
@@ -33,7 +33,7 @@ struct Signing {
 
 /// A previous CA. Its private key has been discarded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Earlier {
+struct PreviousCa {
     certificate_pem: String,
     until_ms: u64,
 }
@@ -47,11 +47,11 @@ const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 60 * 60);
 /// A CA is rotated automatically this long before it expires.
 const REPLACED_BEFORE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// The maximum number of previous CAs that are trusted at the same time.
-const EARLIER_MAX: usize = 8;
+const PREVIOUS_CAS_MAX: usize = 8;
 
 /// The version of the stored format.
 const FORMAT: u8 = 1;
-type Written = (u8, String, String, u64, Vec<(String, u64)>, u64);
+type StoredAuthorities = (u8, String, String, u64, Vec<(String, u64)>, u64);
 
 impl Record for Authorities {
     const KIND: &'static str = "certificate authority";
@@ -59,7 +59,7 @@ impl Record for Authorities {
     const ARE_MANY: bool = true;
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
-        let Signing {
+        let SigningCa {
             certificate_pem,
             private_key_pem,
             ends_ms,
@@ -88,14 +88,14 @@ impl Record for Authorities {
 
     fn read(bytes: &[u8]) -> Option<Self> {
         let (format, certificate_pem, private_key_pem, ends_ms, earlier, since_ms) =
-            codec::decode::<Written>(bytes).ok()?;
-        let signing = Signing {
+            codec::decode::<StoredAuthorities>(bytes).ok()?;
+        let signing = SigningCa {
             certificate_pem,
             private_key_pem: Zeroizing::new(private_key_pem),
             ends_ms,
         };
         let earlier = earlier.into_iter();
-        let earlier = earlier.map(|(certificate_pem, until_ms)| Earlier {
+        let earlier = earlier.map(|(certificate_pem, until_ms)| PreviousCa {
             certificate_pem,
             until_ms,
         });
@@ -114,7 +114,7 @@ impl Authorities {
     /// Creates the cluster's first device CA.
     pub(super) fn first(now_ms: u64) -> Result<Self, OperationError> {
         Ok(Self {
-            signing: Signing::generate(now_ms)?,
+            signing: SigningCa::generate(now_ms)?,
             earlier: Vec::new(),
             since_ms: 0,
         })
@@ -124,20 +124,20 @@ impl Authorities {
     pub(super) fn rotated(&self, replaced: Replaced, now_ms: u64) -> Result<Self, OperationError> {
         let mut earlier = Vec::new();
         if replaced == Replaced::StaysTrusted {
-            earlier.push(Earlier {
+            earlier.push(PreviousCa {
                 certificate_pem: self.signing.certificate_pem.clone(),
                 until_ms: now_ms + ms(CERTIFICATE_LIFETIME),
             });
             earlier.extend(self.trusted_earlier(now_ms).cloned());
         }
-        if earlier.len() > EARLIER_MAX {
+        if earlier.len() > PREVIOUS_CAS_MAX {
             return Err(OperationError::Invalid(format!(
-                "the certificates of {EARLIER_MAX} earlier authorities count still; wait until the first of them have \
+                "the certificates of {PREVIOUS_CAS_MAX} earlier authorities count still; wait until the first of them have \
                  expired, or distrust them all"
             )));
         }
         Ok(Self {
-            signing: Signing::generate(now_ms)?,
+            signing: SigningCa::generate(now_ms)?,
             earlier,
             since_ms: match replaced {
                 Replaced::StaysTrusted => self.since_ms,
@@ -201,7 +201,7 @@ impl Authorities {
     }
 
     /// Whether a certificate is valid at `now_ms` and signed by a CA that is trusted then.
-    pub(super) fn vouch_for(&self, certificate: &CertificateDer<'_>, now_ms: u64) -> bool {
+    pub(super) fn trusts(&self, certificate: &CertificateDer<'_>, now_ms: u64) -> bool {
         let earlier = self.trusted_earlier(now_ms);
         let trusted = earlier.map(|earlier| &earlier.certificate_pem);
         let mut roots = RootCertStore::empty();
@@ -214,14 +214,14 @@ impl Authorities {
         verifier.is_ok_and(|verifier| verifier.verify_client_cert(certificate, &[], now).is_ok())
     }
 
-    fn trusted_earlier(&self, now_ms: u64) -> impl Iterator<Item = &Earlier> {
+    fn trusted_earlier(&self, now_ms: u64) -> impl Iterator<Item = &PreviousCa> {
         self.earlier
             .iter()
             .filter(move |earlier| earlier.until_ms > now_ms)
     }
 }
 
-impl Signing {
+impl SigningCa {
     fn generate(now_ms: u64) -> Result<Self, OperationError> {
         let ends_ms = now_ms + ms(AUTHORITY_LIFETIME);
         let validity = Validity {
@@ -277,21 +277,18 @@ mod tests {
     }
 
     #[test]
-    fn the_old_one_is_trusted_until_its_last_certificate_has_expired() {
+    fn the_previous_ca_is_trusted_until_its_last_certificate_expires() {
         let old = Authorities::first(NOW_MS).unwrap();
         let (by_old, expires_ms) = sign(&old, NOW_MS);
         assert_eq!(expires_ms, NOW_MS + 7 * DAY_MS);
-        assert!(old.vouch_for(&by_old, NOW_MS) && old.vouch_for(&by_old, expires_ms - 1_000));
-        assert!(
-            !old.vouch_for(&by_old, expires_ms + 1_000),
-            "a certificate expires"
-        );
+        assert!(old.trusts(&by_old, NOW_MS) && old.trusts(&by_old, expires_ms - 1_000));
+        assert!(!old.trusts(&by_old, expires_ms + 1_000), "a certificate expires");
 
         let rotated_ms = NOW_MS + DAY_MS;
         let new = old.rotated(Replaced::StaysTrusted, rotated_ms).unwrap();
         let (by_new, _) = sign(&new, rotated_ms);
-        assert!(new.vouch_for(&by_old, rotated_ms) && new.vouch_for(&by_new, rotated_ms));
-        assert!(!old.vouch_for(&by_new, rotated_ms));
+        assert!(new.trusts(&by_old, rotated_ms) && new.trusts(&by_new, rotated_ms));
+        assert!(!old.trusts(&by_new, rotated_ms));
         assert_eq!(new.earlier_until_ms(), Some(rotated_ms + 7 * DAY_MS));
         // The old CA is dropped when the next certificate is signed.
         assert!(!new.are_due(rotated_ms + 7 * DAY_MS - 1));
@@ -303,11 +300,11 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_distrusted_vouches_for_nobody() {
+    fn certificates_of_a_distrusted_ca_are_rejected() {
         let old = Authorities::first(NOW_MS).unwrap();
         let (certificate, expires_ms) = sign(&old, NOW_MS);
         let new = old.rotated(Replaced::IsDistrusted, NOW_MS + 1).unwrap();
-        assert!(!new.vouch_for(&certificate, NOW_MS));
+        assert!(!new.trusts(&certificate, NOW_MS));
         let outdated_by_ms = new.outdated_by_ms(NOW_MS + 1);
         assert!(expires_ms <= outdated_by_ms && sign(&new, NOW_MS).1 > outdated_by_ms);
         assert_eq!(old.outdated_by_ms(NOW_MS), NOW_MS);
@@ -315,19 +312,19 @@ mod tests {
     }
 
     #[test]
-    fn one_that_ends_soon_is_replaced_before_it_shortens_anything() {
+    fn an_expiring_ca_is_rotated_before_it_shortens_certificates() {
         let first = Authorities::first(NOW_MS).unwrap();
         let last_ms = first.signing.ends_ms - 30 * DAY_MS;
         assert!(!first.are_due(last_ms));
         let next = first.kept_up(last_ms + 1).unwrap();
         assert!(next.signing.ends_ms > first.signing.ends_ms);
-        assert!(next.vouch_for(&sign(&first, last_ms).0, last_ms + 1));
+        assert!(next.trusts(&sign(&first, last_ms).0, last_ms + 1));
     }
 
     #[test]
-    fn only_so_many_are_trusted_at_once() {
+    fn the_number_of_trusted_cas_is_limited() {
         let mut authorities = Authorities::first(NOW_MS).unwrap();
-        for _ in 0..EARLIER_MAX {
+        for _ in 0..PREVIOUS_CAS_MAX {
             authorities = authorities.rotated(Replaced::StaysTrusted, NOW_MS).unwrap();
         }
         let refused = authorities.rotated(Replaced::StaysTrusted, NOW_MS);
@@ -342,14 +339,14 @@ mod tests {
 
     /// Stored records must stay readable.
     #[test]
-    fn they_are_written_as_they_always_were() {
+    fn the_stored_format_is_stable() {
         let authorities = Authorities {
-            signing: Signing {
+            signing: SigningCa {
                 certificate_pem: "new".to_owned(),
                 private_key_pem: Zeroizing::new("key".to_owned()),
                 ends_ms: 3,
             },
-            earlier: vec![Earlier {
+            earlier: vec![PreviousCa {
                 certificate_pem: "old".to_owned(),
                 until_ms: 2,
             }],

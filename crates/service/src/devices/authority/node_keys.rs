@@ -31,7 +31,7 @@ const FORMAT: u8 = 1;
 /// keys.
 const KEPT: usize = 1_024;
 /// How often a node checks that the keys that it has seen are still stored.
-const LOOKS_EVERY: Duration = Duration::from_secs(10 * 60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// The delay after a failed write.
 const PAUSE: Duration = Duration::from_secs(15);
 
@@ -88,7 +88,7 @@ pub(in crate::devices) async fn keep_node_keys(devices: Weak<Devices>, caller: &
                 return;
             }
             let Some(devices) = devices.upgrade() else { return };
-            if let Err(error) = devices.keep_met(caller, &now).await {
+            if let Err(error) = devices.store_node_keys(caller, &now).await {
                 tracing::warn!(target: LOG_TARGET, %error, "the public keys of nodes are written down later");
                 drop(devices);
                 sleep(PAUSE).await;
@@ -96,14 +96,14 @@ pub(in crate::devices) async fn keep_node_keys(devices: Weak<Devices>, caller: &
             }
         }
         // Check periodically too: while the record is corrupt, no device can join or renew its certificate.
-        if let Ok(Err(_)) = timeout(LOOKS_EVERY, met.changed()).await {
+        if let Ok(Err(_)) = timeout(CHECK_INTERVAL, met.changed()).await {
             return;
         }
     }
 }
 
 impl Devices {
-    async fn keep_met(&self, caller: &Caller, met: &BTreeSet<KeyHash>) -> Result<(), OperationError> {
+    async fn store_node_keys(&self, caller: &Caller, met: &BTreeSet<KeyHash>) -> Result<(), OperationError> {
         let root = NamespacePath::root();
         let keep = |draft: &mut Draft<'_>| {
             let kept: Option<Arc<NodeKeys>> = match draft.get(&root, NodeKeys::NAME) {
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_any_node_met_is_kept_and_written_only_where_something_is_new() {
+    fn node_keys_are_merged_and_written_only_when_new() {
         let hashes = |numbers: std::ops::Range<usize>| -> BTreeSet<KeyHash> {
             numbers.map(|number| key_hash(&number.to_be_bytes())).collect()
         };
@@ -143,7 +143,7 @@ mod tests {
 
     /// Stored records must stay readable.
     #[test]
-    fn they_are_written_as_they_always_were() {
+    fn the_stored_format_is_stable() {
         let keys = NodeKeys(vec![[7; 32]]);
         let written = keys.write();
         assert_eq!(written.as_slice(), [&[1, 1, 1][..], &[7; 32]].concat());

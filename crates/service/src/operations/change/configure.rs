@@ -1,9 +1,9 @@
 //! Changes a secret's metadata, version settings and name, and creates secrets without a version.
 
-use super::{Changed, Changing};
+use super::{ChangeAttempt, ChangeResult};
 use crate::operations::{
     Caller, OperationError, Operations, SecretFacts, SecretMetadata, Seen,
-    call::{Applied, Call, at, outcome},
+    call::{Call, LogPosition, at, outcome},
     target::told,
 };
 use conclave_audit::Subject;
@@ -68,23 +68,23 @@ impl Configuration {
 }
 
 /// The current state of a secret that is being configured.
-struct Configured {
+struct CurrentSecret {
     facts: SecretFacts,
     /// State time in milliseconds.
     now_ms: u64,
 }
 
-impl Changing<'_> {
+impl ChangeAttempt<'_> {
     /// Updates a secret's configuration by compare-and-swap, or creates the secret if it does not exist.
-    pub(super) async fn configure(&self, configure: &Configure<'_>) -> Result<Changed, OperationError> {
+    pub(super) async fn configure(&self, configure: &Configure<'_>) -> Result<ChangeResult, OperationError> {
         let operations = self.operations;
         let mut call = self.call(Action::Configure).await?;
         call.require(Right::Put, None).await?;
         operations.wait_briefly_for_rules(FETCH, self.deadline).await?;
-        self.require_living(&call).await?;
+        self.require_not_deleted(&call).await?;
         let place = call.keyring.place(self.name());
         let store = operations
-            .obeyed_settings(&call, &self.name().store_path())
+            .current_store_settings(&call, &self.name().store_path())
             .await?;
         let _turn = operations.changes.take(&place, self.deadline).await?;
         let present = self.configured(&call, place).await?;
@@ -108,7 +108,7 @@ impl Changing<'_> {
             (Err(error), _) => Err(error),
             (Ok(wanted), Some(present)) => {
                 self.check_rights(&call, present, &wanted).await?;
-                call.made_of = Some(Precondition::Unchanged {
+                call.based_on = Some(Precondition::Unchanged {
                     secret: present.facts.secret,
                     revision: present.facts.revision,
                 });
@@ -116,7 +116,7 @@ impl Changing<'_> {
             }
             (Ok(wanted), None) => {
                 authorize_creation(&call, &wanted).await?;
-                call.made_of = Some(Precondition::StillThere { place, secret: None });
+                call.based_on = Some(Precondition::StillThere { place, secret: None });
                 creation(&call, self.name(), place, wanted).map(|step| vec![step])
             }
         };
@@ -126,11 +126,11 @@ impl Changing<'_> {
         };
         let answer = call.propose_steps(steps).await?;
         match answer.outcome {
-            Outcome::Done(_) => Ok(Changed {
+            Outcome::Done(_) => Ok(ChangeResult {
                 secret: present.map(|present| present.facts.secret),
                 name: new_name.unwrap_or_else(|| self.name().clone()),
                 version: None,
-                applied: Applied::from(&answer),
+                applied: LogPosition::from(&answer),
             }),
             Outcome::Refused { refusal, .. } => Err(refusal.into()),
         }
@@ -141,7 +141,7 @@ impl Changing<'_> {
     async fn check_rights(
         &self,
         call: &Call<'_>,
-        present: &Configured,
+        present: &CurrentSecret,
         wanted: &Configuration,
     ) -> Result<(), OperationError> {
         if wanted.has_other_rules_than(&Configuration::of(&present.facts)) || wanted.name.is_some() {
@@ -157,7 +157,11 @@ impl Changing<'_> {
     }
 
     /// Reads the current state of the secret. None of it is returned before the change is audited.
-    async fn configured(&self, call: &Call<'_>, place: Place) -> Result<Option<Configured>, OperationError> {
+    async fn configured(
+        &self,
+        call: &Call<'_>,
+        place: Place,
+    ) -> Result<Option<CurrentSecret>, OperationError> {
         let cluster = &self.operations.cluster;
         let freshness = cluster.read_barrier(self.deadline).await?;
         let view = cluster.view();
@@ -179,14 +183,14 @@ impl Changing<'_> {
         let metadata = call
             .open_metadata(secret, record.metadata.as_ref(), freshness.index)
             .await??;
-        Ok(Some(Configured {
+        Ok(Some(CurrentSecret {
             facts: SecretFacts::new(name, &record.view(secret, Vec::new()), metadata),
             now_ms: view.time_ms().max(freshness.time_ms),
         }))
     }
 }
 
-impl Configured {
+impl CurrentSecret {
     /// Builds the steps that apply the differences.
     fn steps(
         &self,
@@ -249,15 +253,15 @@ impl Operations {
         let place = call.keyring.place(name);
         let answer = call.propose_steps(vec![creation(&call, name, place, configuration)?]);
         let answer = answer.await?;
-        let applied = Applied::from(&answer);
+        let applied = LogPosition::from(&answer);
         outcome(answer.outcome)??;
-        let changed = Changed {
+        let changed = ChangeResult {
             secret: None,
             name: name.clone(),
             version: None,
             applied,
         };
-        self.see_changed(caller, &changed, deadline).await
+        self.read_changed(caller, &changed, deadline).await
     }
 }
 

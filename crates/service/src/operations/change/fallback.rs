@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_go_back_when_the_newest_is_hidden_and_forth_when_it_is_back() {
+    fn readers_fall_back_while_the_newest_version_is_hidden() {
         use VersionChange::{Destroy, Disable, Enable, Undelete};
         use VersionState::{Deleted, Destroyed, Disabled, Enabled};
         const GONE: VersionState = Deleted { until_ms: Some(9) };

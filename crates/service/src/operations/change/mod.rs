@@ -14,9 +14,9 @@ pub(super) use versions::{BY_HAND, detail, words};
 
 use super::{
     Caller, OperationError, Operations, SecretFacts, Seen, Target,
-    call::{Applied, Call},
-    resolved_target::Aim,
-    target::Aiming,
+    call::{Call, LogPosition},
+    resolved_target::ResolvedTarget,
+    target::TargetResolver,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -25,7 +25,7 @@ use conclave_cluster::{
 };
 use conclave_types::name::FullName;
 use tokio::time::Instant;
-use versions::Unfit;
+use versions::UnfitVersions;
 
 /// A change to a secret.
 #[derive(Clone)]
@@ -76,14 +76,14 @@ pub enum Versions {
 }
 
 /// The result of a change.
-struct Changed {
+struct ChangeResult {
     /// The secret's ID, if it is known without a lookup.
     secret: Option<SecretId>,
     /// Its name after the change.
     name: FullName,
     /// The changed version, if there was exactly one.
     version: Option<Version>,
-    applied: Applied,
+    applied: LogPosition,
 }
 
 impl Operations {
@@ -116,7 +116,7 @@ impl Operations {
         let changed = self
             .change_target(caller, target.into(), change, deadline)
             .await?;
-        self.see_changed(caller, &changed, deadline).await
+        self.read_changed(caller, &changed, deadline).await
     }
 
     async fn change_target(
@@ -125,12 +125,12 @@ impl Operations {
         target: Target<'_>,
         change: Change<'_>,
         deadline: Instant,
-    ) -> Result<Changed, OperationError> {
-        let mut aiming = Aiming::at(self, caller, target, deadline);
+    ) -> Result<ChangeResult, OperationError> {
+        let mut aiming = TargetResolver::at(self, caller, target, deadline);
         loop {
             let aim = aiming.next().await?;
             let changed = self.change_once(caller, &aim, change.clone(), deadline).await;
-            if !Aiming::missed(&changed) {
+            if !TargetResolver::missed(&changed) {
                 return changed;
             }
         }
@@ -139,11 +139,11 @@ impl Operations {
     async fn change_once(
         &self,
         caller: &Caller,
-        aim: &Aim<'_>,
+        aim: &ResolvedTarget<'_>,
         change: Change<'_>,
         deadline: Instant,
-    ) -> Result<Changed, OperationError> {
-        let changing = Changing {
+    ) -> Result<ChangeResult, OperationError> {
+        let changing = ChangeAttempt {
             operations: self,
             caller,
             aim,
@@ -151,12 +151,22 @@ impl Operations {
         };
         match change {
             Change::Delete(versions) => changing.delete_versions(versions).await,
-            Change::Undelete(versions) => changing.change_versions(versions, UNDELETE, Unfit::LeftOut).await,
+            Change::Undelete(versions) => {
+                changing
+                    .change_versions(versions, UNDELETE, UnfitVersions::LeftOut)
+                    .await
+            }
             Change::Destroy(versions) => {
                 let change = VersionChange::Destroy;
-                changing.change_versions(versions, change, Unfit::LeftOut).await
+                changing
+                    .change_versions(versions, change, UnfitVersions::LeftOut)
+                    .await
             }
-            Change::All(versions, change) => changing.change_versions(versions, change, Unfit::Refused).await,
+            Change::All(versions, change) => {
+                changing
+                    .change_versions(versions, change, UnfitVersions::Refused)
+                    .await
+            }
             Change::Configure(configure) => changing.configure(configure).await,
             Change::Switch { which, change } => changing.switch(which, change).await,
             Change::ConfigureVersion { which, configure } => {
@@ -169,13 +179,13 @@ impl Operations {
 
     /// Reads a secret that was just changed. The change is committed, so no error here may suggest that it
     /// failed.
-    async fn see_changed(
+    async fn read_changed(
         &self,
         caller: &Caller,
-        changed: &Changed,
+        changed: &ChangeResult,
         deadline: Instant,
     ) -> Result<Seen, OperationError> {
-        let Changed { name, applied, .. } = changed;
+        let ChangeResult { name, applied, .. } = changed;
         let call = Call::begin(self, caller, Action::Info, Subject::Secret(name), deadline).await?;
         let waited = call.wait_applied(applied.index).await;
         waited.map_err(|_| OperationError::OutcomeUnknown)?;
@@ -202,22 +212,22 @@ impl Operations {
 }
 
 /// One attempt to change a secret.
-struct Changing<'c> {
+struct ChangeAttempt<'c> {
     operations: &'c Operations,
     caller: &'c Caller,
-    aim: &'c Aim<'c>,
+    aim: &'c ResolvedTarget<'c>,
     deadline: Instant,
 }
 
-impl<'c> Changing<'c> {
+impl<'c> ChangeAttempt<'c> {
     /// Begins the call, audited as `action`.
     async fn call(&self, action: Action) -> Result<Call<'c>, OperationError> {
         Call::about(self.operations, self.caller, action, self.aim, self.deadline).await
     }
 
     /// Fails if the secret is soft-deleted.
-    async fn require_living(&self, call: &Call<'_>) -> Result<(), OperationError> {
-        if !call.is_about_a_deleted_one() {
+    async fn require_not_deleted(&self, call: &Call<'_>) -> Result<(), OperationError> {
+        if !call.targets_deleted_secret() {
             return Ok(());
         }
         let place = call.keyring.place(self.name());
@@ -229,8 +239,8 @@ impl<'c> Changing<'c> {
     }
 
     /// The result of a change that keeps the secret's name.
-    fn changed(&self, applied: Applied) -> Changed {
-        Changed {
+    fn changed(&self, applied: LogPosition) -> ChangeResult {
+        ChangeResult {
             secret: self.aim.found.as_ref().map(|found| found.secret()),
             name: self.name().clone(),
             version: None,

@@ -5,13 +5,13 @@
 //! activated this way, because no user has decided to activate it.
 
 use super::{
-    Changed, Changing,
+    ChangeAttempt, ChangeResult,
     fallback::{is_enabled_by, next_active},
     versions::{detail, words},
 };
 use crate::operations::{
     OperationError, VersionFacts,
-    call::{Applied, Call, at},
+    call::{Call, LogPosition, at},
     read::number,
 };
 use conclave_catalog::metadata::VersionMetadata;
@@ -52,19 +52,19 @@ impl VersionConfiguration {
 }
 
 /// The current state of a secret and one of its versions.
-struct Present {
+struct CurrentVersion {
     secret: SecretView,
     version: VersionView,
-    applied: Applied,
+    applied: LogPosition,
 }
 
-impl Changing<'_> {
+impl ChangeAttempt<'_> {
     /// Changes the state of one version.
     pub(super) async fn switch(
         &self,
         which: Which,
         change: VersionChange,
-    ) -> Result<Changed, OperationError> {
+    ) -> Result<ChangeResult, OperationError> {
         let (action, verb) = words(change);
         let mut call = self.call(action).await?;
         let right = match change {
@@ -77,7 +77,7 @@ impl Changing<'_> {
         };
         call.require(right, number(which)).await?;
         let present = self.present(&mut call, which).await?;
-        let Present { secret, version, .. } = &present;
+        let CurrentVersion { secret, version, .. } = &present;
         let number = version.version;
         let place = call.keyring.place(self.name());
         let is_deleted = matches!(
@@ -106,7 +106,7 @@ impl Changing<'_> {
         {
             let mut metadata = present.metadata(&call, left).await?;
             metadata.was_active = true;
-            steps.push(self.saying(&call, secret, left.version, &metadata)?);
+            steps.push(self.metadata_step(&call, secret, left.version, &metadata)?);
         }
         let then = VersionMetadata {
             was_active: !is_enabled_by(change, version) && (metadata.was_active || left == Some(number)),
@@ -119,7 +119,7 @@ impl Changing<'_> {
             }
             steps.push(self.renewing(&call, &present, then).await?);
         } else if then != metadata && change != VersionChange::Destroy {
-            steps.push(self.saying(&call, secret, number, &then)?);
+            steps.push(self.metadata_step(&call, secret, number, &then)?);
         }
         call.detail = Some(detail(verb, &[number]));
         steps.push(call.step(Operation::ChangeVersions {
@@ -134,7 +134,7 @@ impl Changing<'_> {
             call.step_as(Action::Activate, Operation::Activate { at, version })
         }));
         let changed = self.done(&call, steps).await?;
-        Ok(Changed {
+        Ok(ChangeResult {
             version: Some(number),
             ..changed
         })
@@ -145,7 +145,7 @@ impl Changing<'_> {
         &self,
         which: Which,
         configure: &ConfigureVersion<'_>,
-    ) -> Result<Changed, OperationError> {
+    ) -> Result<ChangeResult, OperationError> {
         let mut call = self.call(Action::Configure).await?;
         call.require(Right::Put, number(which)).await?;
         let present = self.present(&mut call, which).await?;
@@ -179,7 +179,7 @@ impl Changing<'_> {
         if expiry.is_some() {
             let store = self
                 .operations
-                .obeyed_settings(&call, &self.name().store_path())
+                .current_store_settings(&call, &self.name().store_path())
                 .await?;
             let latest_ms = store
                 .lifetime_ms
@@ -210,25 +210,25 @@ impl Changing<'_> {
             }));
         }
         let changed = self.done(&call, steps).await?;
-        Ok(Changed {
+        Ok(ChangeResult {
             version: Some(facts.version),
             ..changed
         })
     }
 
     /// Reads the secret as [`Self::look`] does, and selects a version.
-    async fn present(&self, call: &mut Call<'_>, which: Which) -> Result<Present, OperationError> {
+    async fn present(&self, call: &mut Call<'_>, which: Which) -> Result<CurrentVersion, OperationError> {
         self.operations
             .wait_briefly_for_rules(FETCH, self.deadline)
             .await?;
-        self.require_living(call).await?;
+        self.require_not_deleted(call).await?;
         let (secret, applied) = self.look(call).await?;
         let Some(version) = pick(&secret, which) else {
             let place = call.keyring.place(self.name());
             let missing = OperationError::VersionNotFound;
             return Err(call.record_failure(place, missing).await);
         };
-        Ok(Present {
+        Ok(CurrentVersion {
             version: version.clone(),
             secret,
             applied,
@@ -237,7 +237,10 @@ impl Changing<'_> {
 
     /// Reads the current secret and makes the call conditional on its revision. None of it is returned before
     /// the call is audited.
-    pub(super) async fn look(&self, call: &mut Call<'_>) -> Result<(SecretView, Applied), OperationError> {
+    pub(super) async fn look(
+        &self,
+        call: &mut Call<'_>,
+    ) -> Result<(SecretView, LogPosition), OperationError> {
         let cluster = &self.operations.cluster;
         let freshness = cluster.read_barrier(self.deadline).await?;
         let view = cluster.view();
@@ -254,11 +257,11 @@ impl Changing<'_> {
         };
         call.check_name(self.name(), seen.secret, &seen.name, freshness.index)
             .await?;
-        call.made_of = Some(Precondition::Unchanged {
+        call.based_on = Some(Precondition::Unchanged {
             secret: seen.secret,
             revision: seen.revision,
         });
-        let applied = Applied {
+        let applied = LogPosition {
             index: freshness.index,
             time_ms: now_ms,
         };
@@ -266,14 +269,14 @@ impl Changing<'_> {
     }
 
     /// Builds the step that sets a version's metadata and leaves its limits unchanged.
-    pub(super) fn saying(
+    pub(super) fn metadata_step(
         &self,
         call: &Call<'_>,
         secret: &SecretView,
         version: Version,
         metadata: &VersionMetadata,
     ) -> Result<Step, OperationError> {
-        let saying = Operation::ConfigureVersion {
+        let metadata_step = Operation::ConfigureVersion {
             at: at(call.keyring.place(self.name())),
             version,
             metadata: Some(metadata.seal(&call.keyring, secret.secret)?),
@@ -281,17 +284,17 @@ impl Changing<'_> {
             disclosures_left: None,
             on_end: None,
         };
-        Ok(call.step_as(Action::Configure, saying))
+        Ok(call.step_as(Action::Configure, metadata_step))
     }
 
     /// Builds the step that gives a version the limits of a new one. An explicit expiry time is cleared.
     async fn renewing(
         &self,
         call: &Call<'_>,
-        present: &Present,
+        present: &CurrentVersion,
         metadata: VersionMetadata,
     ) -> Result<Step, OperationError> {
-        let Present { secret, version, .. } = present;
+        let CurrentVersion { secret, version, .. } = present;
         let place = call.keyring.place(self.name());
         let metadata = VersionMetadata {
             expires_at: String::new(),
@@ -310,16 +313,20 @@ impl Changing<'_> {
     }
 
     /// Proposes the steps as one command.
-    pub(super) async fn done(&self, call: &Call<'_>, steps: Vec<Step>) -> Result<Changed, OperationError> {
+    pub(super) async fn done(
+        &self,
+        call: &Call<'_>,
+        steps: Vec<Step>,
+    ) -> Result<ChangeResult, OperationError> {
         let answer = call.propose_steps(steps).await?;
         match answer.outcome {
-            Outcome::Done(_) => Ok(self.changed(Applied::from(&answer))),
+            Outcome::Done(_) => Ok(self.changed(LogPosition::from(&answer))),
             Outcome::Refused { refusal, .. } => Err(refusal.into()),
         }
     }
 }
 
-impl Present {
+impl CurrentVersion {
     /// Decrypts the metadata of one of the secret's versions.
     async fn metadata(
         &self,

@@ -37,7 +37,7 @@ impl Occupants {
         }
         // Older state machine versions know neither this precondition nor scheduled deletions.
         if cluster.rules_in_force() >= FETCH {
-            call.made_of = Some(Precondition::StillThere {
+            call.based_on = Some(Precondition::StillThere {
                 place,
                 secret: record.secret,
             });

@@ -1,9 +1,9 @@
 //! Deletes, undeletes, destroys and activates versions.
 
-use super::{Changed, Changing, Versions, scheduled::Occupants};
+use super::{ChangeAttempt, ChangeResult, Versions, scheduled::Occupants};
 use crate::operations::{
     Caller, OperationError, Operations,
-    call::{Applied, Call, at, outcome},
+    call::{Call, LogPosition, at, outcome},
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -25,19 +25,22 @@ pub const UNDELETE: VersionChange = VersionChange::UndeleteFor { lifetime_ms: No
 
 /// What to do with versions that do not exist or cannot be changed as requested.
 #[derive(Clone, Copy)]
-pub(super) enum Unfit {
+pub(super) enum UnfitVersions {
     /// Skip them and change the others.
     LeftOut,
     /// Reject the whole change.
     Refused,
 }
 
-impl Changing<'_> {
+impl ChangeAttempt<'_> {
     /// Soft-deletes versions without a time limit.
-    pub(super) async fn delete_versions(&self, versions: Versions) -> Result<Changed, OperationError> {
+    pub(super) async fn delete_versions(&self, versions: Versions) -> Result<ChangeResult, OperationError> {
         match versions {
             Versions::Active => self.delete_active().await,
-            Versions::Numbered(versions) => self.change_versions(versions, BY_HAND, Unfit::LeftOut).await,
+            Versions::Numbered(versions) => {
+                self.change_versions(versions, BY_HAND, UnfitVersions::LeftOut)
+                    .await
+            }
         }
     }
 
@@ -46,8 +49,8 @@ impl Changing<'_> {
         &self,
         versions: Vec<Version>,
         change: VersionChange,
-        unfit: Unfit,
-    ) -> Result<Changed, OperationError> {
+        unfit: UnfitVersions,
+    ) -> Result<ChangeResult, OperationError> {
         if versions.len() > CHANGED_VERSIONS_MAX {
             return Err(OperationError::Invalid(format!(
                 "{} versions are named; at most {CHANGED_VERSIONS_MAX} are changed at once",
@@ -63,9 +66,9 @@ impl Changing<'_> {
         self.operations
             .wait_briefly_for_rules(FETCH, self.deadline)
             .await?;
-        self.require_living(&call).await?;
+        self.require_not_deleted(&call).await?;
         let place = call.keyring.place(self.name());
-        if change == VersionChange::Destroy && matches!(unfit, Unfit::LeftOut) {
+        if change == VersionChange::Destroy && matches!(unfit, UnfitVersions::LeftOut) {
             return self.destroy_versions(&mut call, place, &versions).await;
         }
         let change = match change {
@@ -76,8 +79,8 @@ impl Changing<'_> {
         };
         let at = at(place);
         let operation = match unfit {
-            Unfit::LeftOut => Operation::ChangeKnownVersions { at, versions, change },
-            Unfit::Refused => Operation::ChangeVersions {
+            UnfitVersions::LeftOut => Operation::ChangeKnownVersions { at, versions, change },
+            UnfitVersions::Refused => Operation::ChangeVersions {
                 at,
                 versions,
                 change,
@@ -86,7 +89,7 @@ impl Changing<'_> {
             },
         };
         let answer = call.propose(operation).await?;
-        let applied = Applied::from(&answer);
+        let applied = LogPosition::from(&answer);
         outcome(answer.outcome)??;
         Ok(self.changed(applied))
     }
@@ -97,7 +100,7 @@ impl Changing<'_> {
         call: &mut Call<'_>,
         place: Place,
         versions: &[Version],
-    ) -> Result<Changed, OperationError> {
+    ) -> Result<ChangeResult, OperationError> {
         let occupants = Occupants::read(call, place).await?.with_any_of(versions);
         if occupants.has_scheduled() {
             self.operations
@@ -120,7 +123,7 @@ impl Changing<'_> {
     ) -> Result<Option<u64>, OperationError> {
         let store = self
             .operations
-            .obeyed_settings(call, &self.name().store_path())
+            .current_store_settings(call, &self.name().store_path())
             .await?;
         let view = self.operations.cluster.view();
         let secret = view.place(place)?.and_then(|place| place.secret);
@@ -128,14 +131,14 @@ impl Changing<'_> {
         Ok(store.lifetime_ms(record.and_then(|record| record.settings.default_lifetime_ms)))
     }
 
-    async fn delete_active(&self) -> Result<Changed, OperationError> {
+    async fn delete_active(&self) -> Result<ChangeResult, OperationError> {
         let (action, verb) = words(BY_HAND);
         let mut call = self.call(action).await?;
         call.require(Right::Delete, None).await?;
         self.operations
             .wait_briefly_for_rules(FETCH, self.deadline)
             .await?;
-        self.require_living(&call).await?;
+        self.require_not_deleted(&call).await?;
         let place = call.keyring.place(self.name());
         self.operations.cluster.read_barrier(self.deadline).await?;
         let view = self.operations.cluster.view();
@@ -146,7 +149,7 @@ impl Changing<'_> {
         let versions: Vec<Version> = active.into_iter().collect();
         call.detail = Some(detail(verb, &versions));
         if let Some((secret, record)) = record.filter(|_| active.is_some()) {
-            call.made_of = Some(Precondition::Unchanged {
+            call.based_on = Some(Precondition::Unchanged {
                 secret,
                 revision: record.revision,
             });
@@ -159,7 +162,7 @@ impl Changing<'_> {
             change: BY_HAND,
         });
         let answer = answer.await?;
-        let applied = Applied::from(&answer);
+        let applied = LogPosition::from(&answer);
         outcome(answer.outcome)??;
         Ok(self.changed(applied))
     }

@@ -1,15 +1,15 @@
 //! Soft-deletes, restores and destroys whole secrets.
 
 use super::{
-    Changed, Changing,
+    ChangeAttempt, ChangeResult,
     one_version::has_expired,
     scheduled::Occupants,
     versions::{detail, words},
 };
 use crate::operations::{
     Caller, OperationError, Operations,
-    call::{Applied, Call, at},
-    cas_retry::Tries,
+    call::{Call, LogPosition, at},
+    cas_retry::Backoff,
 };
 use conclave_audit::{RECOVERABLY, Subject};
 use conclave_cluster::{
@@ -23,15 +23,15 @@ use tokio::time::Instant;
 /// How many of the highest restored versions are checked for having been active. Each can take a step of the command.
 const REACTIVATION_CANDIDATES_MAX: usize = 256;
 
-impl Changing<'_> {
+impl ChangeAttempt<'_> {
     /// Soft-deletes the secret.
-    pub(super) async fn remove(&self, recoverable_ms: u64) -> Result<Changed, OperationError> {
+    pub(super) async fn remove(&self, recoverable_ms: u64) -> Result<ChangeResult, OperationError> {
         let mut call = self.call(Action::Delete).await?;
         call.require(Right::Delete, None).await?;
         self.operations
             .wait_briefly_for_rules(FETCH, self.deadline)
             .await?;
-        self.require_living(&call).await?;
+        self.require_not_deleted(&call).await?;
         call.detail = Some(RECOVERABLY.to_owned());
         let step = call.step(Operation::Delete {
             at: at(call.keyring.place(self.name())),
@@ -41,11 +41,11 @@ impl Changing<'_> {
     }
 
     /// Restores a soft-deleted secret under its old name, with its versions that are scheduled for deletion.
-    pub(super) async fn restore(&self) -> Result<Changed, OperationError> {
+    pub(super) async fn restore(&self) -> Result<ChangeResult, OperationError> {
         let mut call = self.call(Action::Restore).await?;
         call.require(Right::Delete, None).await?;
         let place = call.keyring.place(self.name());
-        if !call.is_about_a_deleted_one() {
+        if !call.targets_deleted_secret() {
             return Err(call.record_failure(place, OperationError::NotDeleted).await);
         }
         let (secret, applied) = self.look(&mut call).await?;
@@ -62,7 +62,7 @@ impl Changing<'_> {
         &self,
         call: &Call<'_>,
         secret: &SecretView,
-        applied: Applied,
+        applied: LogPosition,
     ) -> Result<Vec<Step>, OperationError> {
         let at = at(call.keyring.place(self.name()));
         let is_restored = |version: &&VersionView| is_scheduled(version, applied.time_ms);
@@ -73,7 +73,7 @@ impl Changing<'_> {
         for batch in restored.chunks(CHANGED_VERSIONS_MAX) {
             let versions: Vec<Version> = batch.iter().map(|version| version.version).collect();
             let detail = Some(detail(verb, &versions));
-            steps.push(call.step_saying(
+            steps.push(call.step_with_detail(
                 action,
                 detail,
                 Operation::ChangeKnownVersions { at, versions, change },
@@ -91,7 +91,7 @@ impl Changing<'_> {
                 .await??;
             if metadata.was_active {
                 metadata.was_active = false;
-                steps.push(self.saying(call, secret, version.version, &metadata)?);
+                steps.push(self.metadata_step(call, secret, version.version, &metadata)?);
                 active = active.max(Some(version.version));
             }
         }
@@ -133,7 +133,7 @@ impl Operations {
         name: &FullName,
         deadline: Instant,
     ) -> Result<bool, OperationError> {
-        let mut tries = Tries::default();
+        let mut tries = Backoff::default();
         loop {
             match self.delete_once(caller, name, deadline).await {
                 Err(OperationError::Changing) => tries.again(deadline).await?,

@@ -10,7 +10,7 @@ use conclave_types::{name::FullName, plaintext::Plaintext};
 use std::io;
 
 /// The active value and its version.
-pub(super) struct Present {
+pub(super) struct ActiveValue {
     pub(super) value: Plaintext,
     pub(super) secret: SecretId,
     pub(super) version: Version,
@@ -22,7 +22,7 @@ pub(super) struct Present {
     pub(super) has_end: bool,
 }
 
-impl Present {
+impl ActiveValue {
     /// Fails if the derived value would lose this one's expiry or read limit.
     pub(super) fn check_limits(&self, gets_end: bool, gets_count: bool) -> Result<(), OperationError> {
         let lost = match (self.has_end && !gets_end, self.is_counted && !gets_count) {
@@ -48,18 +48,18 @@ impl Operations {
         name: &FullName,
         place: Place,
         check: impl Fn(Option<Version>, bool) -> Result<(), OperationError>,
-    ) -> Result<Present, OperationError> {
+    ) -> Result<ActiveValue, OperationError> {
         let freshness = self.cluster.read_barrier(call.deadline).await?;
         let view = self.cluster.view();
         let now_ms = view.time_ms().max(freshness.time_ms);
-        let found = match Found::active(&view, &place, now_ms, check)? {
+        let found = match EncryptedVersion::active(&view, &place, now_ms, check)? {
             Ok(found) => found,
             Err(reason) => return Err(call.record_failure(place, reason).await),
         };
         call.check_name(name, found.secret, &found.name, freshness.index)
             .await?;
         let open = |keyring: &Keyring| keyring.open_value(found.secret, &found.value, &found.digest);
-        Ok(Present {
+        Ok(ActiveValue {
             value: call.with_keys(freshness.index, open).await?,
             secret: found.secret,
             version: found.version,
@@ -71,7 +71,7 @@ impl Operations {
 }
 
 /// The active version of a secret, still encrypted.
-struct Found {
+struct EncryptedVersion {
     secret: SecretId,
     name: Sealed,
     version: Version,
@@ -82,7 +82,7 @@ struct Found {
     has_end: bool,
 }
 
-impl Found {
+impl EncryptedVersion {
     /// The active version at `now_ms`, or why there is none. A check-and-set failure takes precedence over an
     /// unavailable value.
     fn active(

@@ -10,7 +10,7 @@ pub use transfer::Transfer;
 
 use super::{
     Caller, Follows, New, NewVersion, OperationError, Operations, PutVersion, Rules, Target, Written,
-    call::Call, cas_retry::Tries, resolved_target::Aim, target::Aiming,
+    call::Call, cas_retry::Backoff, resolved_target::ResolvedTarget, target::TargetResolver,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -19,7 +19,7 @@ use conclave_cluster::{
     model::{Action, Place, Version},
 };
 use conclave_types::{grants::Action as Right, name::FullName, plaintext::Plaintext};
-use storing::Terms;
+use storing::PutOptions;
 use tokio::time::Instant;
 
 impl Operations {
@@ -56,11 +56,11 @@ impl Operations {
         if let New::Value(value) = &new.value {
             self.check_size(value)?;
         }
-        let mut aiming = Aiming::at(self, caller, target.into(), deadline);
+        let mut aiming = TargetResolver::at(self, caller, target.into(), deadline);
         loop {
             let aim = aiming.next().await?;
             let written = self.write_once(caller, &aim, &new, rules, deadline).await;
-            if !Aiming::missed(&written) {
+            if !TargetResolver::missed(&written) {
                 return written;
             }
         }
@@ -69,7 +69,7 @@ impl Operations {
     async fn write_once(
         &self,
         caller: &Caller,
-        aim: &Aim<'_>,
+        aim: &ResolvedTarget<'_>,
         new: &NewVersion<'_>,
         rules: &Rules,
         deadline: Instant,
@@ -82,7 +82,7 @@ impl Operations {
         }
         self.wait_briefly_for_rules(FETCH, deadline).await?;
         let place = call.keyring.place(name);
-        if call.is_about_a_deleted_one() {
+        if call.targets_deleted_secret() {
             return Err(call.record_failure(place, OperationError::Deleted).await);
         }
         let follows = rules.follows.precondition(place);
@@ -93,17 +93,17 @@ impl Operations {
         } else {
             follows
         };
-        let mut tries = Tries::default();
+        let mut tries = Backoff::default();
         loop {
-            let mut terms = Terms {
+            let mut terms = PutOptions {
                 preconditions: follows.into_iter().collect(),
                 metadata: Some(&new.metadata).filter(|metadata| !metadata.is_empty()),
                 about: new.about,
                 on_creation: new.on_creation,
-                ..Terms::default()
+                ..PutOptions::default()
             };
             if rules.obeys_store {
-                terms.store = self.obeyed_settings(&call, &name.store_path()).await?;
+                terms.store = self.current_store_settings(&call, &name.store_path()).await?;
             }
             let is_made_of_it = matches!(new.value, New::Of(_));
             let takes_turns = is_made_of_it || rules.disable_previous || new.about.is_some();
@@ -227,7 +227,10 @@ impl Operations {
         value: &Plaintext,
         rules: &Rules,
     ) -> Result<PutVersion, OperationError> {
-        match self.try_put(call, name, value, rules, &Terms::default()).await? {
+        match self
+            .try_put(call, name, value, rules, &PutOptions::default())
+            .await?
+        {
             Ok(stored) => Ok(stored.put),
             Err(Refusal::Changed) => Err(OperationError::Overloaded),
             Err(refusal) => Err(refusal.into()),

@@ -4,8 +4,8 @@
 use crate::operations::{
     AboutSecret, Follows, OperationError, Operations, PutVersion, Rules, SecretFacts, StoreSettings,
     VersionFacts, Written,
-    call::{Applied, Call, at, unexpected_answer},
-    store_settings::Obeyed,
+    call::{Call, LogPosition, at, unexpected_answer},
+    store_settings::EffectiveSettings,
 };
 use conclave_catalog::metadata::{SecretMetadata, VersionMetadata};
 use conclave_cluster::{
@@ -17,11 +17,11 @@ use conclave_types::{name::FullName, plaintext::Plaintext, random::random_bytes}
 const LOG_TARGET: &str = "conclave::operations::write::storing";
 
 /// The number of attempts while the secret under the name changes concurrently.
-const TRIES: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
 /// The inputs of one put besides its [`Rules`].
 #[derive(Default)]
-pub(super) struct Terms<'a> {
+pub(super) struct PutOptions<'a> {
     pub(super) preconditions: Vec<Precondition>,
     /// The store's settings.
     pub(super) store: StoreSettings,
@@ -36,7 +36,7 @@ pub(super) struct Terms<'a> {
 }
 
 /// What a write read of the existing secret. The write applies only at this revision.
-struct LookedAt {
+struct SecretSnapshot {
     revision: u64,
     /// The highest version number.
     previous: Option<Version>,
@@ -45,10 +45,10 @@ struct LookedAt {
 }
 
 /// The result of a put.
-pub(super) struct Stored {
+pub(super) struct PutResult {
     secret: SecretId,
     pub(super) put: PutVersion,
-    applied: Applied,
+    applied: LogPosition,
 }
 
 impl Operations {
@@ -61,14 +61,14 @@ impl Operations {
         name: &FullName,
         value: &Plaintext,
         rules: &Rules,
-        terms: &Terms<'_>,
-    ) -> Result<Result<Stored, Refusal>, OperationError> {
+        terms: &PutOptions<'_>,
+    ) -> Result<Result<PutResult, Refusal>, OperationError> {
         let place = call.keyring.place(name);
         let lies_there = || -> Result<_, OperationError> {
             Ok(self.cluster.view().place(&place)?.and_then(|place| place.secret))
         };
         let mut present = lies_there()?;
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             if present.is_none()
                 && let Err(error) = name.check_new()
             {
@@ -90,20 +90,20 @@ impl Operations {
                     .await);
             }
             let obeyed = match (present, &store) {
-                (None, _) => Obeyed::default(),
-                (Some(secret), None) => self.kept_by_now(call, name, secret).await?,
+                (None, _) => EffectiveSettings::default(),
+                (Some(secret), None) => self.current_version_limit(call, name, secret).await?,
                 (Some(secret), Some(store)) => {
                     let mut obeyed = self.obeyed(call, secret, rules, store).await?;
                     if !rules.obeys_store && store.keep_versions.is_none() {
                         // setec has no default retention, and must not lift that of the API that created the secret.
-                        obeyed.settings = self.kept_by_now(call, name, secret).await?.settings;
+                        obeyed.settings = self.current_version_limit(call, name, secret).await?.settings;
                     }
                     obeyed
                 }
             };
             let store = store.unwrap_or_default();
             let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
-            let looked_at = match self.look_before(call, present, secret, rules, terms).await {
+            let looked_at = match self.prepare_write(call, present, secret, rules, terms).await {
                 Ok(looked_at) => looked_at,
                 Err(error) => return Err(call.record_failure(place, error).await),
             };
@@ -186,7 +186,7 @@ impl Operations {
                 steps.push(call.step_as(Action::Configure, disabling));
             }
             let answer = call.propose_steps(steps).await?;
-            let applied = Applied::from(&answer);
+            let applied = LogPosition::from(&answer);
             let refusal = match answer.outcome {
                 Outcome::Done(answers) => match answers.into_iter().nth(position) {
                     Some(Done::Version {
@@ -200,7 +200,7 @@ impl Operations {
                             stored,
                             active,
                         };
-                        return Ok(Ok(Stored { secret, put, applied }));
+                        return Ok(Ok(PutResult { secret, put, applied }));
                     }
                     _ => return Err(unexpected_answer()),
                 },
@@ -225,14 +225,14 @@ impl Operations {
     }
 
     /// Reads from local state what the write changes besides its version, and runs the metadata hooks.
-    async fn look_before(
+    async fn prepare_write(
         &self,
         call: &Call<'_>,
         present: Option<SecretId>,
         secret: SecretId,
         rules: &Rules,
-        terms: &Terms<'_>,
-    ) -> Result<Option<LookedAt>, OperationError> {
+        terms: &PutOptions<'_>,
+    ) -> Result<Option<SecretSnapshot>, OperationError> {
         let on_creation = terms.on_creation.filter(|_| present.is_none());
         let has_hooks = on_creation.is_some() || terms.about.is_some();
         if !rules.disable_previous && !has_hooks {
@@ -259,7 +259,7 @@ impl Operations {
                 }
             }
         };
-        Ok(Some(LookedAt {
+        Ok(Some(SecretSnapshot {
             revision: record.as_ref().map_or(0, |record| record.revision),
             previous: record.and_then(|record| record.used.highest()),
             metadata,
@@ -274,37 +274,37 @@ impl Operations {
         secret: SecretId,
         rules: &Rules,
         store: &StoreSettings,
-    ) -> Result<Obeyed, OperationError> {
+    ) -> Result<EffectiveSettings, OperationError> {
         if self.cluster.view().secret(&secret)?.is_none() {
             // This node is lagging.
             self.cluster.read_barrier(call.deadline).await?;
         }
         let view = self.cluster.view();
         let Some(record) = view.secret(&secret)? else {
-            return Ok(Obeyed::default());
+            return Ok(EffectiveSettings::default());
         };
         let index = view.applied_index().unwrap_or(0);
         let metadata = call
             .open_metadata(secret, record.metadata.as_ref(), index)
             .await?;
         Ok(match metadata {
-            Ok(metadata) => Obeyed::new(store, rules, &record, &metadata),
+            Ok(metadata) => EffectiveSettings::new(store, rules, &record, &metadata),
             // The secret's own limit is unreadable, so keep the stored one unless the store's is higher.
-            Err(_) => Obeyed {
-                settings: Obeyed::raising(store.keep_versions, &record).settings,
-                ..Obeyed::new(store, rules, &record, &SecretMetadata::default())
+            Err(_) => EffectiveSettings {
+                settings: EffectiveSettings::raising(store.keep_versions, &record).settings,
+                ..EffectiveSettings::new(store, rules, &record, &SecretMetadata::default())
             },
         })
     }
 
     /// The version limit for a write that does not apply the store's settings. The secret's stored limit may
     /// predate a raised or removed one, and would then destroy versions that should be retained.
-    async fn kept_by_now(
+    async fn current_version_limit(
         &self,
         call: &Call<'_>,
         name: &FullName,
         secret: SecretId,
-    ) -> Result<Obeyed, OperationError> {
+    ) -> Result<EffectiveSettings, OperationError> {
         let keeps_by_number = || -> Result<_, OperationError> {
             let secret = self.cluster.view().secret_description(&secret)?;
             Ok(secret.map(|secret| secret.settings.keep_versions.is_some()))
@@ -316,13 +316,13 @@ impl Operations {
             is_limited = keeps_by_number()?;
         }
         if is_limited != Some(true) {
-            return Ok(Obeyed::default());
+            return Ok(EffectiveSettings::default());
         }
-        let store = self.obeyed_settings(call, &name.store_path()).await?;
+        let store = self.current_store_settings(call, &name.store_path()).await?;
         // Read the secret again, after the barrier.
         let view = self.cluster.view();
         let Some(record) = view.secret(&secret)? else {
-            return Ok(Obeyed::default());
+            return Ok(EffectiveSettings::default());
         };
         let index = view.applied_index().unwrap_or(0);
         let metadata = call.open_metadata(secret, record.metadata.as_ref(), index).await;
@@ -331,7 +331,7 @@ impl Operations {
             // Unreadable metadata is no reason to reject a write that does not touch it.
             Ok(Err(_)) | Err(_) => store.keep_versions,
         };
-        Ok(Obeyed::raising(kept, &record))
+        Ok(EffectiveSettings::raising(kept, &record))
     }
 
     /// Reads the version that was just stored, and its secret. The write is committed, so no error here may
@@ -340,9 +340,9 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        stored: Stored,
+        stored: PutResult,
     ) -> Result<Written, OperationError> {
-        let Stored { secret, put, applied } = stored;
+        let PutResult { secret, put, applied } = stored;
         let waited = call.wait_applied(applied.index).await;
         waited.map_err(|_| OperationError::OutcomeUnknown)?;
         let view = self.cluster.view();

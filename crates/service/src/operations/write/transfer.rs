@@ -3,11 +3,11 @@
 //! The caller does not get the value, but readers of the destination do. So a transfer counts as a read of
 //! the source, and is audited under both secrets.
 
-use super::{Follows, Rules, Terms};
+use super::{Follows, PutOptions, Rules};
 use crate::operations::{
     AboutSecret, Caller, OperationError, Operations, Written,
     call::{Call, at},
-    cas_retry::Tries,
+    cas_retry::Backoff,
     change::BY_HAND,
     target::told,
 };
@@ -93,7 +93,7 @@ impl Operations {
             let same = "the source and the destination are the same secret";
             return Err(OperationError::Invalid(same.to_owned()));
         }
-        let mut tries = Tries::default();
+        let mut tries = Backoff::default();
         loop {
             match self
                 .transfer_once(source, destination, transfer, hooks, deadline)
@@ -130,7 +130,7 @@ impl Operations {
         writing.require(Right::Activate, None).await?;
         self.wait_briefly_for_rules(FETCH, deadline).await?;
         let place = writing.keyring.place(to);
-        let store = self.obeyed_settings(&writing, &to.store_path()).await?;
+        let store = self.current_store_settings(&writing, &to.store_path()).await?;
         if store.check_and_set_required {
             let required = OperationError::CheckAndSetRequired;
             return Err(writing.record_failure(place, required).await);
@@ -150,16 +150,16 @@ impl Operations {
             deleting.detail.clone_from(&reading.detail);
         }
         writing.detail = Some(format!("from {}", told(from)));
-        writing.made_of = Some(Precondition::Unchanged {
+        writing.based_on = Some(Precondition::Unchanged {
             secret: present.secret,
             revision: present.revision,
         });
-        let terms = Terms {
+        let terms = PutOptions {
             store,
             about: hooks.about,
             on_creation: hooks.on_creation,
             before: leaving(&reading, deleting.as_ref(), from, present.version),
-            ..Terms::default()
+            ..PutOptions::default()
         };
         let rules = Rules::activating(Some(Rules::KEEP_VERSIONS)).following(Follows::Anything);
         match self.try_put(&writing, to, &present.value, &rules, &terms).await? {

@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// The local secret.
-pub(super) struct Present {
+pub(super) struct LocalSecret {
     pub(super) secret: SecretId,
     pub(super) revision: u64,
     pub(super) metadata: SecretMetadata,
@@ -29,11 +29,11 @@ pub(super) struct Present {
     /// All version numbers that it ever used.
     pub(super) used: NumberRanges,
     /// Its versions. Destroyed ones may be missing.
-    pub(super) versions: BTreeMap<Version, PresentVersion>,
+    pub(super) versions: BTreeMap<Version, LocalVersion>,
 }
 
 /// A version of the local secret.
-pub(super) struct PresentVersion {
+pub(super) struct LocalVersion {
     pub(super) state: VersionState,
     pub(super) expires_ms: Option<u64>,
     pub(super) metadata: VersionMetadata,
@@ -59,7 +59,7 @@ pub(super) struct Comparison {
     /// Versions whose numbers are used locally, but whose values can be recovered only at the source.
     pub(super) only_numbers: Vec<Version>,
     /// Whether the metadata and version settings are to be copied from the source.
-    pub(super) is_told_anew: bool,
+    pub(super) copies_metadata: bool,
     /// The conflicts, as messages.
     pub(super) differences: Vec<String>,
 }
@@ -69,7 +69,7 @@ impl Comparison {
     /// against a digest. `now_ms` is state time.
     pub(super) fn new(
         there: &ImportedSecret,
-        here: Option<&Present>,
+        here: Option<&LocalSecret>,
         buried: &NumberRanges,
         now_ms: u64,
         has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
@@ -95,7 +95,7 @@ impl Comparison {
             .missing
             .sort_by_key(|number| (Some(*number) == there.active, *number));
         match here {
-            None => compared.is_told_anew = true,
+            None => compared.copies_metadata = true,
             // An unversioned source has no metadata, so keep what another source provided.
             Some(here) if matches!(&there.versions, ImportedVersions::Only(only) if here.is_copy_of_another(only)) =>
                 {}
@@ -115,7 +115,7 @@ impl Comparison {
     fn only(
         &mut self,
         there: &ImportedVersion,
-        here: &Present,
+        here: &LocalSecret,
         has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
     ) {
         let Some(active) = here.active.and_then(|active| here.versions.get(&active)) else {
@@ -144,7 +144,7 @@ impl Comparison {
         &mut self,
         number: Version,
         there: &ImportedVersion,
-        here: &Present,
+        here: &LocalSecret,
         now_ms: u64,
         has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
     ) {
@@ -209,7 +209,7 @@ impl Comparison {
     }
 
     /// Handles a version that has a value locally and is unreadable at the source.
-    fn hidden_there(&mut self, number: Version, there: ImportedState, here: &PresentVersion, is_copy: bool) {
+    fn hidden_there(&mut self, number: Version, there: ImportedState, here: &LocalVersion, is_copy: bool) {
         match hiding(there, here.state) {
             _ if !is_copy => self.differs(format!(
                 "version {number} has a value here, and cannot be read there"
@@ -235,7 +235,7 @@ impl Comparison {
 
     /// Reports versions that exist only locally. Imported ones are fine: the source has just stopped
     /// retaining them.
-    fn only_here(&mut self, source: &str, there: &BTreeMap<Version, ImportedVersion>, here: &Present) {
+    fn only_here(&mut self, source: &str, there: &BTreeMap<Version, ImportedVersion>, here: &LocalSecret) {
         let only_here = here.versions.iter().filter(|(number, version)| {
             version.state != VersionState::Destroyed
                 && !version.metadata.imported.starts_with(source)
@@ -251,7 +251,7 @@ impl Comparison {
         &mut self,
         there: Option<Version>,
         versions: &BTreeMap<Version, ImportedVersion>,
-        here: &Present,
+        here: &LocalSecret,
     ) {
         let Some(active) = there.filter(|active| here.active != Some(*active)) else {
             return;
@@ -295,17 +295,17 @@ impl Comparison {
         }
     }
 
-    fn told(&mut self, there: &ImportedSecret, here: &Present) {
+    fn told(&mut self, there: &ImportedSecret, here: &LocalSecret) {
         let (wanted, present) = (
-            Told::new(&there.metadata, &there.settings),
-            Told::new(&here.metadata, &here.settings),
+            CopiedFields::new(&there.metadata, &there.settings),
+            CopiedFields::new(&here.metadata, &here.settings),
         );
         let is_unfinished = here.metadata.imported == UNFINISHED;
         if wanted == present && !is_unfinished {
             return;
         }
         if is_unfinished || here.metadata.imported == present.fingerprint() || here.says_nothing() {
-            self.is_told_anew = true;
+            self.copies_metadata = true;
         } else if wanted.said == present.said {
             self.differs("it has other rules for its versions here");
         } else {
@@ -314,7 +314,7 @@ impl Comparison {
     }
 }
 
-impl Present {
+impl LocalSecret {
     /// Whether its active version was imported from another source than this unversioned value.
     fn is_copy_of_another(&self, only: &ImportedVersion) -> bool {
         let active = self.active.and_then(|active| self.versions.get(&active));
@@ -338,13 +338,13 @@ pub(super) const UNFINISHED: &str = "unfinished";
 
 /// The metadata and version settings that an import copies.
 #[derive(PartialEq, Serialize)]
-pub(super) struct Told<'a> {
-    said: Said<'a>,
+pub(super) struct CopiedFields<'a> {
+    said: CopiedMetadata<'a>,
     settings: &'a SecretSettings,
 }
 
 #[derive(PartialEq, Serialize)]
-struct Said<'a> {
+struct CopiedMetadata<'a> {
     description: &'a str,
     tags: &'a [String],
     kind: &'a str,
@@ -353,10 +353,10 @@ struct Said<'a> {
     check_and_set_required: bool,
 }
 
-impl<'a> Told<'a> {
+impl<'a> CopiedFields<'a> {
     pub(super) fn new(metadata: &'a SecretMetadata, settings: &'a SecretSettings) -> Self {
         Self {
-            said: Said {
+            said: CopiedMetadata {
                 description: &metadata.description,
                 tags: &metadata.tags,
                 kind: &metadata.kind,
@@ -422,11 +422,11 @@ mod tests {
     }
 
     /// Each version has its state, its import marker and the first byte of its value.
-    fn here(active: u32, versions: &[(u32, VersionState, &str, u8)]) -> Present {
+    fn here(active: u32, versions: &[(u32, VersionState, &str, u8)]) -> LocalSecret {
         let mut used = NumberRanges::default();
         let versions = versions.iter().map(|&(version, state, imported, value)| {
             used.insert(number(version));
-            let present = PresentVersion {
+            let present = LocalVersion {
                 state,
                 expires_ms: None,
                 metadata: VersionMetadata {
@@ -441,7 +441,7 @@ mod tests {
             (number(version), present)
         });
         let versions = versions.collect();
-        Present {
+        LocalSecret {
             secret: SecretId([1; 16]),
             revision: 1,
             metadata: SecretMetadata::default(),
@@ -452,12 +452,12 @@ mod tests {
         }
     }
 
-    fn compare(there: &ImportedSecret, here: Option<&Present>) -> Comparison {
+    fn compare(there: &ImportedSecret, here: Option<&LocalSecret>) -> Comparison {
         compare_after(&[], there, here)
     }
 
     /// Compares after secrets with these version numbers were deleted locally.
-    fn compare_after(buried: &[u32], there: &ImportedSecret, here: Option<&Present>) -> Comparison {
+    fn compare_after(buried: &[u32], there: &ImportedSecret, here: Option<&LocalSecret>) -> Comparison {
         let mut ranges = NumberRanges::default();
         buried.iter().for_each(|one| ranges.insert(number(*one)));
         Comparison::new(there, here, &ranges, 9, |value, digest| {
@@ -484,7 +484,7 @@ mod tests {
     use ImportedState::{Deleted, Destroyed, Enabled};
 
     #[test]
-    fn the_active_version_is_wanted_last() {
+    fn the_active_version_is_imported_last() {
         let there = there(2, &[(1, Enabled, None), (2, Enabled, None), (5, Deleted, None)]);
         let new = compare(&there, None);
         assert_eq!(new.missing, [1, 5, 2].map(number));
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_copied_follows_what_happened_there() {
+    fn imported_versions_follow_the_source() {
         let copied = here(3, &[(2, ENABLED, "at 2", 2), (3, ENABLED, "at 3", 3)]);
         // One version is new, one was deleted, and the first is no longer retained.
         let later = there(4, &[(3, Deleted, None), (4, Enabled, None), (5, Destroyed, None)]);
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn no_hidden_version_is_to_become_active() {
+    fn a_hidden_version_is_not_activated() {
         for state in [
             ImportedState::Disabled,
             Deleted,
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_that_was_copied_is_destroyed() {
+    fn imported_versions_are_never_destroyed() {
         let copied = here(2, &[(1, ENABLED, "at 1", 1), (2, ENABLED, "at 2", 2)]);
         let emptied = there(2, &[(1, Destroyed, None), (2, Destroyed, None)]);
         let compared = compare(&emptied, Some(&copied));
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_here_does_not_come_back() {
+    fn locally_deleted_versions_are_not_imported_again() {
         let numbered = there(3, &[(1, Enabled, None), (2, Enabled, None), (3, Enabled, None)]);
         let compared = compare_after(&[1, 2], &numbered, None);
         assert_eq!(
@@ -588,7 +588,7 @@ mod tests {
     }
 
     #[test]
-    fn values_tell_where_nobody_copied() {
+    fn versions_that_were_not_imported_are_compared_by_value() {
         let by_hand = here(1, &[(1, ENABLED, "", b'a')]);
         assert_eq!(
             compare(&there(1, &[(1, Enabled, None)]), Some(&by_hand)).unsure,
@@ -616,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_changed_here_is_a_difference() {
+    fn a_local_change_is_a_conflict() {
         let both = &[(1, Enabled, None), (2, Enabled, None)];
         let (one, two) = ((1, ENABLED, "at 1", 1), (2, ENABLED, "at 2", 2));
         for (active, versions, said) in [
@@ -644,25 +644,25 @@ mod tests {
     };
 
     #[test]
-    fn metadata_follows_unless_somebody_changed_it_here() {
+    fn metadata_follows_the_source_unless_changed_locally() {
         let mut there = there(1, &[(1, Enabled, None)]);
         there.metadata.custom.insert("team".to_owned(), "a".to_owned());
         let mut copied = here(1, &[(1, ENABLED, "at 1", 1)]);
-        assert!(compare(&there, Some(&copied)).is_told_anew);
+        assert!(compare(&there, Some(&copied)).copies_metadata);
         copied.metadata.custom.insert("team".to_owned(), "b".to_owned());
         let touched = compare(&there, Some(&copied));
         assert_eq!(touched.differences, ["its metadata is not the same here"]);
-        copied.metadata.imported = Told::new(&copied.metadata, &copied.settings).fingerprint();
-        assert!(compare(&there, Some(&copied)).is_told_anew);
+        copied.metadata.imported = CopiedFields::new(&copied.metadata, &copied.settings).fingerprint();
+        assert!(compare(&there, Some(&copied)).copies_metadata);
         copied.settings.check_and_set_required = true;
         assert_eq!(compare(&there, Some(&copied)).differences.len(), 1);
     }
 
     #[test]
-    fn what_was_copied_from_elsewhere_stays() {
+    fn versions_from_another_source_are_kept() {
         let mut copied = here(1, &[(1, ENABLED, "elsewhere", b'a')]);
         copied.metadata.custom.insert("team".to_owned(), "a".to_owned());
-        copied.metadata.imported = Told::new(&copied.metadata, &copied.settings).fingerprint();
+        copied.metadata.imported = CopiedFields::new(&copied.metadata, &copied.settings).fingerprint();
         let other = compare(&unnumbered("b"), Some(&copied));
         assert!(!other.is_another);
         assert_eq!(
@@ -676,7 +676,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_without_a_number_is_replaced_where_it_was_copied() {
+    fn an_imported_unversioned_value_is_replaced() {
         let there = unnumbered;
         let copied = here(4, &[(4, ENABLED, "kv1", b'a')]);
         assert!(compare(&there("a"), None).is_another);

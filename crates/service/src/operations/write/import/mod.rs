@@ -16,10 +16,10 @@ mod steps;
 
 use crate::operations::{
     Caller, OperationError, Operations,
-    call::{Applied, Call, at, outcome},
-    cas_retry::Tries,
+    call::{Call, LogPosition, at, outcome},
+    cas_retry::Backoff,
 };
-use compare::{Comparison, Present, PresentVersion};
+use compare::{Comparison, LocalSecret, LocalVersion};
 use conclave_audit::Subject;
 use conclave_catalog::metadata::{SecretMetadata, VersionMetadata};
 use conclave_cluster::{
@@ -29,7 +29,7 @@ use conclave_cluster::{
 };
 use conclave_types::{grants::Action as Right, name::FullName, plaintext::Plaintext};
 use std::collections::BTreeMap;
-use steps::Making;
+use steps::ImportPlan;
 use tokio::time::Instant;
 
 /// A secret as the source server has it.
@@ -107,11 +107,11 @@ pub struct Imported {
 }
 
 /// The current state of a name key.
-struct LiesThere {
-    present: Option<Present>,
+struct LocalState {
+    present: Option<LocalSecret>,
     /// The version numbers of deleted secrets of this name.
     buried: NumberRanges,
-    applied: Applied,
+    applied: LogPosition,
 }
 
 impl Operations {
@@ -136,7 +136,7 @@ impl Operations {
                 return Err(OperationError::Invalid(format!("{version}{error}")));
             }
         }
-        let mut tries = Tries::default();
+        let mut tries = Backoff::default();
         loop {
             match self.import_once(caller, name, there, is_trial, deadline).await {
                 // A concurrent request changed the secret.
@@ -162,16 +162,16 @@ impl Operations {
         self.wait_briefly_for_rules(FETCH, deadline).await?;
         let place = call.keyring.place(name);
         let _turn = self.changes.take(&place, deadline).await?;
-        let LiesThere {
+        let LocalState {
             present,
             buried,
             applied,
-        } = self.present_there(&call, name, place).await?;
+        } = self.local_state(&call, name, place).await?;
         if present.is_none() {
             let checked = name.check_new();
             checked.map_err(|error| OperationError::Invalid(error.to_string()))?;
         }
-        call.made_of = Some(match &present {
+        call.based_on = Some(match &present {
             Some(present) => Precondition::Unchanged {
                 secret: present.secret,
                 revision: present.revision,
@@ -189,7 +189,7 @@ impl Operations {
             })
         };
         let comparison = Comparison::new(there, present.as_ref(), &buried, applied.time_ms, has_value);
-        let making = Making::of(there, present.as_ref(), &comparison);
+        let making = ImportPlan::of(there, present.as_ref(), &comparison);
         if is_trial || !comparison.differences.is_empty() || making.is_nothing() {
             let would_change = is_trial && making.would_change();
             // Comparing values allows guessing them, so the audit entry shows it.
@@ -226,15 +226,15 @@ impl Operations {
     }
 
     /// Reads the current state of the name key. None of it is returned before the call is audited.
-    async fn present_there(
+    async fn local_state(
         &self,
         call: &Call<'_>,
         name: &FullName,
         place: Place,
-    ) -> Result<LiesThere, OperationError> {
+    ) -> Result<LocalState, OperationError> {
         let freshness = self.cluster.read_barrier(call.deadline).await?;
         let view = self.cluster.view();
-        let applied = Applied {
+        let applied = LogPosition {
             index: freshness.index,
             time_ms: view.time_ms().max(freshness.time_ms),
         };
@@ -246,7 +246,7 @@ impl Operations {
         let seen = place.secret;
         let seen = seen.map(|secret| view.secret_view_at(&secret, applied.time_ms));
         let Some(seen) = seen.transpose()?.flatten() else {
-            return Ok(LiesThere {
+            return Ok(LocalState {
                 present: None,
                 buried,
                 applied,
@@ -261,7 +261,7 @@ impl Operations {
             let sealed = version.metadata.as_ref();
             let metadata = call.open_version_metadata(seen.secret, sealed, applied.index);
             let record = view.version(&seen.secret, version.version)?;
-            let present = PresentVersion {
+            let present = LocalVersion {
                 state: version.state,
                 expires_ms: version.expires_ms,
                 metadata: metadata.await??,
@@ -269,7 +269,7 @@ impl Operations {
             };
             versions.insert(version.version, present);
         }
-        let present = Present {
+        let present = LocalSecret {
             secret: seen.secret,
             revision: seen.revision,
             metadata,
@@ -278,7 +278,7 @@ impl Operations {
             used: seen.used,
             versions,
         };
-        Ok(LiesThere {
+        Ok(LocalState {
             present: Some(present),
             buried,
             applied,
@@ -289,7 +289,7 @@ impl Operations {
     async fn know_digests(
         &self,
         call: &mut Call<'_>,
-        present: &Present,
+        present: &LocalSecret,
         index: u64,
     ) -> Result<(), OperationError> {
         let digests = present.versions.values().filter_map(|version| version.digest);

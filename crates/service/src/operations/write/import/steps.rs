@@ -2,7 +2,7 @@
 
 use super::{
     ImportedSecret, ImportedState, ImportedVersion, ImportedVersions,
-    compare::{Comparison, Present, Told, UNFINISHED},
+    compare::{Comparison, CopiedFields, LocalSecret, UNFINISHED},
 };
 use crate::operations::{
     OperationError,
@@ -17,9 +17,9 @@ use conclave_cluster::{
 use conclave_types::{name::FullName, plaintext::Plaintext, random::random_bytes};
 
 /// The plan for one import command.
-pub(super) struct Making<'a> {
+pub(super) struct ImportPlan<'a> {
     there: &'a ImportedSecret,
-    present: Option<&'a Present>,
+    present: Option<&'a LocalSecret>,
     comparison: &'a Comparison,
     /// The versions to create, in order.
     versions: Vec<(NumberChoice, &'a ImportedVersion)>,
@@ -35,10 +35,10 @@ pub(super) struct Making<'a> {
 /// steps, and a command has at most 1,024.
 const VERSIONS_MAX: usize = 200;
 
-impl<'a> Making<'a> {
+impl<'a> ImportPlan<'a> {
     pub(super) fn of(
         there: &'a ImportedSecret,
-        present: Option<&'a Present>,
+        present: Option<&'a LocalSecret>,
         comparison: &'a Comparison,
     ) -> Self {
         let to_note = first(&comparison.to_note);
@@ -102,7 +102,7 @@ impl<'a> Making<'a> {
 
     /// Whether anything changes besides creating versions.
     pub(super) fn changes_more(&self) -> bool {
-        let is_completed = self.comparison.is_told_anew || self.comparison.to_activate.is_some();
+        let is_completed = self.comparison.copies_metadata || self.comparison.to_activate.is_some();
         !self.to_note.is_empty() || !self.to_follow.is_empty() || self.completes && is_completed
     }
 
@@ -115,11 +115,11 @@ impl<'a> Making<'a> {
             to_note,
             to_follow,
             to_activate,
-            is_told_anew,
+            copies_metadata,
             ..
         } = self.comparison;
         let changes_versions = !to_note.is_empty() || !to_follow.is_empty() || to_activate.is_some();
-        is_new || *is_another || *is_told_anew || changes_versions
+        is_new || *is_another || *copies_metadata || changes_versions
     }
 
     /// The versions that are created without a value, which can be recovered only at the source.
@@ -323,9 +323,9 @@ impl<'a> Making<'a> {
                 imported: UNFINISHED.to_owned(),
                 ..SecretMetadata::default()
             }),
-            _ if !self.completes || !self.comparison.is_told_anew => None,
+            _ if !self.completes || !self.comparison.copies_metadata => None,
             present => Some(SecretMetadata {
-                imported: Told::new(metadata, settings).fingerprint(),
+                imported: CopiedFields::new(metadata, settings).fingerprint(),
                 changed_ms: present.map_or(0, |_| now_ms),
                 used_by: present.map_or_else(Vec::new, |present| present.metadata.used_by.clone()),
                 others: present.map_or_else(Default::default, |present| present.metadata.others.clone()),
@@ -340,7 +340,7 @@ impl<'a> Making<'a> {
     }
 
     fn settings_after(&self) -> SecretSettings {
-        match self.completes && self.comparison.is_told_anew {
+        match self.completes && self.comparison.copies_metadata {
             true => self.there.settings.clone(),
             false => self.settings_before(),
         }
@@ -418,5 +418,5 @@ fn changing(
         versions,
         change,
     };
-    call.step_saying(action, Some(detail), changing)
+    call.step_with_detail(action, Some(detail), changing)
 }
