@@ -1,8 +1,10 @@
-//! The nodes' CA and the clients' CA are never the same: whoever may sign for one must not be able to
-//! sign for the other. Bundles hold several certificates, and a key may stand in several
-//! certificates; so what is compared is every public key of both. Nor may a CA of one have issued a CA
-//! of the other: what the lower one signs, the upper one vouches for. (A chain between them whose
-//! middle is in neither bundle cannot be seen.)
+//! Reads the client CA bundle, and checks that it is separate from the node CA.
+//!
+//! A CA that may sign for clients must not be able to sign for nodes, or the reverse. A bundle holds several
+//! certificates, and one key may appear in several of them, so the check compares every public key of both
+//! bundles. A CA in one bundle must not have issued a CA in the other either, because trusting the issuer
+//! means trusting what the lower CA signs. A chain whose intermediate is in neither bundle cannot be
+//! detected.
 
 use super::TlsSection;
 use conclave_files::pem;
@@ -13,18 +15,18 @@ use x509_parser::{
     prelude::{FromDer, X509Certificate},
 };
 
-/// The authorities of a bundle that clients are judged by.
+/// The CA certificates that client certificates are verified against.
 pub struct ClientAuthorities {
     pub certificates: Vec<CertificateDer<'static>>,
-    /// What was left out of the file, each in a sentence that begins with it.
+    /// One warning for each item in the file that was skipped. Each begins with the file's path.
     pub remarks: Vec<String>,
 }
 
 impl ClientAuthorities {
-    /// Leaves out what vouches for nobody, as the last certificate of a full chain, while an authority remains.
+    /// Reads a bundle. Leaf certificates, as in a full chain, are skipped as long as a CA remains.
     ///
     /// # Errors
-    /// What cannot be used, beginning with the file.
+    /// The file is unusable. The message begins with its path.
     pub fn read(path: &Path) -> Result<Self, String> {
         let found = pem::certificates_and_rest(path).map_err(|fault| fault.to_string())?;
         let mut remarks: Vec<String> = found.left_out.iter().map(ToString::to_string).collect();
@@ -53,8 +55,8 @@ impl ClientAuthorities {
     }
 }
 
-/// Whom a certificate names that somebody else issued, and that issues none itself. (One that signs itself may
-/// stand for itself alone.)
+/// The subject of a leaf certificate. `None` for a CA, and for a self-signed certificate, which can be its
+/// own trust anchor.
 fn issued_to_no_authority(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let is_issued = certificate.issuer().as_raw() != certificate.subject().as_raw();
@@ -63,8 +65,8 @@ fn issued_to_no_authority(certificate: &[u8]) -> Option<String> {
     (is_issued && !is_authority).then(|| certificate.subject().to_string())
 }
 
-/// Refuses bundles that share a key or are of one chain. One that cannot be read is refused where it is to be used: it
-/// keeps no other from being replaced.
+/// Rejects node and client CA bundles that share a key or belong to one chain. An unreadable bundle is
+/// reported where it is loaded, so that it does not prevent the other from being reloaded.
 pub fn check_authorities(tls: &TlsSection) -> Result<(), String> {
     let (Some(clients), nodes) = (&tls.client_authority, &tls.node_authority) else {
         return Ok(());
@@ -125,8 +127,8 @@ fn public_keys<'a>(authorities: &'a [X509Certificate<'_>]) -> BTreeSet<&'a [u8]>
         .collect()
 }
 
-/// Whether a certificate is signed by another's key. Where the names say so and the kind of signature is
-/// unknown here, it is taken to be.
+/// Whether `issuer` signed `certificate`. If the names match and the signature algorithm is unknown, this
+/// assumes that it did.
 fn is_issued_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     certificate.issuer().as_raw() == issuer.subject().as_raw()
         && !matches!(
@@ -156,7 +158,7 @@ mod tests {
             authority.certificate_pem().to_owned()
         };
         let (nodes, clients) = (authority(AuthorityKind::Nodes), authority(AuthorityKind::Clients));
-        // Two certificates of one key.
+        // Two certificates for the same key.
         let key = KeyPair::generate().unwrap();
         let of_key = |name: &str| {
             let mut params = CertificateParams::new([name.to_owned()]).unwrap();
@@ -190,7 +192,7 @@ mod tests {
         }
         assert_eq!(check(&[&clients], &[]), Ok(()), "refused where it is used");
 
-        // A CA, one that it issued, and one of its name that it did not.
+        // A CA, a CA that it issued, and a CA issued by another key with the same name.
         let issuer = Issuer::new(authority_params("upper"), &key);
         let upper = authority_params("upper").self_signed(&key).unwrap().pem();
         let lower_key = KeyPair::generate().unwrap();

@@ -1,48 +1,52 @@
-//! `[crud]`: who calls the CRUD secrets API, and who decides what they may do.
+//! The `[crud]` section: authentication and authorization for the CRUD API.
 
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
-/// `[crud]`. A variable of the API's own name sets a key too; those that begin with `CONCLAVE_` outrank it.
+/// `[crud]`. Four keys can also be set by the API's own environment variables, which `CONCLAVE_*` variables
+/// override.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CrudSection {
-    /// Whether callers need a token of the identity provider (`SECRETS_API_REQUIRE_AUTH`). Default: in every cluster but one
-    /// for development, where alone it can be false.
+    /// Require a token from the identity provider (`SECRETS_API_REQUIRE_AUTH`). Default: true. Only a
+    /// development cluster allows false, and defaults to it.
     pub require_auth: Option<bool>,
-    /// Whether a token needs the scope of what is asked (`SECRETS_ENFORCE_SCOPES`). Default: the same.
+    /// Require the token to have the scope of the operation (`SECRETS_ENFORCE_SCOPES`). Default: true. Only a
+    /// development cluster allows false, and defaults to it.
     pub enforce_scopes: Option<bool>,
-    /// For whom tokens have to be made out that say for whom they are (`SECRETS_AUDIENCE`). Default `crud.secrets`.
+    /// The audience that a token must name if it has an `aud` claim (`SECRETS_AUDIENCE`). Default
+    /// `crud.secrets`.
     pub audience: String,
-    /// `dev` or `test` opens the store `yaml` for writing, and the routes for development (`ENVIRONMENT`). Everything else is
-    /// production. Default: `dev` in a cluster for development, else `production`.
+    /// `dev` or `test` enables writes to `yaml://` and the development routes (`ENVIRONMENT`). Any other
+    /// value means production. Default: `dev` in a development cluster, otherwise `production`.
     pub environment: Option<String>,
-    /// The identity provider: an issuer of OpenID Connect, without `.well-known/openid-configuration`. Default none.
+    /// The OpenID Connect issuer URL, without `/.well-known/openid-configuration`.
     pub issuer: Option<String>,
-    /// Where its keys lie (JWKS), if it has no such configuration. `issuer` is then compared alone. Default none.
+    /// The URL of the provider's signing keys (JWKS), if it has no discovery document. `issuer` is then only
+    /// compared with tokens, not contacted.
     pub jwks_url: Option<String>,
-    /// The authority of the provider's certificate, in PEM. Default: those that the system trusts.
+    /// PEM file of the CA that signs the provider's TLS certificate. Default: the system's trusted CAs.
     pub provider_authority: Option<PathBuf>,
-    /// A policy decision point that is asked before anything is done (AuthZEN 1.0), without `access/v1/evaluation`.
-    /// Default none: the grants of `jwt:SUBJECT` decide.
+    /// The URL of an AuthZEN 1.0 policy decision point that authorizes every request, without
+    /// `/access/v1/evaluation`. If unset, the grants of `jwt:SUBJECT` apply.
     pub decision_point: Option<String>,
-    /// The authority of its certificate, in PEM. Default: those that the system trusts.
+    /// PEM file of the CA that signs the decision point's TLS certificate. Default: the system's trusted CAs.
     pub decision_point_authority: Option<PathBuf>,
-    /// A file with the token that is presented there. Default none.
+    /// File with the token that the node presents to the decision point.
     pub decision_point_token_file: Option<PathBuf>,
-    /// How long it may take to answer in all, in milliseconds. Default 2000, at most 3000.
+    /// Timeout for a decision, including retries, in milliseconds. Default 2000, at most 3000.
     pub decision_timeout_ms: u64,
-    /// How often it is asked again within that time if it cannot be reached. Default 1.
+    /// Retries within that timeout if the decision point is unreachable. Default 1.
     pub decision_retries: u32,
-    /// What it is told that a read is for. Default `read`; some policies say `execute`.
+    /// The purpose sent to the decision point for a read. Default `read`; some policies expect `execute`.
     pub read_purpose: String,
-    /// Obligations of its decisions that need not be kept. Any other that is not known denies. Default none.
+    /// Obligations in a decision that may be ignored. Any other unknown obligation denies the request.
     pub advisory_obligations: Vec<String>,
-    /// How many names a listing or a search answers where nobody says it, and at most. Default 100.
+    /// Default and maximum number of names that a listing or search returns. Default 100.
     pub list_limit: u32,
 }
 
-/// The API's own variables, and the keys that they set.
+/// The API's own environment variables, and the keys that they set.
 pub(super) const VARIABLES: [(&str, &str); 4] = [
     ("SECRETS_API_REQUIRE_AUTH", "crud.require_auth"),
     ("SECRETS_ENFORCE_SCOPES", "crud.enforce_scopes"),
@@ -51,7 +55,7 @@ pub(super) const VARIABLES: [(&str, &str); 4] = [
 ];
 
 impl CrudSection {
-    /// Whether it is for development or tests; `by_default` where nobody said.
+    /// Whether `environment` is `dev` or `test`; `by_default` if it is unset.
     pub fn is_for_development(&self, by_default: bool) -> bool {
         let said = self.environment.as_deref();
         said.map_or(by_default, |environment| matches!(environment, "dev" | "test"))
@@ -65,7 +69,7 @@ impl CrudSection {
         ]
     }
 
-    /// Every key that has no default.
+    /// Gives a value to every optional key, so that serializing the section lists all keys.
     pub(super) fn with_every_key(self) -> Self {
         let (text, path) = (Some(String::new()), Some(Path::new("").to_owned()));
         Self {
@@ -83,7 +87,8 @@ impl CrudSection {
     }
 }
 
-/// How a value of such a variable is written in the file: programs that read them take more words than TOML.
+/// Converts the value of one of the API's own variables to TOML. Booleans may also be `1`, `yes`, `on` and so
+/// on.
 pub(super) fn written(key: &str, value: &str) -> String {
     let is_flag = matches!(key, "crud.require_auth" | "crud.enforce_scopes");
     match value.trim().to_ascii_lowercase().as_str() {

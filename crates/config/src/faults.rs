@@ -1,6 +1,7 @@
-//! All that keeps a file from being a configuration, not only the first: every place where it is no
-//! TOML, else every unknown key and every value of a wrong type. A message may quote what stands there,
-//! except what stands in `[grants]`: that names secrets, and messages are logged.
+//! Collects all parse errors of a configuration file, not only the first: every TOML syntax error or, if
+//! there are none, every unknown key and every value of the wrong type.
+//!
+//! A message may quote the file, except `[grants]`: that section names secrets, and messages are logged.
 
 use super::{Config, layers::line_at};
 use conclave_types::grants::without_quoted;
@@ -8,7 +9,7 @@ use serde::Deserialize;
 use std::ops::Range;
 use toml::de::{DeTable, DeValue, Deserializer};
 
-/// One fault of a file's form.
+/// One syntax or type error in a configuration file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fault {
     /// 1-based.
@@ -16,14 +17,14 @@ pub struct Fault {
     pub message: String,
 }
 
-/// So many are told; whoever has more looks again afterwards.
+/// The maximum number of errors reported for one file.
 const MOST: usize = 50;
 
-/// Finds them, in the order of the file.
+/// Returns the errors in file order.
 pub fn faults(text: &str) -> Vec<Fault> {
     let (mut document, malformed) = DeTable::parse_recoverable(text);
     let mut found: Vec<Fault> = malformed.iter().map(|error| fault(text, error)).collect();
-    // What could be guessed of a file that is no TOML would give rise to guesses.
+    // Type errors in a partly recovered document would be spurious.
     while malformed.is_empty() && found.len() < MOST {
         let Err(error) = Config::deserialize(Deserializer::from(document.clone())) else {
             break;
@@ -36,7 +37,7 @@ pub fn faults(text: &str) -> Vec<Fault> {
             fault.message = without_quoted(&fault.message);
         }
         found.push(fault);
-        // Without what is wrong the next fault shows.
+        // Remove the bad entry to reveal the next error.
         if !error
             .span()
             .is_some_and(|place| remove(document.get_mut(), &place))
@@ -45,7 +46,7 @@ pub fn faults(text: &str) -> Vec<Fault> {
         }
     }
     found.sort_by_key(|fault| fault.line);
-    // After one slip the parser often complains about the rest of its line as well.
+    // After one error the parser often reports the rest of the line as well.
     found.dedup_by_key(|fault| fault.line);
     found.truncate(MOST);
     found
@@ -63,8 +64,7 @@ fn in_grants(document: &DeTable<'_>, place: &Range<usize>) -> bool {
     grants.is_some_and(|(_, value)| lies_in(value, place))
 }
 
-/// Removes the entry that lies at a place, or that has an array with something at that place. False:
-/// there is none.
+/// Removes the entry at this span, or the entry whose array contains it. Returns false if there is none.
 fn remove(table: &mut DeTable<'_>, place: &Range<usize>) -> bool {
     for (_, value) in table.iter_mut() {
         if let DeValue::Table(inner) = value.get_mut()
@@ -151,7 +151,7 @@ key = 1
                 assert!(!message.contains("marked"), "{text}: {message}");
             }
         }
-        // Elsewhere people are told what they wrote.
+        // Outside `[grants]`, the message quotes the input.
         assert!(faults("marked = 1\n")[0].message.contains("marked"));
     }
 

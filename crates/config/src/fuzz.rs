@@ -1,4 +1,4 @@
-//! Any text as a configuration file, with any variables and flags over it.
+//! Fuzz tests: arbitrary configuration files, environment variables and flags.
 
 use super::{
     Override,
@@ -8,7 +8,7 @@ use conclave_fuzz::{explore, in_bounded_memory};
 use conclave_pki::{NodeName, is_name};
 use std::path::Path;
 
-/// Parts the file, the environment and the flags.
+/// Separates the file, the environment and the flags in the input.
 const PART: &str = "\n---\n";
 
 #[test]
@@ -56,7 +56,7 @@ fn layers() {
     });
 }
 
-/// Names of clusters and nodes, which become names in certificates.
+/// Cluster and node names, which end up in certificates.
 #[test]
 fn node_names() {
     explore!("node_names", ["a-1", "", "A", "a/b", "é"], |input: &[u8]| {

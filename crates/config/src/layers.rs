@@ -1,4 +1,4 @@
-//! Reads the file and lays environment and flags over it.
+//! Loads the configuration file and applies overrides from the environment and from flags.
 
 use super::{Config, TailnetName, crud};
 use conclave_files::{FileFault, text};
@@ -6,31 +6,31 @@ use conclave_types::grants::without_quoted;
 use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
 
-/// A key set outside of the file.
+/// A key that is set outside the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Override {
-    /// The key's path, as `api.listen`.
+    /// The key's path, such as `api.listen`.
     pub key: String,
-    /// Its value: TOML, or a plain string where it is not TOML of the right type.
+    /// The value. It is parsed as TOML, or used as a string if it is not TOML of the key's type.
     pub value: String,
-    /// Where it comes from, for messages: `environment variable CONCLAVE_API__LISTEN`, `--set`.
+    /// The source, for messages: `environment variable CONCLAVE_API__LISTEN` or `--set`.
     pub origin: String,
 }
 
-/// Why a configuration cannot be used at all. [`conclave_config_check`] finds the rest.
+/// A configuration cannot be loaded. `conclave-config-check` validates one that can.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
     #[error(transparent)]
     Unreadable(#[from] FileFault),
-    /// The file is not what it should be.
+    /// The file has a syntax error, an unknown key or a value of the wrong type.
     #[error("{}:{line}: {message}", path.display())]
     Malformed {
         path: PathBuf,
         line: usize,
         message: String,
     },
-    /// A key set outside of the file is unknown or has a wrong value.
+    /// An override names an unknown key or has an invalid value.
     #[error("{origin}: {message}")]
     Override { origin: String, message: String },
 }
@@ -49,25 +49,25 @@ impl Override {
     }
 }
 
-/// Reads a file and lays `overrides` over it, later ones winning.
+/// Reads a file and applies `overrides`. Later ones take precedence.
 pub fn load(path: &Path, overrides: &[Override]) -> Result<Config, ConfigError> {
     parse(path, &text::read(path, FILE_LIMIT_BYTES)?, overrides)
 }
 
-/// The most bytes of a configuration file, in which grants may stand.
+/// The maximum size of a configuration file, which may contain grants.
 pub const FILE_LIMIT_BYTES: u64 = 16 << 20;
 
 const PREFIX: &str = "CONCLAVE_";
 
-/// The overrides among environment variables: `CONCLAVE_SECTION__KEY` and, for the keys outside of
-/// sections, `CONCLAVE_KEY`. Other variables, such as those of the client commands, are left alone.
+/// Finds the overrides among environment variables: `CONCLAVE_SECTION__KEY`, and `CONCLAVE_KEY` for top-level
+/// keys. Other variables, such as those of the CLI, are ignored.
 pub fn overrides_from_environment(variables: impl Iterator<Item = (String, String)>) -> Vec<Override> {
     const OUTSIDE_OF_SECTIONS: [&str; 5] =
         ["node_name", "cluster_name", "data_dir", "dev", "root_token_file"];
     let mut overrides: Vec<Override> = variables
         .filter_map(|(variable, value)| {
             if let Some((_, key)) = crud::VARIABLES.iter().find(|(name, _)| *name == variable) {
-                // Other programs read them too, and take an empty one for none.
+                // Other programs read these variables too, and treat an empty one as unset.
                 return (!value.trim().is_empty()).then(|| Override {
                     key: (*key).to_owned(),
                     value: crud::written(key, &value),
@@ -83,7 +83,7 @@ pub fn overrides_from_environment(variables: impl Iterator<Item = (String, Strin
             })
         })
         .collect();
-    // Of two that set the same key the one with our prefix comes last, and wins.
+    // If two variables set the same key, the one with our prefix sorts last and takes precedence.
     overrides.sort_by(|a, b| (&a.key, is_ours(a)).cmp(&(&b.key, is_ours(b))));
     overrides
 }
@@ -92,8 +92,9 @@ fn is_ours(setting: &Override) -> bool {
     setting.origin.contains(PREFIX)
 }
 
-/// How a variable should be named that was to set a key and has one underscore where two belong. Those that set none
-/// are other programs' (Kubernetes sets some for a service with this name).
+/// The correct name of a variable that has one underscore between section and key instead of two. `None` if
+/// it matches no key: it then belongs to another program (Kubernetes sets such variables for a service named
+/// `conclave`).
 pub fn meant_by(variable: &str) -> Option<String> {
     let key = variable.strip_prefix(PREFIX)?.to_lowercase();
     let (section, key) = key.split_once('_')?;
@@ -101,7 +102,7 @@ pub fn meant_by(variable: &str) -> Option<String> {
     is_key.then(|| format!("{PREFIX}{}__{}", section.to_uppercase(), key.to_uppercase()))
 }
 
-/// All keys, with their defaults, or empty where there is none.
+/// All keys with their defaults, or with a placeholder if they have none.
 fn every_key() -> toml::Table {
     let mut config = Config::default();
     config.cluster.advertise = Some(String::new());
@@ -133,7 +134,7 @@ pub(super) fn parse(path: &Path, text: &str, overrides: &[Override]) -> Result<C
     Ok(config)
 }
 
-/// Sets one key, as TOML where that gives a value of the key's type, else as a string.
+/// Sets one key: as TOML if that gives a value of the key's type, otherwise as a string.
 fn lay_over(table: &toml::Table, setting: &Override) -> Result<(toml::Table, Config), ConfigError> {
     let string = toml::Value::String(setting.value.clone());
     let as_toml = toml::from_str::<toml::Table>(&format!("value = {}", setting.value));
@@ -154,7 +155,7 @@ fn lay_over(table: &toml::Table, setting: &Override) -> Result<(toml::Table, Con
     Err(refused(setting, message))
 }
 
-/// Parts of a key that is set outside of the file. Tables are taken apart recursively.
+/// The maximum depth of an override's key, because nested tables are dropped recursively.
 const KEY_PARTS_LIMIT: usize = 32;
 
 fn set(table: &mut toml::Table, key: &str, value: toml::Value) -> Result<(), String> {
@@ -182,7 +183,8 @@ fn deserialize<T: DeserializeOwned>(table: &toml::Table) -> Result<T, String> {
         .map_err(|error: toml::de::Error| error.message().to_owned())
 }
 
-/// Nothing is quoted of a value of `[grants]`: it names secrets, and this is logged.
+/// The error for an invalid override. It quotes no value of `[grants]`, which names secrets, because it is
+/// logged.
 fn refused(setting: &Override, message: String) -> ConfigError {
     let is_of_grants = setting.key.split('.').next() == Some("grants");
     let message = if is_of_grants {
@@ -380,7 +382,7 @@ mod tests {
         }
     }
 
-    /// The ways, in lower case, in which a row may tell a default.
+    /// The accepted spellings of a default in a table row, in lower case.
     fn defaults_as_written(value: &toml::Value) -> Vec<String> {
         match value {
             toml::Value::Integer(number) => {

@@ -1,9 +1,9 @@
-//! A node's configuration: one TOML file, environment variables and flags over it.
+//! A node's configuration, from a TOML file, environment variables and flags.
 //!
-//! The file is the whole truth about a node; nothing is configured elsewhere. Every key is a field
-//! below, documented with its unit and default; unknown keys are refused. Three layers, later ones
-//! win: the file, the environment (`CONCLAVE_API__LISTEN` sets `listen` in `[api]`, `CONCLAVE_DATA_DIR`
-//! sets `data_dir`), flags (`--set api.listen=…`). Relative paths are relative to the file's folder.
+//! Every key is a field of [`Config`], whose doc comment gives its unit and default and becomes the
+//! configuration reference. Unknown keys are rejected. Environment variables override the file
+//! (`CONCLAVE_API__LISTEN` sets `listen` in `[api]`, and `CONCLAVE_DATA_DIR` sets `data_dir`), and flags
+//! (`--set api.listen=…`) override both. Relative paths are resolved against the file's directory.
 //!
 //! May depend on `conclave-types`, `conclave-files` and `conclave-audit-retention`.
 

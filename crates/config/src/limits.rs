@@ -1,4 +1,4 @@
-//! `[limits]`: what the API listener accepts, and what it answers beyond that.
+//! The `[limits]` section: size limits, rate limits and timeouts of the API listener.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,64 +6,67 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitsSection {
-    /// Bytes of one secret value. Default 1 MiB; more is answered 400.
+    /// Maximum size of a secret value, in bytes. Default 1 MiB. A larger one gets 413, or 400 in the setec
+    /// and Scaleway APIs.
     pub value_bytes: usize,
-    /// Bytes of one request body. Default 2 MiB (a value in base64 takes a third more than the
-    /// value itself); more is answered 400 in setec's API, 413 in Conclave's own.
+    /// Maximum size of a request body, in bytes. Default 2 MiB, because base64 adds a third to a value. A
+    /// larger one gets 413, or 400 in the setec and Scaleway APIs.
     pub body_bytes: usize,
-    /// Bytes of a request's line and headers. Default 16 KiB, at least 8 KiB; more is answered 431.
+    /// Maximum size of a request line and headers, in bytes. Default 16 KiB, at least 8 KiB. Larger requests
+    /// get 431.
     pub header_bytes: usize,
-    /// Open connections. Default 4096; more wait in the kernel's queue until one closes. The node does
-    /// not start where their files and its own are more than the process may have open.
+    /// Maximum open connections. Default 4096. Further ones wait in the kernel's accept queue. The node does
+    /// not start if its file descriptor limit is too low for this many.
     pub connections: usize,
-    /// Open connections of one address. Default 512; more are closed at once.
+    /// Maximum open connections from one address. Default 512. Further ones are closed immediately.
     pub connections_per_source: usize,
-    /// Requests being worked on, from the reading of their bodies until their answers were sent.
-    /// Default 1024; more are answered 503 with `Retry-After`. Callers without grants have a
-    /// sixteenth of as many (at least one) for themselves, and none of these; health needs none.
+    /// Maximum concurrent requests, counted from reading the body until the response is sent. Default 1024.
+    /// Further ones get 503 with `Retry-After`. Callers without grants have a separate pool, a sixteenth of
+    /// this size (at least one). Health checks are exempt.
     pub requests_in_flight: usize,
-    /// Requests of one principal being worked on, in the same sense. Default 128, an eighth of
-    /// `requests_in_flight`, so that a few principals cannot take all; more are answered 429.
+    /// Maximum concurrent requests of one principal. Default 128, an eighth of `requests_in_flight`, so that
+    /// a few principals cannot use all slots. Further ones get 429.
     pub requests_in_flight_per_principal: usize,
-    /// Bytes of large answers that wait to be sent: of those that have more bytes than `body_bytes`, such
-    /// as long listings. Default 256 MiB, of which one principal may have a quarter, but always one answer
-    /// that there is room for; more are answered 503 with `Retry-After`.
+    /// Memory for unsent responses that are larger than `body_bytes`, such as long listings, in bytes.
+    /// Default 256 MiB. One principal may use a quarter, or one response of any size that fits. Further
+    /// requests get 503 with `Retry-After`.
     pub large_answer_bytes: usize,
-    /// Streams of audit records, events or backups at once. Default 4096, of which one principal may have a quarter,
-    /// but always one; more are answered 503 with `Retry-After`.
+    /// Maximum concurrent audit streams, event streams and backups. Default 4096. One principal may use a
+    /// quarter (at least one). Further ones get 503 with `Retry-After`.
     pub streams: usize,
-    /// Requests of one principal in a second, on this node. Default 10000; more are answered 429.
+    /// Rate limit for one principal on this node, in requests per second. Default 10000. Further requests get
+    /// 429.
     pub requests_per_s_per_principal: u32,
-    /// Keys and tokens that are nobody's, presented from one address (of IPv6: one network of 64 bits) in a second, on
-    /// this node. Default 10, ten times as many at once; then further ones are answered 429.
+    /// Rate limit for unknown keys and tokens from one address (for IPv6, one /64) on this node, per second.
+    /// Default 10, with a burst of ten times as many. Further ones get 429.
     pub unknown_keys_per_s_per_source: u32,
-    /// Keys of Tailscale's API that live at once; as many tokens of OAuth clients may live beside them, of which one
-    /// client gets a tenth in an hour, on this node. Default 10000; no further one is made then.
+    /// Maximum valid keys of the Tailscale API. Default 10000. The same limit applies separately to OAuth
+    /// access tokens, and one OAuth client may obtain a tenth of it per hour on each node.
     pub api_keys: usize,
-    /// Machines that joined, those included that wait for approval. Default 100000; no further one joins then.
+    /// Maximum enrolled devices, including those that wait for approval. Default 100000.
     pub devices: usize,
-    /// Refusals of one principal for want of a right to one action that get an audit record of their
-    /// own, on this node. Default 10 at once, and one more in each five minutes; more share a record
-    /// with a count, and so do all that were answered 429.
+    /// How many denials of one principal and action this node logs as individual audit entries. Default 10,
+    /// as a burst that refills by one every five minutes. Further denials, and all 429 responses, are
+    /// aggregated into entries with a count.
     pub refusal_records_per_10_s: u32,
-    /// Audit records that one principal may bring about a day, on this node, a tenth of them at once. Default 10000000,
-    /// which is 115 a second all day; what would need more is answered 429. 0: no limit.
+    /// Audit entries that one principal may cause per day on this node, with a burst of a tenth. Default
+    /// 10000000 (115 per second). Further requests get 429. 0 means no limit.
     pub audit_records_per_day_per_principal: u32,
-    /// Time for the TLS handshake, in milliseconds. Default 5000; then the connection closes.
+    /// Timeout for the TLS handshake, in milliseconds. Default 5000.
     pub handshake_timeout_ms: u64,
-    /// Time to send a request's headers, also the time that a connection may idle between two
-    /// requests, in milliseconds. Default 30000; then the connection closes.
+    /// Timeout for receiving a request's headers, and for an idle connection between requests, in
+    /// milliseconds. Default 30000.
     pub header_timeout_ms: u64,
-    /// Time to send a request's body, in milliseconds. Default 10000; then 408.
+    /// Timeout for receiving a request's body, in milliseconds. Default 10000. Slower requests get 408.
     pub body_timeout_ms: u64,
-    /// Time for an answer, in milliseconds. Default 5000; then the outcome is reported unknown.
+    /// Timeout for processing a request, in milliseconds. Default 5000. After it, the response says that the
+    /// outcome is unknown.
     pub request_timeout_ms: u64,
-    /// Time that a client may take for an answer that waits to be sent, in milliseconds. Default
-    /// 30000; then the connection closes.
+    /// Timeout for a client to read a response, in milliseconds. Default 30000. After it, the connection is
+    /// closed.
     pub send_timeout_ms: u64,
-    /// Time that a stopping node gives to requests that it accepted, in milliseconds; also the time
-    /// that a connection has to end in once its certificate expired, or certificates were read
-    /// again. Default 10000.
+    /// Grace period for requests in progress at shutdown, in milliseconds. It also applies to a connection
+    /// whose certificate expired, and after certificates are reloaded. Default 10000.
     pub shutdown_grace_ms: u64,
 }
 

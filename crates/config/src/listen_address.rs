@@ -1,9 +1,9 @@
-//! `listen`: an IP address and a port. Whoever writes something else is told what it is.
+//! Parses a `listen` address (IP address and port), with a specific error for each common mistake.
 
 use serde::{Deserialize, Deserializer, de::Error};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Reads the value of a key `listen`.
+/// Deserializes the value of a `listen` key.
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::Error> {
     parse(&String::deserialize(deserializer)?).map_err(D::Error::custom)
 }

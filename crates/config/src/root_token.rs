@@ -1,5 +1,5 @@
-//! The root token of a development cluster: whoever presents it has all rights, in APIs whose callers are known by a
-//! token. Only its digest is kept, so that no log can show it.
+//! The fixed root token of a development cluster, which has all permissions in the APIs that accept tokens.
+//! Only its digest is held in memory, so that it cannot be logged.
 
 use conclave_files::{Exposure, Fault, FileFault, text};
 use sha2::{Digest, Sha256};
@@ -12,19 +12,19 @@ use std::{
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// What a token has to be to be recognised.
+/// The SHA-256 digest of the root token.
 pub struct RootToken([u8; 32]);
 
-/// Why a text is no token. The message does not repeat it.
+/// A string is not a valid token. The message does not quote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a token has 1 to {LIMIT_BYTES} characters of ASCII, without spaces")]
 pub struct NoToken;
 
-/// The longest token.
+/// The maximum length of a token.
 const LIMIT_BYTES: usize = 256;
 
 impl RootToken {
-    /// Refuses what no header could carry.
+    /// Rejects a token that an HTTP header cannot carry.
     pub fn check(token: &str) -> Result<(), NoToken> {
         let fits = (1..=LIMIT_BYTES).contains(&token.len());
         (fits && token.bytes().all(|byte| byte.is_ascii_graphic()))
@@ -32,10 +32,10 @@ impl RootToken {
             .ok_or(NoToken)
     }
 
-    /// Writes a token into a file that only its owner reads.
+    /// Writes a token to a file with mode 0600.
     pub fn write(token: &str, path: &Path) -> std::io::Result<()> {
         let new = path.with_extension("new");
-        // One that was left there may be open to others.
+        // A leftover temporary file may be readable by others.
         if let Err(error) = fs::remove_file(&new)
             && error.kind() != std::io::ErrorKind::NotFound
         {
@@ -51,7 +51,7 @@ impl RootToken {
         fs::rename(&new, path)
     }
 
-    /// The token in a file, for its owner.
+    /// Reads the token itself from a file, which other users must not be able to read.
     pub fn text_in(path: &Path) -> Result<Zeroizing<String>, FileFault> {
         let refused = |reason: String| Fault::of_all(reason).of(path);
         let metadata = fs::metadata(path).map_err(|error| refused(error.to_string()))?;
@@ -64,17 +64,17 @@ impl RootToken {
         Ok(Zeroizing::new(token.to_owned()))
     }
 
-    /// Recognises the token in a file.
+    /// Reads a token file and keeps the digest.
     pub fn read(path: &Path) -> Result<Self, FileFault> {
         Self::text_in(path).map(|token| Self::of(&token))
     }
 
-    /// Recognises this token.
+    /// Computes the digest of a token.
     pub fn of(token: &str) -> Self {
         Self(digest(token.as_bytes()))
     }
 
-    /// Whether this is it. That takes as long however much of it is right.
+    /// Compares a presented token in constant time.
     pub fn is(&self, presented: &[u8]) -> bool {
         self.0.ct_eq(&digest(presented)).into()
     }

@@ -1,45 +1,45 @@
-//! `[scaleway]`: where the projects and regions of Scaleway's API lead.
+//! The `[scaleway]` section: maps Scaleway projects to namespaces, and regions to KV mounts.
 
 use conclave_types::name::{NamespacePath, StoreName, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// `[scaleway]`. All nodes have to say the same here.
+/// `[scaleway]`. It must be the same on every node.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ScalewaySection {
-    /// The id of the project that is the root namespace, and the organization's id as well. Default
+    /// The ID of the project that maps to the root namespace. It is also the organization ID. Default
     /// `00000000-0000-4000-8000-000000000000`.
     pub default_project: Uuid,
-    /// Other projects: the namespace that each is, by the project's id. New keys are made for what is said here; a key
-    /// keeps the namespace that it was made for. Default none.
+    /// Further projects: a table from project ID to namespace. An API key stays bound to the namespace that
+    /// its project had when the key was created.
     pub projects: BTreeMap<Uuid, NamespacePath>,
-    /// The regions, and where the key/value store of each is mounted in a project's namespace. Default:
-    /// `fr-par` at `secret`, `nl-ams` and `pl-waw` at their own names.
+    /// A table from region to the path of its KV mount in a project's namespace. Default: `fr-par` at
+    /// `secret`, and `nl-ams` and `pl-waw` at their own names.
     pub regions: BTreeMap<Region, StoreName>,
 }
 
-/// A region's name as clients can say it: `fr-par`.
+/// A region name in the form that Scaleway's clients accept, such as `fr-par`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Region(String);
 
-/// A text names no region.
+/// A string is not a valid region name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a region is two small letters, a hyphen, and three to seven small letters")]
 pub struct NoRegion;
 
 impl ScalewaySection {
-    /// The region that callers get where nobody says one.
+    /// The region that is used if a caller names none.
     pub const DEFAULT_REGION: &str = "fr-par";
 
-    /// The namespace that a project is.
+    /// The namespace that a project maps to.
     pub fn namespace_of(&self, project: Uuid) -> Option<NamespacePath> {
         let configured = self.projects.get(&project).cloned();
         configured.or_else(|| (project == self.default_project).then(NamespacePath::root))
     }
 
-    /// A region by its name, and where its store is mounted.
+    /// Looks up a region, and returns its name and the path of its mount.
     pub fn region(&self, name: &str) -> Option<(&str, &StoreName)> {
         let (region, store) = self.regions.get_key_value(&Region(name.to_owned()))?;
         Some((&region.0, store))

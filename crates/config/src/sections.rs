@@ -1,4 +1,4 @@
-//! The sections of the file and their keys. A default stands beside each key.
+//! The sections and keys of the configuration file, with their defaults.
 
 use super::{CrudSection, LimitsSection, ScalewaySection, TailnetName, TailnetSection, listen_address};
 use conclave_audit_retention::AtAuditLimit;
@@ -10,48 +10,48 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The whole file.
+/// A node's complete configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// This node's name, one of `cluster.nodes`; also the last part of its certificate's URI name.
-    /// Required. 1 to 63 characters of `a-z`, `0-9` and `-`.
+    /// This node's name, as listed in `cluster.nodes` and in its certificate. 1 to 63 characters from `a-z`,
+    /// `0-9` and `-`.
     pub node_name: String,
-    /// The cluster's name (the CLUSTER of `conclave://CLUSTER/NODE`). Default `conclave`. The same
-    /// alphabet as `node_name`.
+    /// The cluster's name, as in the node certificates' URI `conclave://CLUSTER/NODE`. Same characters as
+    /// `node_name`. Default `conclave`.
     pub cluster_name: String,
-    /// The folder that holds log, state and snapshots. Required.
+    /// The directory for the Raft log, the database and snapshots.
     pub data_dir: PathBuf,
-    /// Marks a cluster that is formed now as one for development: callers without a certificate are
-    /// `dev` with all rights, while every listener is on loopback. Default false. It has no effect
-    /// on a cluster that was formed without it.
+    /// Bootstrap a development cluster, in which callers without a certificate are the principal `dev` and
+    /// have all permissions, as long as every listener is on loopback. It has no effect on a cluster that was
+    /// bootstrapped without it. Default false.
     pub dev: bool,
-    /// A development cluster's root token, by which callers of Vault's API have all rights, in a file that only this
-    /// node's user may read. Default none: nobody can use that API.
+    /// File with a fixed Vault root token for a development cluster. Only the node's user may be able to read
+    /// it. Other clusters use `conclave vault root-token`.
     pub root_token_file: Option<PathBuf>,
     /// The listener for clients.
     pub api: ApiSection,
-    /// The listener for nodes, and how this node takes part.
+    /// The listener for other nodes, and replication settings.
     pub cluster: ClusterSection,
     /// The listener for Prometheus.
     pub metrics: MetricsSection,
     /// Certificates and keys.
     pub tls: TlsSection,
-    /// What unseals this node.
+    /// How this node is unsealed.
     pub seal: SealSection,
-    /// Who may do what, for callers with certificates.
+    /// Permissions of client certificates and other principals without Vault policies.
     pub grants: GrantsSection,
-    /// Identity by tailnet address.
+    /// Authentication by tailnet address.
     pub tailscale: TailscaleSection,
-    /// The cluster as Tailscale's API knows it.
+    /// Settings of the Tailscale API.
     pub tailnet: TailnetSection,
-    /// Where the projects and regions of Scaleway's API lead.
+    /// Settings of the Scaleway API.
     pub scaleway: ScalewaySection,
-    /// What the API listener accepts.
+    /// Size limits, rate limits and timeouts.
     pub limits: LimitsSection,
-    /// How many audit records are kept.
+    /// Audit log retention, archiving and checkpoints.
     pub audit: AuditSection,
-    /// The CRUD secrets API.
+    /// Settings of the CRUD API.
     pub crud: CrudSection,
     /// Logging.
     pub log: LogSection,
@@ -61,16 +61,15 @@ pub struct Config {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ApiSection {
-    /// Where the API listens, by TLS. Default `0.0.0.0:8200`. Port 0 takes a free port; the actual
-    /// one is logged and stands in `runtime.json` in the data directory.
+    /// The address of the HTTPS API. With port 0 the node picks a free port, logs it and writes it to
+    /// `runtime.json` in the data directory. Default `0.0.0.0:8200`.
     #[serde(deserialize_with = "listen_address::deserialize")]
     pub listen: SocketAddr,
-    /// Host names (without port) under which clients reach this node, besides the addresses that it
-    /// listens on. A request for any other host is refused before its caller is identified. The
-    /// DNS names of the API certificate are always allowed. Default none.
+    /// Host names (without port) that clients may use, in addition to the listening addresses and the DNS
+    /// names in the API certificate. Requests for any other host are rejected before authentication.
     pub allowed_hosts: Vec<String>,
-    /// Values of the `Origin` header that may call from a browser, as `https://host:port`. Their pages
-    /// may read streams with their user's certificate, and nothing else. Default none.
+    /// Browser origins (`https://host:port`) whose pages may read streams with their user's certificate. They
+    /// can call no other route.
     pub allowed_origins: Vec<String>,
 }
 
@@ -78,53 +77,52 @@ pub struct ApiSection {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterSection {
-    /// Where other nodes connect, by mutual TLS. Default `0.0.0.0:8201`. Port 0 is refused, for
-    /// other nodes have to know it.
+    /// The address on which other nodes connect, with mutual TLS. The port must not be 0. Default
+    /// `0.0.0.0:8201`.
     #[serde(deserialize_with = "listen_address::deserialize")]
     pub listen: SocketAddr,
-    /// `host:port` under which other nodes reach this one. Default: this node's address in `nodes`.
+    /// The `host:port` at which other nodes reach this one. Default: this node's address in `nodes`.
     pub advertise: Option<String>,
-    /// Every node that may form the cluster, this one included; the first one forms it.
+    /// The cluster's nodes, including this one. The first one bootstraps the cluster.
     pub nodes: Vec<NodeAddress>,
-    /// What this node does with an empty directory when its cluster already exists: `automatic`
-    /// (default: it takes its predecessor's place) or `manual` (it waits for `conclave cluster
-    /// replace`).
+    /// What this node does if its data directory is empty and the cluster already exists: `automatic`
+    /// (default) replaces the old member of the same name; `manual` waits for `conclave cluster replace`.
     pub rejoin: RejoinMode,
-    /// Bound on the staleness of follower polling, in milliseconds. Default 2000.
+    /// Maximum age of the state from which a node answers a poll with "unchanged", in milliseconds. Default
+    /// 2000.
     pub staleness_bound_ms: u64,
-    /// Greatest distance of a leader's wall clock from the median of the voters', in milliseconds.
+    /// Maximum difference between the leader's clock and the median of the voters' clocks, in milliseconds.
     /// Default 5000.
     pub clock_skew_bound_ms: u64,
-    /// Lower end of the election time-out in milliseconds; the upper end is twice it. A leader
-    /// that died is replaced after three to four times as long. By default it follows the distance between
-    /// the nodes, from 150.
+    /// Minimum election timeout in milliseconds; the maximum is twice as long. Failover takes three to four
+    /// times this value. Default: derived from the round-trip time between nodes, at least 150.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub election_timeout_ms: Option<u64>,
-    /// Bytes of commands that may wait on this node before requests are refused. Default 64 MiB.
+    /// Size of this node's queue of proposals, in bytes. Requests are rejected while it is full. Default 64
+    /// MiB.
     pub proposal_queue_bytes: usize,
-    /// Bytes of one entry's batch. Default 4 MiB.
+    /// Maximum size of the batch of commands in one Raft entry, in bytes. Default 4 MiB.
     pub batch_bytes: usize,
-    /// Bytes of log after which a snapshot is taken. Default 64 MiB.
+    /// Take a snapshot after this many bytes of Raft log. Default 64 MiB.
     pub snapshot_log_bytes: u64,
-    /// Bytes of log kept behind a snapshot, for nodes that are behind when another node comes to lead; fewer behind
-    /// a small one. For what its own followers lack, or a node that is receiving a snapshot, the leader keeps up to
-    /// four times the sum of both, or more beside a large snapshot; whoever is farther behind is sent one. Default
-    /// 256 MiB.
+    /// Bytes of Raft log retained after a snapshot, so that a lagging node can catch up without one. While a
+    /// follower lags, the leader retains up to four times the sum of this and `snapshot_log_bytes`, or more
+    /// for a large snapshot. Default 256 MiB.
     pub snapshot_keep_log_bytes: u64,
-    /// Free bytes on the data directory's file system below which this node accepts only what
-    /// empties the cluster (deletions, pruning, membership). Default 512 MiB.
+    /// If fewer bytes are free on the data directory's file system, the node accepts only operations that
+    /// free space, revocations and membership changes. Default 512 MiB.
     pub reserve_bytes: u64,
-    /// Free bytes below which it accepts nothing but votes; less than `reserve_bytes`. Default
-    /// 128 MiB.
+    /// If fewer bytes are free, the node accepts only votes. Must be less than `reserve_bytes`. Default 128
+    /// MiB.
     pub last_reserve_bytes: u64,
-    /// How fast stored state is rescanned in the background, in bytes per second. Default 4 MiB.
+    /// Rate of the background scan for corruption, in bytes per second. Default 4 MiB.
     pub scrub_bytes_per_s: u64,
-    /// Whether the log is synced to disk. Default true. False loses acknowledged writes at a power
-    /// cut, and is accepted only with `dev = true`, for tests which show exactly that.
+    /// Sync the Raft log to disk. False loses acknowledged writes on power failure; it is for tests, and
+    /// requires `dev = true`. Default true.
     pub sync: bool,
 }
 
-/// One of `cluster.nodes`.
+/// An entry of `cluster.nodes`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeAddress {
@@ -138,7 +136,7 @@ pub struct NodeAddress {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RejoinMode {
-    /// Takes the predecessor's place by itself, limited in rate.
+    /// Replaces the old member automatically, subject to a rate limit.
     #[default]
     Automatic,
     /// Waits for `conclave cluster replace`.
@@ -149,38 +147,38 @@ pub enum RejoinMode {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct MetricsSection {
-    /// Where `GET /metrics` is answered, in plain HTTP. Default `127.0.0.1:8202`. Port 0 takes a
-    /// free port.
+    /// The address that serves `GET /metrics` over plain HTTP. With port 0 the node picks a free port.
+    /// Default `127.0.0.1:8202`.
     #[serde(deserialize_with = "listen_address::deserialize")]
     pub listen: SocketAddr,
 }
 
-/// `[tls]`: PEM files, and what they are held to. Certificates, keys and the node CA are required.
+/// `[tls]`: PEM files and TLS options. The certificates, their keys and the node CA are required.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsSection {
-    /// Certificate chain that the API shows to clients.
+    /// The certificate chain that the API presents to clients.
     pub api_certificate: PathBuf,
-    /// Its private key (mode 0600).
+    /// The private key of `api_certificate` (mode 0600).
     pub api_private_key: PathBuf,
-    /// The client CA, or a bundle. Without it no client certificate is accepted.
+    /// The client CA, or a bundle of CAs. If unset, no client certificate is accepted.
     pub client_authority: Option<PathBuf>,
-    /// This node's certificate chain, which names it `conclave://CLUSTER/NODE`.
+    /// This node's certificate chain, with the URI name `conclave://CLUSTER/NODE`.
     pub node_certificate: PathBuf,
-    /// Its private key (mode 0600).
+    /// The private key of `node_certificate` (mode 0600).
     pub node_private_key: PathBuf,
-    /// The node CA, or a bundle; it has no public key in common with the client CA, or the node does
-    /// not start and takes up no certificates on a reload.
+    /// The node CA, or a bundle of CAs. If it shares a public key with the client CA, the node does not start
+    /// and does not reload certificates.
     pub node_authority: PathBuf,
-    /// Revocation lists (CRLs) of the client CA: one or more, by PEM, or one by DER. Read again on SIGHUP.
-    /// Default none.
+    /// Certificate revocation lists (CRLs) of the client CA: one or more in PEM, or one in DER. Reloaded on
+    /// SIGHUP.
     pub client_revocations: Option<PathBuf>,
-    /// The same of the node CA.
+    /// CRLs of the node CA, in the same format. Reloaded on SIGHUP.
     pub node_revocations: Option<PathBuf>,
-    /// Whether the API refuses TLS 1.2, by which a client's certificate, and so its name, crosses the
-    /// network in clear. Nodes speak TLS 1.3 among themselves either way. Default false.
+    /// Reject TLS 1.2 on the API, because it sends the client's certificate unencrypted. Nodes always use TLS
+    /// 1.3 with each other. Default false.
     pub api_requires_tls_1_3: bool,
-    /// Whether the API asks clients for any certificate, and names no authorities whose certificates count. Default false.
+    /// Ask clients for any certificate, instead of naming the accepted CAs in the handshake. Default false.
     pub api_asks_for_any_certificate: bool,
 }
 
@@ -188,26 +186,27 @@ pub struct TlsSection {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SealSection {
-    /// A file of 32 bytes with mode 0600, made by `conclave seal generate-key`. It should lie on
-    /// another file system than the data. Without it (or while it is missing) the node is sealed.
+    /// The seal key: a file of 32 bytes with mode 0600, created by `conclave seal generate-key`. Keep it on a
+    /// different file system from the data. The node is sealed while the file is missing.
     pub key_file: Option<PathBuf>,
-    /// Whether people hold the seal key in shares, and open each node with them, in place of a key file. The cluster has no
-    /// keys until somebody initialises it. Default false.
+    /// Use Shamir unseal keys instead of a key file. Operators initialize the cluster once and unseal each
+    /// node after every start. Default false.
     pub shares: bool,
-    /// How fast a rotation seals stored data again, in bytes per second. Default 4 MiB.
+    /// Rate at which stored data is re-encrypted after a key rotation, in bytes per second. Default 4 MiB.
     pub reseal_bytes_per_s: u64,
 }
 
-/// `[grants]`: principals with their grants, here or in a file of their own, never in both.
+/// `[grants]`: each principal's grants, either inline or in a separate file.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct GrantsSection {
-    /// A file (TOML, or JSON where its name ends in `.json`) that maps principals to grants. Read
-    /// again on SIGHUP; a broken file keeps the old grants.
+    /// A file that maps principals to grants: TOML, or JSON if its name ends in `.json`. Reloaded on SIGHUP;
+    /// if it is invalid, the previous grants stay in effect.
     pub file: Option<PathBuf>,
-    /// Whether the file is also read again by itself soon after it was replaced. Default false.
+    /// Also reload the file automatically when it changes. Default false.
     pub follow: bool,
-    /// The same inline: `"uri:spiffe://prod/app" = [{ action = ["get"], secret = ["app/*"] }]`.
+    /// Inline grants, in place of `file`: `"uri:spiffe://prod/app" = [{ action = ["get"], secret = ["app/*"]
+    /// }]`.
     pub principals: GrantsTable,
 }
 
@@ -215,9 +214,9 @@ pub struct GrantsSection {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TailscaleSection {
-    /// Whether callers on the tailnet are identified by the local daemon. Default false.
+    /// Authenticate callers on the tailnet through the local `tailscaled`. Default false.
     pub enabled: bool,
-    /// The daemon's socket. Default `/var/run/tailscale/tailscaled.sock`.
+    /// The socket of `tailscaled`. Default `/var/run/tailscale/tailscaled.sock`.
     pub socket: PathBuf,
 }
 
@@ -225,18 +224,19 @@ pub struct TailscaleSection {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuditSection {
-    /// Bytes of audit records kept, keys included. Default 4 GiB. Used by the node that forms the cluster.
+    /// Size limit of the audit log in bytes, including its database keys. Applies at bootstrap. Default 4
+    /// GiB.
     pub limit_bytes: u64,
-    /// What happens there: `prune-oldest` (default; a record of the gap stays), `refuse-disclosures` or
-    /// `prune-archived`. Used by the node that forms the cluster.
+    /// What happens at the limit: `prune-oldest` (default) deletes the oldest entries and logs the gap;
+    /// `refuse-disclosures` rejects secret reads; `prune-archived` deletes only archived entries, and
+    /// otherwise rejects secret reads. Applies at bootstrap.
     pub at_limit: AtAuditLimit,
-    /// Days after which records are pruned. Default 0: none is for its age. Used by the node that
-    /// forms the cluster.
+    /// Prune entries after this many days. Applies at bootstrap. Default 0, which means no age limit.
     pub keep_days: u32,
-    /// A folder that all nodes share, in which the node on duty archives every record with its proofs. Default none.
+    /// A directory shared by all nodes. One node at a time archives every audit entry there, with its proofs.
     pub archive: Option<PathBuf>,
-    /// After so many milliseconds the nodes sign a new checkpoint, if there were records since; the node that leads
-    /// decides. Default 600000 (ten minutes).
+    /// Interval between signed checkpoints while there are new entries, in milliseconds. The leader's setting
+    /// applies. Default 600000 (ten minutes).
     pub checkpoint_every_ms: u64,
 }
 
@@ -244,10 +244,10 @@ pub struct AuditSection {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LogSection {
-    /// What is logged, in `tracing`'s filter syntax. Default `info`; openraft's own lines only from
-    /// `error` on, unless they are named.
+    /// The log filter, in the syntax of `tracing`'s `EnvFilter`. openraft logs only errors unless the filter
+    /// names it. Default `info`.
     pub level: String,
-    /// `auto` (default: `human` on a terminal, else `json`), `human` or `json`.
+    /// `human`, `json`, or `auto` (default), which is `human` on a terminal and `json` otherwise.
     pub format: LogFormat,
 }
 
@@ -261,7 +261,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// For how many milliseconds audit is kept that is kept for so many days; 0: for as long as there is room.
+/// Converts `keep_days` to milliseconds. `None` for 0, which means no age limit.
 pub fn keep_ms(days: u32) -> Option<u64> {
     (days > 0).then(|| u64::from(days) * DAY_MS)
 }
@@ -279,19 +279,19 @@ impl Config {
         self.cluster.nodes.iter().find(|node| node.name == self.node_name)
     }
 
-    /// How callers of Tailscale's API name the cluster.
+    /// The cluster's name in the Tailscale API.
     pub fn tailnet_name(&self) -> &str {
         let named = self.tailnet.name.as_ref();
         named.map_or(&self.cluster_name, TailnetName::as_str)
     }
 
-    /// `host:port` under which other nodes reach this one.
+    /// The `host:port` at which other nodes reach this one.
     pub fn advertised_address(&self) -> Option<&str> {
         let listed = || self.own_node().map(|node| node.address.as_str());
         self.cluster.advertise.as_deref().or_else(listed)
     }
 
-    /// Makes every relative path relative to `folder`.
+    /// Resolves every relative path against `folder`.
     pub(super) fn resolve_paths(&mut self, folder: &Path) {
         let paths = [
             Some(&mut self.data_dir),
@@ -311,7 +311,7 @@ impl Config {
         ];
         let paths = paths.into_iter().chain(self.crud.paths());
         for path in paths.flatten() {
-            // An empty path stands for a missing key, which `check` reports.
+            // An empty path represents a missing key, which `conclave-config-check` reports.
             if !path.as_os_str().is_empty() {
                 *path = folder.join(&path);
             }
@@ -320,7 +320,7 @@ impl Config {
 }
 
 impl GrantsSection {
-    /// The table that this section names. The error names file and line.
+    /// Returns the inline grants, or reads them from the file. An error names the file and line.
     pub fn read_table(&self) -> Result<GrantsTable, String> {
         let Some(path) = &self.file else {
             return Ok(self.principals.clone());
@@ -337,7 +337,7 @@ impl GrantsSection {
         table.map_err(|fault| fault.of(path).to_string())
     }
 
-    /// What may be a mistake in a table that can be read, each in a sentence.
+    /// Warnings about likely mistakes in grants that are otherwise valid.
     pub fn remarks(&self) -> Vec<String> {
         let table = self.read_table().unwrap_or_default();
         let text = self.file.as_deref().and_then(|path| read_grants(path).ok());

@@ -1,30 +1,30 @@
-//! `[tailnet]`: the cluster as Tailscale's API knows it.
+//! The `[tailnet]` section: settings of the Tailscale API.
 
 use serde::{Deserialize, Serialize};
 
-/// `[tailnet]`. All nodes have to say the same here.
+/// `[tailnet]`. It must be the same on every node.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TailnetSection {
-    /// How callers of Tailscale's API name the cluster, beside `-`. Default: `cluster_name`.
+    /// The tailnet name in the Tailscale API's paths; `-` is always accepted too. Default: `cluster_name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<TailnetName>,
-    /// Whether a machine that joins with a key which is not preauthorized waits until somebody approves it. Default false.
+    /// Require approval for devices that join with an auth key that is not preauthorized. Default false.
     pub device_approval: bool,
 }
 
-/// A tailnet's name as it stands in paths: `example.com`, `me@example.com`.
+/// A tailnet name as it appears in URL paths, such as `example.com` or `me@example.com`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct TailnetName(String);
 
-/// A text names no tailnet.
+/// A string is not a valid tailnet name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a tailnet's name has 1 to 253 letters, digits and `.`, `-`, `_`, `@`, and is not `-`")]
 pub struct NoTailnetName;
 
 impl TailnetName {
-    /// As it is written.
+    /// The name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
