@@ -1,4 +1,5 @@
-//! `conclave backup FILE`: the whole state in a file. `conclave backup verify FILE`: whether it is whole, and whose.
+//! `conclave backup FILE` and `conclave backup verify FILE`: downloads a backup, and checks its integrity and
+//! signature.
 
 mod target;
 
@@ -23,13 +24,15 @@ use std::{
 use target::ReplacedFile;
 use tokio::task::spawn_blocking;
 
-/// Takes a backup of the whole cluster from any node, while it serves. It holds ciphertext only: whoever restores it
-/// needs the seal key, which is not in it.
+/// Back up the cluster to a file, or verify a backup
+///
+/// Any node can serve a backup while the cluster is running. A backup contains only ciphertext. Restoring it
+/// requires the seal key, which it does not contain.
 #[derive(Args, Debug)]
 #[command(subcommand_negates_reqs = true)]
 pub struct Backup {
-    /// The file to write; "-" is standard output. An earlier backup of this cluster is replaced once the new one is
-    /// verified. Any other file is first saved under a name that ends in ".replaced".
+    /// The file to write, or "-" for standard output. An earlier backup of this cluster is replaced once the
+    /// new one is verified. Any other file is first saved under a name that ends in ".replaced"
     #[arg(required = true)]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -43,41 +46,43 @@ enum Action {
     Verify(Verify),
 }
 
-/// Verifies a backup without a cluster: that it is whole, and every row in it as it was stored. Ends with code 5 if
-/// anything is wrong, naming it.
+/// Verify a backup offline
+///
+/// Checks that the backup is complete and that no row was changed. Reports any problem and exits with 5.
 #[derive(Args, Debug)]
 struct Verify {
-    /// What `conclave backup` wrote, or `vault operator raft snapshot save`.
+    /// A file from `conclave backup` or `vault operator raft snapshot save`
     #[arg(value_name = "FILE")]
     backup: PathBuf,
     #[command(flatten)]
     signers: Signers,
 }
 
-/// Who must have signed a backup.
+/// The keys that must have signed a backup.
 #[derive(Args, Debug, Default)]
 pub struct Signers {
-    /// What `conclave audit key` printed, or its first line, the log's key: without it a forged backup passes.
+    /// The output of `conclave audit key`, or only its first line. Without it, a forged backup is not
+    /// detected
     #[arg(long, value_name = "KEY", value_delimiter = '\n')]
     key: Vec<String>,
 }
 
-/// What is printed with `--json`.
+/// The output for `--json`.
 #[derive(Serialize)]
 struct Described<'c> {
     cluster_id: String,
     cluster_name: &'c str,
-    /// The last entry that is in it, and its time.
+    /// The index and time of the last Raft entry in the backup.
     entry: u64,
     time_ms: u64,
     digest: String,
     rows: u64,
     bytes: u64,
-    /// How many records the audit has.
+    /// The number of entries in the audit log.
     audit_records: u64,
     /// Whether the given keys signed it.
     signed: bool,
-    /// The seal key that opens it.
+    /// The ID of the seal key that a restore needs.
     seal_key_id: Option<String>,
     /// Whether a file was replaced, and where it was saved if it was not a backup of this cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -111,7 +116,7 @@ async fn take(file: &Path, connection: &Connection, format: Format) -> Result<()
         output.write_all(&chunk)?;
         bytes += chunk.len() as u64;
         progress.say(how_far("taking a backup", bytes, about_bytes));
-        // Whoever verifies stops at the first fault, and says it below.
+        // The verifier stops at the first error, which is reported below.
         if chunks.send(chunk).is_err() {
             break;
         }
@@ -140,10 +145,10 @@ async fn take(file: &Path, connection: &Connection, format: Format) -> Result<()
     print(&contents, &checkpoint, None, replaced.as_ref(), format, stream)
 }
 
-/// How far the file may be ahead of its verification.
+/// How many chunks the download may be ahead of the verifier.
 const UNREAD_CHUNKS: usize = 64;
 
-/// What was written, to be read once more: a pipe cannot be read again.
+/// Feeds the downloaded chunks to the verifier, because the output may be a pipe that cannot be read back.
 struct Chunks {
     received: Receiver<Bytes>,
     rest: Bytes,
@@ -187,12 +192,14 @@ fn verify_file(file: &Path, signers: &Signers, format: Format) -> Result<(), Fai
 }
 
 impl Signers {
-    /// Whether the checkpoint at the end of a backup is about just that one, and whose it is to be.
+    /// Checks that the checkpoint at the end of a backup covers this backup and, if keys were given, that
+    /// they signed it.
     pub fn check(&self, contents: &Contents) -> Result<Checkpoint, String> {
         let wrong = |error| format!("the checkpoint at its end: {error}");
         let checkpoint = Checkpoint::read_unverified(&contents.statement).map_err(wrong)?;
         if !self.key.is_empty() {
-            // The node that wrote it signed alone, with the log's key. The nodes' own keys sign only the audit.
+            // The node that wrote the backup signed it alone, with the log's key. Node keys sign only audit
+            // checkpoints.
             let of_log = format!("{}+", checkpoint.origin);
             let keys = self.key.iter().filter(|key| key.starts_with(&of_log));
             let keys: Vec<String> = keys.cloned().collect();
@@ -212,7 +219,7 @@ impl Signers {
     }
 }
 
-/// Shows how far the reading of a backup is.
+/// Returns a callback that shows the progress of reading a backup.
 pub fn progress(format: Format, what: &'static str) -> impl FnMut(&Header, u64) {
     let progress = Progress::start(format, what.to_owned());
     move |header, bytes| progress.say(how_far(what, bytes, Some(header.approximate_bytes)))
@@ -223,7 +230,7 @@ fn how_far(what: &str, bytes: u64, about_bytes: Option<u64>) -> String {
     format!("{what}: {}{} MiB", mebibytes(bytes), about.unwrap_or_default())
 }
 
-/// Names the file.
+/// Converts a backup error into one that names the file.
 pub fn failure(file: &Path, error: BackupError) -> Failure {
     let file = file.display();
     match error {
@@ -235,7 +242,7 @@ pub fn failure(file: &Path, error: BackupError) -> Failure {
     }
 }
 
-/// `is_signed` is `None` where whoever asks has it from the cluster itself.
+/// Prints a backup's summary. `is_signed` is `None` for a backup that was just downloaded from the cluster.
 fn print(
     contents: &Contents,
     checkpoint: &Checkpoint,

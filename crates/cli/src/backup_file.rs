@@ -1,5 +1,6 @@
-//! A backup as it lies in a file: as `conclave backup` writes it, or in an archive that `vault operator raft snapshot save`
-//! fetched. There it is cut into files of one name, which are put together again here.
+//! Opens a backup file: a plain one from `conclave backup`, or a tar.gz archive from `vault operator raft
+//! snapshot save`. The archive splits the backup into several files of the same name, which this module
+//! concatenates.
 
 use flate2::read::MultiGzDecoder;
 use std::{
@@ -8,7 +9,7 @@ use std::{
     path::Path,
 };
 
-/// Opens one, whichever it is.
+/// Opens a backup in either format.
 pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
     const ZIPPED: [u8; 2] = [0x1f, 0x8b];
     let mut file = BufReader::new(File::open(path)?);
@@ -19,17 +20,17 @@ pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
     }
 }
 
-/// What an archive by tar holds of a backup.
+/// Reads the backup out of a tar archive.
 struct Unpacked<R> {
     archive: BufReader<R>,
-    /// Of the present file.
+    /// Unread bytes of the current file.
     left_bytes: u64,
-    /// Up to the next one.
+    /// Padding between the current file and the next header.
     padding_bytes: u64,
     is_over: bool,
 }
 
-/// What tar counts in.
+/// The block size of tar.
 const BLOCK_BYTES: u64 = 512;
 
 impl<R: Read> Unpacked<R> {
@@ -42,7 +43,7 @@ impl<R: Read> Unpacked<R> {
         }
     }
 
-    /// Goes to the next file that has a part of it, if there is one.
+    /// Advances to the next file that holds part of the backup, if there is one.
     fn go_on(&mut self) -> io::Result<()> {
         loop {
             self.skip(self.padding_bytes)?;
@@ -60,7 +61,7 @@ impl<R: Read> Unpacked<R> {
                 self.left_bytes = left.ok_or_else(foreign)?;
                 return Ok(());
             }
-            // So they were called before Vault's clients could look into them.
+            // Older archives use this name, which Vault's clients cannot inspect.
             if header.starts_with(b"conclave.backup/") {
                 self.left_bytes = bytes;
                 return Ok(());
@@ -69,7 +70,8 @@ impl<R: Read> Unpacked<R> {
         }
     }
 
-    /// Each part is the one value in an entry of the state. Answers how many bytes stand before it.
+    /// Skips the protobuf framing that makes each part the value of one Vault storage entry. Returns its
+    /// length in bytes.
     fn skip_frame(&mut self) -> io::Result<u64> {
         const VALUE: u8 = (2 << 3) | 2;
         let of_entry = self.skip_length()?;
@@ -115,7 +117,7 @@ impl<R: Read> Read for Unpacked<R> {
     }
 }
 
-/// A file's size, by its header: octal digits.
+/// Parses the octal file size in a tar header.
 fn size(header: &[u8]) -> Option<u64> {
     let digits = str::from_utf8(&header[124..136]).ok()?;
     u64::from_str_radix(digits.trim_matches(['\0', ' ']), 8).ok()
@@ -134,7 +136,7 @@ mod tests {
     use super::*;
     use std::process::Command;
 
-    /// What is read of an archive that a shell made.
+    /// Creates an archive with a shell script, and reads the backup in it.
     fn read(script: &str) -> io::Result<Vec<u8>> {
         let folder = tempfile::tempdir().unwrap();
         let made = Command::new("sh")

@@ -1,4 +1,4 @@
-//! `conclave bench`: how much a cluster does, and how long each request takes.
+//! `conclave bench`: measures a cluster's throughput and latency.
 
 use super::{
     Failure,
@@ -10,40 +10,41 @@ use clap::Args;
 use conclave_load::{Caller, Drawing, Driver, Kind, Measured, Pace, Plan, Progress, Secrets, Target, run};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// How often the progress line changes.
+/// How often the progress line is updated.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Measures a cluster under load: operations a second, and how long they took.
+/// Measure throughput and latency under load
 ///
-/// Makes secrets under a prefix, works on them, and leaves them there. Clients are spread evenly over the
-/// given addresses; name one address to measure one node. Gets leave audit records, as all gets do.
+/// Creates secrets under a prefix, runs the workload on them, and leaves them in place. Clients are spread
+/// evenly over the given addresses; give one address to measure one node. Each get writes an audit entry, as
+/// usual.
 #[derive(Args, Debug)]
 pub struct Bench {
-    /// What is asked.
+    /// The workload
     kind: Kind,
-    /// Clients, each with one connection and one request at a time.
+    /// Number of clients, each with one connection and one request at a time
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
-    /// Operations a second over all clients, evenly (open loop): latency counts from when each was to
-    /// start. Without it each client asks again when it was answered (closed loop).
+    /// Total operations per second, evenly spaced (open loop); latency is measured from each scheduled start.
+    /// Default: each client sends its next request when it gets a response (closed loop)
     #[arg(long, value_name = "PER_SECOND", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
-    /// How long is counted, in seconds.
+    /// Duration of the measurement, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=86_400))]
     duration_s: u32,
-    /// How long before that is not, in seconds.
+    /// Unmeasured warm-up before it, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=3_600))]
     warm_up_s: u32,
-    /// Secrets that are worked on.
+    /// Number of secrets
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     secrets: u32,
-    /// Bytes of a value.
+    /// Size of each value, in bytes
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = clap::value_parser!(u32).range(32..=1_048_576))]
     value_bytes: u32,
-    /// What the secrets' names begin with.
+    /// Prefix of the secrets' names
     #[arg(long, value_name = "PREFIX", default_value = "bench/")]
     prefix: String,
-    /// The secrets are there already, from an earlier run: make none.
+    /// Reuse the secrets of an earlier run instead of creating them
     #[arg(long)]
     filled: bool,
     #[command(flatten)]
@@ -52,7 +53,7 @@ pub struct Bench {
 
 impl Bench {
     pub fn run(self, format: Format) -> Result<(), Failure> {
-        // Unlike other client commands this one has much to do at once.
+        // Unlike the other commands, this one needs several threads.
         tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()
@@ -74,7 +75,7 @@ impl Bench {
             .await;
             complain(&filled)?;
         }
-        // Another run's values and draws are others: its number is the time.
+        // The time seeds the run, so that each run has different values and random choices.
         let started_ns = SystemTime::now().duration_since(UNIX_EPOCH);
         let started_ns = started_ns.map_or(0, |since| since.as_nanos() as u64);
         let callers = self.callers(&targets, |target| {
@@ -160,7 +161,7 @@ fn text(measured: &Measured) -> String {
     lines.join("\n")
 }
 
-/// A run in which nothing, or not everything that had to, succeeded is a failure.
+/// Fails if any request in the run failed.
 fn complain(measured: &Measured) -> Result<(), Failure> {
     match measured.reasons().iter().next() {
         Some((reason, _)) => Err(Failure::Other(format!(

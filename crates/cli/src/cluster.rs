@@ -1,4 +1,4 @@
-//! `conclave cluster list|add|promote|remove|replace|transfer|verify|recover`: the members.
+//! `conclave cluster`: membership changes, leadership transfer and replica verification.
 
 use super::{
     Failure,
@@ -17,7 +17,7 @@ use conclave_proto::messages::{
 use std::{future::Future, time::Duration};
 use tokio::time::Instant;
 
-/// Shows and changes the cluster's members.
+/// Show and change cluster membership
 #[derive(Args, Debug)]
 pub struct Cluster {
     #[command(subcommand)]
@@ -26,54 +26,55 @@ pub struct Cluster {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Lists the members.
+    /// List the members
     List {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Adds a node that waits with an empty directory, as a learner.
+    /// Add a node as a learner. It must be running with an empty data directory
     Add {
-        /// The node's configured name.
+        /// The node's `node_name`
         name: String,
         #[command(flatten)]
         long: Long,
     },
-    /// Makes a learner that has caught up a voter.
+    /// Promote a learner that has caught up to a voter
     Promote {
-        /// The member's id or name.
+        /// The member's ID or name
         member: String,
         #[command(flatten)]
         long: Long,
     },
-    /// Removes a member. Refused when what remains would lose its quorum.
+    /// Remove a member. Fails if the remaining members would have no quorum
     Remove {
-        /// The member's id or name.
+        /// The member's ID or name
         member: String,
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
         long: Long,
     },
-    /// Lets the node that waits with an empty directory take its predecessor's place.
+    /// Replace a member with the node of the same name that is running with an empty data directory
     Replace {
-        /// The predecessor's id or name.
+        /// The old member's ID or name
         member: String,
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
         long: Long,
     },
-    /// Hands leadership over.
+    /// Transfer leadership to another member
     Transfer {
-        /// The id or name of the member to lead; without it, the voter that is furthest.
+        /// The new leader's ID or name. Default: the most up-to-date voter
         member: Option<String>,
         #[command(flatten)]
         long: Long,
     },
-    /// Lets every node rescan its stored state, and compares. Fails when they differ. Each node reads
-    /// at most 128 MiB a second.
+    /// Scan every node's stored state, and fail if the replicas differ
+    ///
+    /// Each node reads at most 128 MiB per second.
     Verify {
-        /// How many seconds to wait for the end.
+        /// How long to wait for the result, in seconds
         #[arg(long, value_name = "SECONDS", default_value_t = 3_600, value_parser = clap::value_parser!(u64).range(1..=3_600))]
         wait_s: u64,
         #[command(flatten)]
@@ -82,10 +83,10 @@ enum Action {
     Recover(Recover),
 }
 
-/// Something that may take long.
+/// The options of a long-running operation.
 #[derive(Args, Debug)]
 struct Long {
-    /// How many seconds to wait for the end.
+    /// How long to wait for the result, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     wait_s: u64,
     #[command(flatten)]
@@ -102,7 +103,7 @@ impl Long {
     }
 }
 
-/// A client that waits a little longer than the node does, so that the node says how it ended.
+/// A client whose timeout is slightly longer than the node's, so that the node can report the outcome.
 fn patient(connection: &Connection, wait_s: u64) -> Result<Client, Failure> {
     Ok(connection.client()?.with_timeout(Duration::from_secs(wait_s + 5)))
 }
@@ -237,7 +238,8 @@ async fn list(client: &Client, format: Format) -> Result<(), Failure> {
     })
 }
 
-/// The leader knows how far the others are, so its word is taken where it can be asked.
+/// Returns the leader's view of the members if it is reachable, because only the leader knows replication
+/// progress.
 async fn members_known_best(client: &Client) -> Result<ClusterMembers, ClientError> {
     let any = client.members().await?;
     let knows = |members: &ClusterMembers| {
@@ -288,8 +290,8 @@ fn row(members: &ClusterMembers, member: &MemberEntry) -> [String; 8] {
     ]
 }
 
-/// Resolves an id or a name. While a node with an empty directory waits, two members have its name:
-/// a voter, and a learner that is to follow it; then `part` tells which one is meant.
+/// Resolves a member's ID or name. While a node is being replaced, two members have its name: the old voter
+/// and the new learner. `part` then selects one.
 async fn named(client: &Client, member: &str, long: &Long, part: Part) -> Result<MemberId, Failure> {
     let timeout_ms = long.timeout_ms();
     if let Ok(id) = member.parse() {
@@ -316,8 +318,8 @@ async fn named(client: &Client, member: &str, long: &Long, part: Part) -> Result
     }
 }
 
-/// The members, with every change that was made before. A node that is cut off, or was let in just now, may not have
-/// heard of the last one, and cannot say that there is no such member.
+/// Returns a quorum-confirmed member list. A partitioned or newly added node may have missed the latest
+/// change, so it cannot tell that a member does not exist.
 async fn confirmed_members(client: &Client, patience: Duration) -> Result<ClusterMembers, ClientError> {
     let deadline = Instant::now() + patience;
     let mut members = client.members().await?;
@@ -338,7 +340,7 @@ async fn confirmed_members(client: &Client, patience: Duration) -> Result<Cluste
     Err(ClientError::Unavailable(reason.to_owned()))
 }
 
-/// Which of several members of one name is meant.
+/// Selects among members with the same name.
 #[derive(Clone, Copy)]
 enum Part {
     Any,
@@ -346,7 +348,7 @@ enum Part {
     Learner,
 }
 
-/// Waits for a change of membership, showing how far the learners are.
+/// Waits for a membership change, and shows the learners' progress.
 async fn watch_members<T>(
     format: Format,
     client: &Client,
@@ -360,8 +362,8 @@ async fn watch_members<T>(
     .await
 }
 
-/// Waits for something long, showing now and then how far it is. Each look is an operation with a
-/// record of its own, so there are few, and none where nobody sees what it finds.
+/// Waits for a long operation and polls its progress. Each poll writes an audit entry, so polls back off, and
+/// are skipped if progress is not displayed.
 async fn watch<T>(
     format: Format,
     message: String,
@@ -391,10 +393,10 @@ async fn watch<T>(
 
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
-/// How long a look may take: a node that is down must not hold up the line.
+/// The timeout of a progress poll, so that a node that is down does not block the display.
 const LOOK_TIME: Duration = Duration::from_secs(2);
 
-/// How each known node stands, of those that answer.
+/// The status of each configured node that responds.
 async fn statuses(client: &Client) -> Vec<Status> {
     let asked = (0..client.addresses().len()).map(|position| {
         let node = client.at(position);
@@ -407,7 +409,7 @@ async fn statuses(client: &Client) -> Vec<Status> {
         .collect()
 }
 
-/// How far each node is with a verification.
+/// Describes each node's progress in a verification.
 fn scanned(statuses: &[Status]) -> Option<String> {
     let lines: Vec<String> = statuses
         .iter()

@@ -1,10 +1,10 @@
-//! `conclave completions SHELL`.
+//! `conclave completions SHELL`: generates a shell completion script.
 
 use super::Failure;
 use clap::Args;
 use clap_complete::{Shell, generate};
 
-/// Writes a shell's completion script to standard output.
+/// Print a shell completion script
 #[derive(Args, Debug)]
 pub struct Completions {
     shell: Shell,

@@ -1,4 +1,4 @@
-//! `conclave config check`.
+//! `conclave config check`, and the `--config` and `--set` options that other commands share.
 
 use super::{
     Failure,
@@ -9,7 +9,7 @@ use conclave_config::{self as config, Override};
 use conclave_config_check::{self as config_check, Severity};
 use std::path::PathBuf;
 
-/// Looks at a node's configuration.
+/// Check a node's configuration
 #[derive(Args, Debug)]
 pub struct Config {
     #[command(subcommand)]
@@ -18,28 +18,29 @@ pub struct Config {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Reports what is wrong with a configuration, line by line. Fails on errors, not on warnings: with
-    /// exit code 1 where only files that it names are wrong, else with 5.
+    /// Validate a configuration and the files that it names
+    ///
+    /// Reports each problem with its line. Exits with 5 if the configuration is invalid, and with 1 if only
+    /// files that it names are. Warnings do not fail the check.
     Check {
         #[command(flatten)]
         source: Source,
     },
 }
 
-/// A node's configuration: a file, with environment variables (CONCLAVE_SECTION__KEY) and flags
-/// over it.
+/// A node's configuration: a file, overridden by environment variables (CONCLAVE_SECTION__KEY) and flags.
 #[derive(Args, Debug)]
 pub struct Source {
-    /// The configuration file (TOML).
+    /// The configuration file (TOML)
     #[arg(long = "config", value_name = "FILE", env = "CONCLAVE_CONFIG")]
     pub file: PathBuf,
-    /// Set a key over file and environment, as in: --set api.listen=127.0.0.1:8200
+    /// Override a key of the file and the environment, as in: --set api.listen=127.0.0.1:8200
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = Override::from_flag)]
     flags: Vec<Override>,
 }
 
 impl Source {
-    /// What lies over the file, later ones winning.
+    /// The overrides from the environment and the flags. Later ones take precedence.
     pub fn overrides(&self) -> Vec<Override> {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));

@@ -1,4 +1,4 @@
-//! The options by which every client command finds its cluster.
+//! The connection options that all client commands share.
 
 use super::{
     Failure,
@@ -13,19 +13,18 @@ const NO_ADDRESS: &str = "no address is given: set CONCLAVE_ADDRESSES or --addre
 const NO_CA: &str =
     "no CA is given: set CONCLAVE_CA or --ca to the PEM file that signs the nodes' API certificates";
 
-/// Where the cluster is and who we are. On a machine that has joined one, nothing has to be said.
+/// The cluster's addresses and the caller's credentials. An enrolled device needs none of these options.
 #[derive(Args, Debug, Clone)]
 #[command(next_help_heading = "Connection")]
 pub struct Connection {
-    /// The nodes' API addresses (https://host:port), separated by commas. When one cannot serve,
-    /// the next is asked.
+    /// The nodes' API addresses (https://host:port), separated by commas. If one is unavailable, the next is
+    /// tried
     #[arg(long, env = "CONCLAVE_ADDRESSES", value_delimiter = ',', value_name = "URL,…")]
     addresses: Vec<String>,
-    /// PEM file of the CA that signs the nodes' API certificates.
+    /// PEM file of the CA that signs the nodes' API certificates
     #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// PEM file of the client certificate. Without it the cluster has to know the caller by other
-    /// means (Tailscale, dev mode).
+    /// PEM file of the client certificate. Not needed on a tailnet or in a development cluster
     #[arg(
         long,
         env = "CONCLAVE_CLIENT_CERT",
@@ -33,7 +32,7 @@ pub struct Connection {
         requires = "client_key"
     )]
     client_cert: Option<PathBuf>,
-    /// PEM file of the client certificate's key.
+    /// PEM file of the client certificate's private key
     #[arg(
         long,
         env = "CONCLAVE_CLIENT_KEY",
@@ -41,23 +40,23 @@ pub struct Connection {
         requires = "client_cert"
     )]
     client_key: Option<PathBuf>,
-    /// The folder that `conclave join` keeps what this machine is known by in. It counts where no CA is named.
+    /// The directory in which `conclave join` stored this device's credentials. Ignored if --ca is set
     #[arg(long, env = "CONCLAVE_DEVICE_DIR", value_name = "DIR")]
     device_dir: Option<PathBuf>,
-    /// How many seconds a request may take, over all nodes and repetitions.
+    /// Timeout for a request in seconds, including retries on other nodes
     #[arg(long, env = "CONCLAVE_TIMEOUT_S", value_name = "SECONDS", default_value_t = Settings::DEFAULT_TIMEOUT.as_secs(),
           value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout_s: u64,
 }
 
 impl Connection {
-    /// Makes the client.
+    /// Creates the client.
     pub fn client(&self) -> Result<Client, Failure> {
         Ok(Client::new(&self.settings()?)?)
     }
 
-    /// What a client is made from. What no option says, a machine knows that has joined; with a CA named, another cluster
-    /// may be meant, and it is not asked.
+    /// Builds the client's settings. On an enrolled device, its directory supplies what the options omit. It
+    /// is not used if a CA is given, because the caller may mean another cluster.
     pub fn settings(&self) -> Result<Settings, Failure> {
         let given = self.addresses.iter().filter(|text| !text.trim().is_empty());
         let given: Vec<String> = given.cloned().collect();
@@ -100,7 +99,7 @@ impl Connection {
         Ok(settings)
     }
 
-    /// How long a request may take.
+    /// The timeout for a request.
     pub fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout_s)
     }

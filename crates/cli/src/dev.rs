@@ -1,5 +1,5 @@
-//! `conclave dev`: runs a development cluster in the foreground; `conclave dev env` tells a shell
-//! where it is.
+//! `conclave dev`: runs a development cluster in the foreground. `conclave dev env` prints the variables that
+//! point clients at it.
 
 use super::{
     Failure,
@@ -21,44 +21,44 @@ use std::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Runs a cluster on this machine, each node a process of its own, until Ctrl-C. Callers without a
-/// certificate have all rights in it.
+/// Run a local development cluster until Ctrl-C
+///
+/// Each node is a separate process. Callers without a certificate have all permissions.
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = false)]
 pub struct Dev {
     #[command(subcommand)]
     action: Option<Action>,
-    /// The folder that holds the cluster. Default: conclave/dev in your data folder
-    /// (~/.local/share). A cluster that is there is started again.
+    /// The cluster's directory. An existing cluster in it is restarted. Default: ~/.local/share/conclave/dev,
+    /// or conclave/dev in XDG_DATA_HOME
     #[arg(long, value_name = "DIR", global = true)]
     data_dir: Option<PathBuf>,
-    /// How many nodes a new cluster has. Default: 3
+    /// Number of nodes in a new cluster. Default: 3
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=LayoutOptions::MOST_NODES as i64))]
     nodes: Option<u8>,
-    /// The first port: node n (from 0) listens on N+10n (API), N+10n+1 (cluster) and N+10n+2
-    /// (metrics). 0: free ports. Default: 8200; a cluster that is there keeps its ports
+    /// The first port. Node n (from 0) listens on N+10n (API), N+10n+1 (cluster) and N+10n+2 (metrics); 0
+    /// picks free ports. Default: 8200, or an existing cluster's ports
     #[arg(long, value_name = "N")]
     port_base: Option<u16>,
-    /// Delete what is in the folder first. Only a folder that `conclave dev` made is touched.
+    /// Delete the existing cluster first. Only works on a directory that `conclave dev` created
     #[arg(long)]
     fresh: bool,
-    /// Lay a key over every node's configuration in a new cluster, as in:
-    /// --set limits.value_bytes=65536
+    /// Set a configuration key on every node of a new cluster, as in: --set limits.value_bytes=65536
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_and_value)]
     settings: Vec<(String, String)>,
-    /// What opens the nodes of a new cluster. Default: keyfile. With shamir it is initialised and opened as by `vault
-    /// operator`; the shares stand in dev.json
+    /// The seal of a new cluster: keyfile (default) or shamir. A Shamir cluster is initialized and unsealed
+    /// automatically, and its unseal keys are in dev.json
     #[arg(long, value_name = "KIND", hide_possible_values = true)]
     seal: Option<Seal>,
-    /// The root token, by which Vault's clients have all rights. Others on this machine see it among the process's
-    /// arguments, but not in the variable. Default: a random one; a cluster that is there keeps its own
+    /// The Vault root token. Prefer the variable, because other local users can see arguments. Default:
+    /// random, or an existing cluster's token
     #[arg(long, value_name = "ID", value_parser = token, env = "CONCLAVE_ROOT_TOKEN", hide_env_values = true)]
     root_token: Option<String>,
 }
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Prints the variables that client commands read, for: eval "$(conclave dev env)"
+    /// Print the environment variables for clients, as in: eval "$(conclave dev env)"
     Env,
 }
 
@@ -74,7 +74,7 @@ impl Dev {
     }
 
     async fn run_cluster(self, path: &Path, format: Format) -> Result<(), Failure> {
-        // Before anything is started, so that no Ctrl-C is missed.
+        // Install the handlers before starting any node, so that no Ctrl-C is missed.
         let mut interrupts = signal(SignalKind::interrupt())?;
         let mut terminations = signal(SignalKind::terminate())?;
         let folder = Folder::open(path)?;
@@ -108,12 +108,12 @@ impl Dev {
             }
         }
         stop_all(&mut nodes, &layout, format).await;
-        // Whoever reads it now should learn that nothing runs.
+        // Without this file, `conclave dev env` reports that no cluster is running.
         let _ = std::fs::remove_file(layout.announcement());
         announced
     }
 
-    /// Finds the folder's cluster, or makes a new one.
+    /// Finds the cluster in the directory, or creates one.
     fn layout(&self, folder: &Folder) -> Result<(Layout, Option<Ports>), Failure> {
         if let Some(layout) = Layout::find(folder)? {
             let nodes = layout.nodes().len();
@@ -151,12 +151,12 @@ impl Dev {
         Ok((Layout::make(folder, &ports, &options)?, Some(ports)))
     }
 
-    /// A cluster that is there, on other ports where these are asked for.
+    /// Moves an existing cluster to other ports if `--port-base` asks for that.
     fn moved(&self, layout: Layout) -> Result<(Layout, Option<Ports>), Failure> {
         let here: Vec<_> = layout.nodes().iter().map(|node| node.ports).collect();
         let choice = match self.port_base {
             None => return Ok((layout, None)),
-            // They were free when they were chosen; as long as they are, addresses stay what they were.
+            // Keep the addresses stable for as long as the chosen ports are free.
             Some(0) if Ports::are_free(&here) => return Ok((layout, None)),
             Some(0) => PortChoice::Free,
             Some(base) => PortChoice::From(base),
@@ -176,7 +176,7 @@ const DEFAULT_PORT_BASE: u16 = 8_200;
 const START_TIME: Duration = Duration::from_secs(60);
 const STOP_TIME: Duration = Duration::from_secs(20);
 
-/// Waits until the cluster serves, writes `dev.json`, and prints where everything is.
+/// Waits until the cluster is ready, writes `dev.json`, and prints how to connect.
 async fn announce(
     layout: &Layout,
     nodes: &mut [NodeProcess],
@@ -209,7 +209,7 @@ async fn announce(
     }
 }
 
-/// Waits until the cluster serves, also those who need a key.
+/// Waits until the cluster is unsealed and ready, and obtains its API keys.
 async fn serving(layout: &Layout) -> Result<(Readiness, Keys), DevError> {
     let unseal_keys = open_with_shares(layout, START_TIME).await?;
     let ready = wait_until_serving(layout, START_TIME).await?;
@@ -221,7 +221,7 @@ async fn serving(layout: &Layout) -> Result<(Readiness, Keys), DevError> {
     Ok((ready, keys))
 }
 
-/// Said at every start.
+/// Printed at every start.
 const WARNING: &str = "WARNING: this cluster is made for development. Whoever reaches its loopback ports \
                        without a\ncertificate is `dev` and has ALL RIGHTS, to every secret and to the cluster.";
 
@@ -230,7 +230,7 @@ async fn end(node: &mut NodeProcess) -> String {
     format!("{} {stopped}:\n{}", node.name(), node.last_words())
 }
 
-/// Says which nodes ended and how each is started again. Never returns: they stay down.
+/// Reports each node that exits and how to restart it. Never returns, and restarts nothing.
 async fn tell_of_ends(nodes: &mut [NodeProcess], program: &Path) {
     let mut ends: FuturesUnordered<_> = nodes
         .iter_mut()
@@ -254,11 +254,12 @@ async fn tell_of_ends(nodes: &mut [NodeProcess], program: &Path) {
 
 async fn stop_all(nodes: &mut [NodeProcess], layout: &Layout, format: Format) {
     let progress = Progress::start(format, "stopping".into());
-    // It may have something to record yet, and needs the others for that. They stop together then.
+    // Stop the leader first: it needs a quorum to write its last audit entries. The others then stop
+    // together.
     if let Some(leader) = find_leader(layout).await {
         nodes[leader].stop(STOP_TIME).await;
     }
-    // Those that were started again by hand, as we said.
+    // Also stop nodes that the user restarted manually.
     let pids: Vec<u32> = nodes.iter().map(NodeProcess::pid).collect();
     let strays = find_strays(layout.folder())
         .into_iter()
@@ -357,7 +358,7 @@ fn print_environment(path: &Path, format: Format) -> Result<(), Failure> {
     })
 }
 
-/// Makes `conclave` itself known to the shell where it isn't.
+/// A shell line that adds `conclave` to `PATH`, if it is not there yet.
 fn path_line() -> String {
     let folder = std::env::current_exe()
         .ok()
@@ -371,7 +372,7 @@ fn path_line() -> String {
     }
 }
 
-/// As a POSIX shell reads it.
+/// Quotes a path for a POSIX shell.
 fn quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
     let plain = |character: char| character.is_ascii_alphanumeric() || "/._-:,+@%=".contains(character);

@@ -1,4 +1,4 @@
-//! `conclave devices`: machines that joined.
+//! `conclave devices`: lists, approves and deletes enrolled devices.
 
 use super::{
     Failure,
@@ -12,7 +12,7 @@ use conclave_proto::{
     messages::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevices},
 };
 
-/// Lists, approves and deletes machines that joined (`conclave join`).
+/// List, approve and delete devices that enrolled with `conclave join`
 #[derive(Args, Debug)]
 pub struct Devices {
     #[command(subcommand)]
@@ -21,27 +21,27 @@ pub struct Devices {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Lists the machines by their names. Needs `operate`.
+    /// List devices by name. Requires `operate`
     List {
-        /// Only those that wait for approval
+        /// Only devices that are waiting for approval
         #[arg(long)]
         waiting: bool,
         #[command(flatten)]
         connection: Connection,
     },
-    /// Lets a machine do what is granted to it and its tags. Needs `operate`.
+    /// Approve a device, so that its grants and those of its tags apply. Requires `operate`
     Approve {
-        /// Its id or its name
+        /// The device's ID or name
         device: String,
-        /// Take the approval back: it may do nothing any more, and stays
+        /// Withdraw the approval. The device stays enrolled but has no permissions
         #[arg(long)]
         withdraw: bool,
         #[command(flatten)]
         connection: Connection,
     },
-    /// Deletes a machine: once that is answered, every node refuses it. Needs `operate`.
+    /// Delete a device. Every node rejects it immediately. Requires `operate`
     Delete {
-        /// Its id or its name
+        /// The device's ID or name
         device: String,
         #[command(flatten)]
         connection: Connection,

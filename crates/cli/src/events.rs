@@ -1,4 +1,4 @@
-//! `conclave events`: changes of secrets, for applications that want to know of them at once.
+//! `conclave events follow`: streams changes to secrets.
 
 use super::{
     Failure,
@@ -8,7 +8,7 @@ use super::{
 use clap::{Args, Subcommand};
 use conclave_proto::events::{ChangeEvent, StreamRequest};
 
-/// Tells of changes of secrets.
+/// Stream changes to secrets
 #[derive(Args, Debug)]
 pub struct Events {
     #[command(subcommand)]
@@ -20,12 +20,14 @@ enum Action {
     Follow(Follow),
 }
 
-/// Prints changes of secrets as they are made, as a table or (--json) one CloudEvent a line, or posts them
-/// (--webhook): of those that the caller has `info` for, without who made them, and without values. Goes on at
-/// another node by itself when one fails; no change is left out.
+/// Stream changes to secrets as they happen
+///
+/// Prints a table or one CloudEvent per line (--json), or posts each event to a webhook (--webhook). Covers
+/// the secrets for which you have `info`. Events contain neither values nor callers. If a node fails, the
+/// stream resumes on another one without gaps.
 #[derive(Args, Debug)]
 struct Follow {
-    /// Only of this action, as: put, create-version, activate, delete-version, delete.
+    /// Only this action, such as put, create-version, activate, delete-version or delete
     #[arg(long)]
     action: Option<String>,
     #[command(flatten)]

@@ -1,14 +1,14 @@
-//! How a command ends: the exit codes are part of the command's contract with scripts.
+//! The CLI's error type and its exit codes, which scripts depend on.
 //!
 //! | code | meaning |
 //! |---|---|
-//! | 0 | done |
+//! | 0 | success |
 //! | 1 | any other failure |
-//! | 2 | the command line is wrong |
+//! | 2 | usage error |
 //! | 3 | not found |
 //! | 4 | denied |
 //! | 5 | invalid |
-//! | 6 | unavailable (a node that stays sealed after `seal retry`, for one), or the outcome is unknown |
+//! | 6 | unavailable (for example, a node stays sealed after `seal retry`), or the outcome is unknown |
 
 use conclave_audit::{ArchiveError, MirrorError};
 use conclave_client::{ClientError, SettingsError};
@@ -20,10 +20,10 @@ pub enum Failure {
     /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The command line or the environment is wrong.
+    /// The command line or an environment variable is invalid.
     #[error("{0}")]
     Usage(String),
-    /// What was given (a file, a configuration, an answer to a question) breaks a rule.
+    /// An input is invalid: a file, a configuration or the answer to a prompt.
     #[error("invalid: {0}")]
     Invalid(String),
     /// Anything else.
@@ -44,7 +44,7 @@ impl Failure {
         })
     }
 
-    /// The failure's kind in `--json`'s error object.
+    /// The error code in the error object of `--json`.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Client(ClientError::NotFound(_)) => "not_found",

@@ -1,4 +1,5 @@
-//! The node on whose machine `conclave restore` or `conclave cluster recover` founds a cluster. It must not run.
+//! The steps that `conclave restore` and `conclave cluster recover` share to bootstrap a new cluster on a
+//! stopped node.
 
 mod credentials;
 mod lease_kinds;
@@ -15,10 +16,10 @@ use rustix::process::geteuid;
 use serde_json::json;
 use std::{fs, os::unix::fs::MetadataExt};
 
-/// Finds the node that is configured. `None`: an earlier run had come so far that the cluster is founded now, which is
-/// said.
+/// Loads the node's configuration and prepares its data directory. Returns `None`, after reporting it, if
+/// this completed an interrupted earlier run.
 pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, ConfiguredSeal)>, Failure> {
-    // What it needs is read, and no more: neither keys nor certificates have to be there.
+    // Load without validating: keys and certificates do not have to exist yet.
     let config = config::load(&source.file, &source.overrides());
     let config = config.map_err(|error| Failure::Invalid(error.to_string()))?;
     let address = config.advertised_address().ok_or_else(|| {
@@ -28,7 +29,8 @@ pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, Configur
     let data_dir = config.data_dir.clone();
     let named = |error: std::io::Error| Failure::Other(format!("{}: {error}", data_dir.display()));
     make_data_dir(&config).map_err(named)?;
-    // What root writes the node cannot use. (A volume may be root's own, and the node's by its group.)
+    // The node could not use files that root writes. A root-owned volume is fine: the node then has access
+    // through its group.
     let owner = fs::metadata(&data_dir).map_err(named)?.uid();
     if geteuid().is_root() && owner != 0 {
         return Err(Failure::Usage(format!(
@@ -55,7 +57,7 @@ pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, Configur
     }
 }
 
-/// Says what was founded.
+/// Prints the new cluster's summary and the next steps.
 pub fn report(
     founded: &Founded,
     seal: &SealCheck,

@@ -1,4 +1,4 @@
-//! `conclave health`: whether nodes serve, for whatever watches over their processes.
+//! `conclave health`: the health check for supervisors and probes.
 
 use super::{Failure, connection::Connection, output::Format};
 use clap::Args;
@@ -6,8 +6,10 @@ use conclave_client::ClientError;
 use serde_json::json;
 use std::time::Duration;
 
-/// Shows each known node's state, as load balancers see it. Needs no right and leaves no record. Exit
-/// code 6 when a node does not serve, 4 when nothing is wrong but that the client certificate is refused.
+/// Check each node's health, as a load balancer would
+///
+/// Requires no permission and is not audited. Exits with 6 if a node is not ready, and with 4 if the only
+/// problem is that the client certificate is rejected.
 #[derive(Args, Debug)]
 pub struct Health {
     #[command(flatten)]
@@ -39,7 +41,7 @@ impl Health {
                 }
                 Err(error) => {
                     let line = json!({"address": address, "error": error.to_string()});
-                    // Nothing else is denied here.
+                    // The health route needs no permission, so a denial means a rejected certificate.
                     let is_refused = matches!(error, ClientError::Denied(_));
                     is_only_refused &= is_refused;
                     let state = if is_refused {
@@ -49,7 +51,7 @@ impl Health {
                     };
                     format.print(&line, || format!("{address} {state}"))?;
                     complaints.push(match error {
-                        // These name the node themselves.
+                        // These errors already name the node.
                         ClientError::Denied(reason)
                         | ClientError::Unavailable(reason)
                         | ClientError::OutcomeUnknown(reason) => reason,
@@ -67,5 +69,5 @@ impl Health {
     }
 }
 
-/// Whoever watches asks again soon, and wants to know by then.
+/// Short, because a probe needs its result before the next one starts.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);

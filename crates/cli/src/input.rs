@@ -1,5 +1,7 @@
-//! What a command asks for: values from files, standard input or a hidden prompt (never from an
-//! argument, which other users and the shell's history would see), and a yes before destruction.
+//! User input: secret values and confirmations.
+//!
+//! A value comes from a file, standard input or a hidden prompt. It is never an argument, which other users
+//! and the shell history would see.
 
 use super::{
     Failure,
@@ -16,19 +18,19 @@ use zeroize::Zeroizing;
 /// Where a value comes from.
 #[derive(Args, Debug)]
 pub struct ValueSource {
-    /// Read the value from this file, byte for byte ("-": standard input). Without it: from
-    /// standard input, byte for byte; on a terminal, from a hidden prompt, asked twice.
+    /// Read the value from this file, byte for byte ("-" is standard input). Default: standard input, or a
+    /// hidden prompt on a terminal
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Refuse an empty value: what a pipe gives when the command before it failed.
+    /// Reject an empty value, which a pipe delivers if the previous command failed
     #[arg(long)]
     not_empty: bool,
 }
 
-/// A yes to what cannot be undone.
+/// The confirmation of an irreversible action.
 #[derive(Args, Debug)]
 pub struct Confirmation {
-    /// Do not ask.
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
 }
@@ -62,8 +64,8 @@ impl ValueSource {
         ))
     }
 
-    /// Tells people of an empty value that they may not have meant. It is stored all the same: scripts put one on
-    /// purpose, and theirs looks no different.
+    /// Warns about an empty value from standard input. It is still stored, because scripts write empty values
+    /// on purpose and the two cases look the same.
     pub fn warn_if_empty(&self, value: &[u8], version: u32, format: Format) {
         if value.is_empty() && self.file.is_none() && format == Format::Text {
             say(&format!(
@@ -87,10 +89,10 @@ impl ValueSource {
 }
 
 impl Confirmation {
-    /// Goes on only after a yes.
+    /// Requires `--yes` or a confirmation at the prompt.
     ///
     /// # Errors
-    /// When the answer is no, or when nobody can be asked.
+    /// The user declines, or standard input is not a terminal.
     pub fn require(&self, question: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
@@ -104,7 +106,7 @@ impl Confirmation {
     }
 }
 
-/// Asks for a yes if standard input is a terminal, and otherwise goes on: for commands that scripts run without `--yes`.
+/// Asks for confirmation only if standard input is a terminal. For commands that scripts run without `--yes`.
 pub fn confirm_on_terminal(question: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Ok(());

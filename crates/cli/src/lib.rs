@@ -1,9 +1,10 @@
-//! Every subcommand of `conclave` except `server`: one file per group of subcommands.
+//! The CLI: every subcommand of `conclave` except `server`, with one module per group of subcommands.
 //!
-//! Results go to standard output, everything else to standard error. Values are never taken from
-//! arguments. How a command ends is in [`exit`].
+//! Results go to standard output, and everything else to standard error. Secret values are never taken from
+//! arguments. [`exit`] lists the exit codes.
 //!
-//! May depend on the client, and on server crates for the commands that work on files offline; never on an API crate.
+//! May depend on the client, and on server crates for the commands that work on files offline; never on an
+//! API crate.
 
 mod audit;
 mod backup;
@@ -89,7 +90,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs the command to its end. It is not `async`, so that its futures are compiled in this crate alone.
+    /// Runs the command. It is not `async`, so that its futures are compiled only in this crate.
     pub fn run(self, format: Format, definitions: &Definitions) -> Result<(), Failure> {
         match self {
             // These build a runtime of their own, or need none.

@@ -1,13 +1,13 @@
-//! `conclave manual DIR`.
+//! `conclave manual DIR`: generates man pages.
 
 use super::Failure;
 use clap::Args;
 use std::{fs, path::PathBuf};
 
-/// Writes the manual into a folder: a page for `man` about each command.
+/// Write a man page for each command to a directory
 #[derive(Args, Debug)]
 pub struct Manual {
-    /// The folder. Made where it is missing.
+    /// The directory. It is created if necessary
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 }

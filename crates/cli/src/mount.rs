@@ -1,4 +1,4 @@
-//! `conclave mount`: what was mounted in Vault's API and taken away.
+//! `conclave mount`: lists and restores mounts that were disabled through the Vault API.
 
 use super::{
     Failure,
@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use conclave_proto::messages::RemovedMount;
 use conclave_types::time::timestamp;
 
-/// Brings back what was mounted in Vault's API and disabled.
+/// List and restore disabled Vault mounts
 #[derive(Args, Debug)]
 pub struct Mount {
     #[command(subcommand)]
@@ -18,15 +18,16 @@ pub struct Mount {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Lists the disabled mounts that can be restored, the latest first. Needs `operate`.
+    /// List the disabled mounts that can be restored, newest first. Requires `operate`
     Removed {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Puts a disabled mount back where it lay, with all that it stored. Who had logged in there has to log in again. Needs
-    /// `operate`.
+    /// Restore a disabled mount at its former path. Requires `operate`
+    ///
+    /// All its data is restored. Users of an auth method have to log in again.
     Restore {
-        /// Its path from the root namespace, or its accessor.
+        /// The mount's path from the root namespace, or its accessor
         mount: String,
         #[command(flatten)]
         connection: Connection,

@@ -1,8 +1,8 @@
-//! A file that a command writes. It gets its name once it is whole and on the disk: what was cut off must not look
-//! whole, nor take the place of an earlier one.
+//! Atomic file output. A file is renamed into place only after it is complete and synced, so an interrupted
+//! write never looks complete or replaces an earlier file.
 //!
-//! Only regular files are replaced. A pipe, a device or standard output is written to as it is, and a link leads to what
-//! is replaced.
+//! Only regular files are replaced. Pipes, devices and standard output are written directly. For a symbolic
+//! link, the target is replaced.
 
 use super::output::Stream;
 use std::{
@@ -15,30 +15,30 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A file that is being written. Errors name it.
+/// A file that is being written. Its errors include the path.
 pub struct NewFile {
     path: PathBuf,
     file: File,
     place: Place,
 }
 
-/// What becomes of it.
+/// Where the bytes go.
 enum Place {
-    /// It lies here until it is whole.
+    /// A temporary file, which is renamed when it is complete.
     Unfinished(PathBuf),
-    /// It was there before, and stays.
+    /// An existing pipe or device.
     Special,
     StandardOutput,
 }
 
-/// How standard output is named.
+/// The path that means standard output.
 const STANDARD_OUTPUT: &str = "-";
-/// As many links as Linux follows.
+/// The maximum number of symbolic links to follow, as in Linux.
 const LINKS: usize = 40;
 
 impl NewFile {
-    /// Begins one that has this path and mode in the end, or writes to what is there and no regular file. "-" is
-    /// standard output.
+    /// Starts a file with this path and mode, or opens the pipe or device at that path. "-" is standard
+    /// output.
     pub fn begin(path: &Path, mode: u32) -> io::Result<Self> {
         match Self::special(path)? {
             Some(special) => Ok(special),
@@ -46,7 +46,8 @@ impl NewFile {
         }
     }
 
-    /// What is there already, if it is no regular file. A terminal is refused: none of our files is for people.
+    /// Opens the path if it exists and is not a regular file. A terminal is rejected, because none of these
+    /// files is meant for display.
     pub fn special(path: &Path) -> io::Result<Option<Self>> {
         let special = Self::open_special(path).map_err(named(path))?;
         if special.as_ref().is_some_and(|special| special.file.is_terminal()) {
@@ -69,7 +70,8 @@ impl NewFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             there => there?,
         };
-        // It has other names: /dev/stdout, /dev/fd/1. A device has no end that two writers could disagree on.
+        // Standard output has other names, such as /dev/stdout and /dev/fd/1. A character device has no
+        // offset that two writers could disagree on.
         if !there.file_type().is_char_device() && is_same(&there, &standard_output.metadata()?) {
             special(standard_output, Place::StandardOutput)
         } else if there.is_file() {
@@ -83,7 +85,7 @@ impl NewFile {
         let mut unfinished = path.to_owned().into_os_string();
         unfinished.push(".unfinished");
         let unfinished = PathBuf::from(unfinished);
-        // What an earlier one left may have other rights, or be a link.
+        // A leftover temporary file may have other permissions, or be a link.
         match fs::remove_file(&unfinished) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(named(&unfinished)(error)),
             _ => {}
@@ -97,12 +99,12 @@ impl NewFile {
         })
     }
 
-    /// Whether it can be thrown away and begun anew. What went into a pipe cannot be taken back.
+    /// Whether the output can be discarded and restarted, which a pipe does not allow.
     pub fn can_be_repeated(&self) -> bool {
         matches!(self.place, Place::Unfinished(_))
     }
 
-    /// Where to say what was written: standard output has the file alone.
+    /// The stream for the command's summary: standard error if the file goes to standard output.
     pub fn summary_stream(&self) -> Stream {
         match self.place {
             Place::StandardOutput => Stream::Error,
@@ -110,7 +112,7 @@ impl NewFile {
         }
     }
 
-    /// Gives it its name, durably.
+    /// Syncs the file and renames it into place, durably.
     pub fn finish(self) -> io::Result<()> {
         let named = named(&self.path);
         if self.file.metadata().map_err(&named)?.is_file() {
@@ -137,7 +139,7 @@ impl NewFile {
 
 impl Drop for NewFile {
     fn drop(&mut self) {
-        // Once it has its name there is none.
+        // After `finish`, the temporary file no longer exists.
         if let Place::Unfinished(unfinished) = &self.place
             && self.is_at(unfinished)
         {
@@ -160,7 +162,7 @@ fn is_same(a: &Metadata, b: &Metadata) -> bool {
     (a.dev(), a.ino()) == (b.dev(), b.ino())
 }
 
-/// The file that a link leads to, whether it is there or not.
+/// Follows symbolic links to the final path, which need not exist.
 fn behind_links(path: &Path) -> PathBuf {
     let mut path = path.to_owned();
     for _ in 0..LINKS {

@@ -1,4 +1,4 @@
-//! What a command prints: for people as text and tables, for programs as JSON, one value a line.
+//! CLI output: text and tables, or one JSON value per line, with terminal control characters escaped.
 
 use super::Failure;
 use conclave_process::telemetry;
@@ -13,9 +13,9 @@ use std::{
 /// How results are written to standard output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON value a line.
+    /// One JSON value per line.
     Json,
 }
 
@@ -23,7 +23,7 @@ pub enum Format {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stream {
     Output,
-    /// Standard output carries something else.
+    /// Standard error, for when standard output carries a file.
     Error,
 }
 
@@ -56,7 +56,7 @@ impl Format {
         }
     }
 
-    /// Writes a line to standard output. False: nobody reads there any more.
+    /// Writes a line to standard output. Returns false if the reader has closed the pipe.
     pub fn write_line(self, line: &str) -> Result<bool, Failure> {
         let mut out = io::stdout().lock();
         let line = harmless(line, self, Reader::of(&out));
@@ -66,7 +66,7 @@ impl Format {
         }
     }
 
-    /// Tells something on standard error.
+    /// Writes a line to standard error.
     pub fn say(self, line: &str) {
         telemetry::say(&harmless(line, self, Reader::of(&io::stderr())));
     }
@@ -77,7 +77,7 @@ pub fn write_line(line: &str) -> Result<(), Failure> {
     Format::Text.write_line(line).map(drop)
 }
 
-/// Tells people something, on standard error.
+/// Writes a line of text to standard error.
 pub fn say(text: &str) {
     Format::Text.say(text);
 }
@@ -88,12 +88,12 @@ pub fn write_bytes(bytes: &[u8]) -> Result<(), Failure> {
     done(out.write_all(bytes).and_then(|()| out.flush()))
 }
 
-/// Who reads what is written.
+/// The consumer of an output stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reader {
-    /// Somebody at a terminal.
+    /// A user at a terminal.
     Person,
-    /// What is behind a pipe, or reads a file: it gets names as they are, and can ask for them.
+    /// A pipe or file. Names keep their invisible characters, so that a script can pass them back.
     Program,
 }
 
@@ -107,8 +107,8 @@ impl Reader {
     }
 }
 
-/// The text as a terminal shows it, and does nothing else: what somebody else wrote could hide what stands before it, or
-/// look like another name. JSON keeps its meaning.
+/// Escapes characters that a terminal would interpret. Otherwise untrusted text could hide earlier output or
+/// imitate another name. JSON keeps its meaning.
 fn harmless(text: &str, format: Format, reader: Reader) -> Cow<'_, str> {
     let is_harmful = |character: char| {
         is_control(character) || (reader == Reader::Person && is_format_character(character))
@@ -132,7 +132,7 @@ fn harmless(text: &str, format: Format, reader: Reader) -> Cow<'_, str> {
     shown.into()
 }
 
-/// Whether a terminal would do something else with it than show it.
+/// Whether a terminal would interpret this character instead of displaying it.
 pub fn is_command(character: char) -> bool {
     is_control(character) || is_format_character(character)
 }
@@ -141,7 +141,7 @@ fn is_control(character: char) -> bool {
     character.is_control() && !matches!(character, '\n' | '\t')
 }
 
-/// A reader that stops reading (`conclave list | head -1`) is no failure.
+/// Ignores a closed pipe, as in `conclave list | head -1`.
 fn done(result: io::Result<()>) -> Result<(), Failure> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -167,7 +167,7 @@ fn lay_out<const COLUMNS: usize>(
     lines.join("\n")
 }
 
-/// Columns of a table, as wide as what was in them so far: for rows that come one by one.
+/// Column widths that grow with the rows seen so far, for streamed tables.
 pub struct Columns<const COLUMNS: usize> {
     widths: [usize; COLUMNS],
     reader: Reader,
@@ -203,7 +203,7 @@ impl<const COLUMNS: usize> Columns<COLUMNS> {
     }
 }
 
-/// A row as [`Columns`] take it.
+/// Borrows a row's cells for [`Columns`].
 pub fn cells<const COLUMNS: usize>(row: &[String; COLUMNS]) -> [&str; COLUMNS] {
     std::array::from_fn(|column| row[column].as_str())
 }

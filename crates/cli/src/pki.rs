@@ -1,6 +1,5 @@
-//! `conclave pki init|node|client`: certificates for people without an authority of their own.
-//! `conclave pki list|revoke`: which certificates callers show, and what to do when one was stolen.
-//! `conclave pki rotate`: another authority for machines that join, whose key only the cluster has.
+//! `conclave pki`: creates CAs and certificates (`init`, `node`, `client`), lists and revokes certificates
+//! (`list`, `revoke`), and rotates the device CA (`rotate`).
 
 use super::{
     Failure,
@@ -26,7 +25,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Makes CAs and certificates, and revokes those that were stolen.
+/// Create CAs and certificates, and revoke certificates
 #[derive(Args, Debug)]
 pub struct Pki {
     #[command(subcommand)]
@@ -35,73 +34,78 @@ pub struct Pki {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Makes both CAs: node-ca.pem (also what clients trust) and client-ca.pem, with their keys.
+    /// Create the node CA (node-ca.pem, which clients also trust) and the client CA (client-ca.pem), with
+    /// their keys
     Init {
         #[command(flatten)]
         folder: Folder,
         #[command(flatten)]
         cluster: ClusterName,
-        /// For how many days they are valid.
+        /// Validity in days
         #[arg(long, default_value_t = 3_650)]
         days: u32,
     },
-    /// Makes a node's certificates: NAME.pem for the cluster, NAME-api.pem for the API.
+    /// Issue a node's certificates: NAME.pem for the cluster and NAME-api.pem for the API
     Node {
-        /// The node's name.
+        /// The node's `node_name`
         name: String,
-        /// A DNS name or IP address under which nodes and clients reach it; may be repeated.
+        /// A DNS name or IP address at which nodes and clients reach it. Can be repeated
         #[arg(long = "host", required = true)]
         hosts: Vec<String>,
         #[command(flatten)]
         folder: Folder,
         #[command(flatten)]
         cluster: ClusterName,
-        /// For how many days they are valid.
+        /// Validity in days
         #[arg(long, default_value_t = 397)]
         days: u32,
     },
-    /// Lists the certificates that callers and nodes showed to the known nodes since these started, and
-    /// all that are revoked.
+    /// List the certificates that the nodes have seen since they started, and all revoked ones
     List {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Revokes a client's or a node's certificate: from then on every node refuses it, also on open
-    /// connections. Nothing takes that back. Others of the same name go on.
+    /// Revoke a client or node certificate permanently
+    ///
+    /// Every node then rejects it, also on open connections. Other certificates with the same name stay
+    /// valid.
     #[command(group(clap::ArgGroup::new("which").required(true)))]
     Revoke {
-        /// The certificate's PEM file; of a chain the first is meant.
+        /// The certificate's PEM file. Of a chain, the first certificate is revoked
         #[arg(group = "which")]
         certificate: Option<PathBuf>,
-        /// Its SHA-256 fingerprint, where the file is gone: `conclave pki list` shows it, and DIR/issued.txt.
+        /// Its SHA-256 fingerprint, if you do not have the file. See `conclave pki list`, or issued.txt in
+        /// the PKI directory
         #[arg(long, value_name = "HEX", group = "which")]
         fingerprint: Option<String>,
-        /// Do not ask on a terminal, and revoke it even if you call with it or a node uses it now.
+        /// Do not ask for confirmation, and revoke it even if you or a node are using it
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
         connection: Connection,
     },
-    /// Has another CA sign for machines that join (`conclave join`). Its key lies sealed in the cluster. Every node trusts
-    /// it at once; the old one is trusted until its last certificate has expired, seven days at most.
+    /// Rotate the CA that signs device certificates
+    ///
+    /// Its key is stored encrypted in the cluster. Every node trusts the new CA immediately. The old one
+    /// stays trusted until its last certificate expires, for at most seven days.
     Rotate {
-        /// The old one's key may have been stolen: none of its certificates counts any more, and every machine has to join
-        /// again.
+        /// Stop trusting the old CA immediately, because its key may have leaked. Every device has to join
+        /// again
         #[arg(long)]
         after_leak: bool,
         #[command(flatten)]
         connection: Connection,
     },
-    /// Makes a client's certificate.
+    /// Issue a client certificate
     Client {
-        /// The principal, as grants name it: uri:…, email:…, dns:… or cn:….
+        /// The principal, as grants name it: uri:…, email:…, dns:… or cn:…
         principal: String,
-        /// The files' name: FILE.pem and FILE.key in the folder.
+        /// The base name of the files: FILE.pem and FILE.key in the directory
         #[arg(long, default_value = "client")]
         file: String,
         #[command(flatten)]
         folder: Folder,
-        /// For how many days it is valid.
+        /// Validity in days
         #[arg(long, default_value_t = 397)]
         days: u32,
     },
@@ -109,14 +113,14 @@ enum Action {
 
 #[derive(Args, Debug)]
 struct Folder {
-    /// The folder that holds the CAs and gets the certificates. Made with mode 0700.
+    /// The directory for the CAs and certificates. It is created with mode 0700
     #[arg(long = "dir", value_name = "DIR", default_value = "pki")]
     path: PathBuf,
 }
 
 #[derive(Args, Debug)]
 struct ClusterName {
-    /// The cluster's configured name.
+    /// The cluster's `cluster_name`
     #[arg(long = "cluster", value_name = "NAME", default_value = "conclave")]
     cluster_name: String,
 }
@@ -134,7 +138,8 @@ impl Folder {
         Ok(Authority::load(kind, &self.pem(name), &self.key(name))?)
     }
 
-    /// Writes what was issued, and notes its fingerprint: who has lost the file finds it there.
+    /// Writes a certificate and its key, and records the fingerprint so that it can be revoked even if the
+    /// file is lost.
     fn keep(
         &self,
         issued: &Issued,
@@ -165,12 +170,12 @@ impl Folder {
     }
 }
 
-/// Lists what was issued, a line each.
+/// The file that lists each issued certificate on one line.
 const ISSUED: &str = "issued.txt";
-/// A file with more bytes is no certificate.
+/// The maximum size of a certificate file.
 const CERTIFICATE_BYTES_MAX: u64 = 256 * 1024;
 
-/// The first certificate of a file, and nothing else of it: there may be a key.
+/// Reads only the first certificate of a file, which may also contain a private key.
 fn read_certificate(path: &Path) -> Result<String, String> {
     let size_bytes = fs::metadata(path).map_err(|error| error.to_string())?.len();
     if size_bytes > CERTIFICATE_BYTES_MAX {
@@ -185,7 +190,8 @@ fn in_pem(certificate: &[u8]) -> String {
     format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n")
 }
 
-/// Asks every known node: each knows what was shown to it. One that does not answer is named.
+/// Queries every node, because each knows only the certificates presented to it. Reports nodes that do not
+/// respond.
 async fn list(connection: &Connection, format: Format) -> Result<(), Failure> {
     let client = connection.client()?;
     let asked = client.addresses().enumerate().map(|(position, address)| {
@@ -239,11 +245,11 @@ async fn list(connection: &Connection, format: Format) -> Result<(), Failure> {
     }
 }
 
-/// What two nodes know of one certificate: the latest sight of it, and all connections.
+/// Merges two nodes' views of a certificate: the most recent use, and the sum of open connections.
 fn merge(one: &mut KnownCertificate, other: &KnownCertificate) {
     let open_connections = one.open_connections + other.open_connections;
     let (revoked, revoked_ms) = (one.revoked || other.revoked, one.revoked_ms.or(other.revoked_ms));
-    // What a node shows itself comes from nowhere.
+    // A node's own certificate has no source address.
     let order =
         |certificate: &KnownCertificate| (certificate.shown_from.is_some(), certificate.last_shown_ms);
     if order(other) > order(one) {

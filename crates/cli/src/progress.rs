@@ -1,5 +1,5 @@
-//! What a person sees while something long goes on: on a terminal a line on standard error that vanishes; where nobody sits at
-//! one, as under cron, another line each minute.
+//! Progress display on standard error: a spinner on a terminal, and otherwise (as under cron) one line per
+//! minute.
 
 use super::output::{self, Format};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -8,15 +8,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Says what is going on, until it is dropped.
+/// Shows progress until it is dropped.
 pub struct Progress {
     bar: ProgressBar,
-    /// `None`: the bar is seen, or a program reads what is printed.
+    /// `None` if the spinner is visible or the output is JSON.
     lines: Option<Lines>,
 }
 
 impl Progress {
-    /// Starts it.
+    /// Starts the display with this message.
     pub fn start(format: Format, message: String) -> Self {
         let bar = match format {
             Format::Json => ProgressBar::with_draw_target(None, ProgressDrawTarget::hidden()),
@@ -34,13 +34,13 @@ impl Progress {
         }
     }
 
-    /// Whether anybody sees what is said now. Where nobody does, nobody needs to be asked how far it is.
+    /// Whether a message would be displayed now. If not, callers can skip polling for progress.
     pub fn is_shown(&self) -> bool {
         let is_due = |lines: &Lines| lines.is_due(Instant::now());
         !self.bar.is_hidden() || self.lines.as_ref().is_some_and(is_due)
     }
 
-    /// Says something else.
+    /// Replaces the message.
     pub fn say(&self, message: String) {
         if let Some(lines) = &self.lines
             && lines.take_turn(Instant::now())
@@ -51,7 +51,7 @@ impl Progress {
     }
 }
 
-/// For people: whole ones, at least one.
+/// Converts bytes to MiB, rounding up.
 pub fn mebibytes(bytes: u64) -> u64 {
     bytes.div_ceil(1 << 20)
 }
@@ -62,7 +62,7 @@ impl Drop for Progress {
     }
 }
 
-/// Lines that stay where they are written: so few that a log bears them.
+/// Throttles progress lines, so that they do not flood a log.
 struct Lines {
     next: Mutex<Instant>,
 }
@@ -80,7 +80,7 @@ impl Lines {
         now >= *self.next.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether one is written now; the next one is later.
+    /// Returns whether a line is due, and if so schedules the next one.
     fn take_turn(&self, now: Instant) -> bool {
         let is_due = self.is_due(now);
         if is_due {

@@ -1,4 +1,4 @@
-//! `conclave list|info|get`: what reads secrets.
+//! `conclave list`, `info` and `get`: the commands that read secrets.
 
 use super::{
     Failure,
@@ -11,35 +11,37 @@ use conclave_client::SecretInfo;
 use serde::Serialize;
 use std::io::{self, IsTerminal};
 
-/// Lists the secrets whose metadata you may see.
+/// List the secrets for which you have the `info` permission
 #[derive(Args, Debug)]
 pub struct List {
     #[command(flatten)]
     connection: Connection,
 }
 
-/// Shows one secret's versions.
+/// Show a secret's versions
 #[derive(Args, Debug)]
 pub struct Info {
-    /// The secret's name.
+    /// The secret's name
     name: String,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// Writes a secret's value to standard output: the exact bytes into a pipe or file, with a newline
-/// after them on a terminal. A value that a terminal would obey, and not only show, is refused there.
+/// Print a secret's value
+///
+/// Writes the exact bytes to a pipe or file. On a terminal it adds a newline, and rejects a value with
+/// control characters unless you use --raw.
 #[derive(Args, Debug)]
 pub struct Get {
-    /// The secret's name.
+    /// The secret's name
     name: String,
-    /// The version; without it, the active one.
+    /// The version to read. Default: the active version
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     version: Option<u32>,
-    /// Write nothing if this version is still the active one. Such a look leaves no audit record.
+    /// Print nothing if this version is still the active one. Such a poll is not audited
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "version")]
     unless_version: Option<u32>,
-    /// Write the exact bytes to a terminal too, whatever it does with them.
+    /// Write the exact bytes even to a terminal
     #[arg(long)]
     raw: bool,
     #[command(flatten)]
@@ -78,7 +80,7 @@ impl<'a> Described<'a> {
     }
 }
 
-/// Whether a terminal shows it, and does nothing else. Lines may end as Windows ends them.
+/// Whether a terminal would only display the value. CRLF line endings are allowed.
 fn is_text(value: &[u8]) -> bool {
     std::str::from_utf8(value).is_ok_and(|text| !text.split("\r\n").any(|line| line.contains(is_command)))
 }

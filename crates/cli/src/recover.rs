@@ -1,4 +1,4 @@
-//! `conclave cluster recover`: the last node goes on alone.
+//! `conclave cluster recover`: disaster recovery from one surviving node.
 
 use super::{
     Failure,
@@ -12,11 +12,12 @@ use clap::Args;
 use conclave_cluster::{founding::Survivor, state::StateView};
 use conclave_raft::state_machine::LogPosition;
 
-/// Founds a new cluster of one node on what this machine's node has, while it is stopped: for when most nodes of its
-/// cluster are lost for good. What only they had is lost.
+/// Bootstrap a new one-node cluster from this node's data, after quorum is permanently lost
 ///
-/// Tokens and keys are kept, except single-use and counted credentials and pending logins. The command shows how many
-/// before it asks for confirmation.
+/// Run it on the node's host while the node is stopped. Writes that only the lost nodes had are lost.
+///
+/// Tokens and keys are kept, except single-use and counted credentials and pending logins. The command shows
+/// how many before it asks for confirmation.
 #[derive(Args, Debug)]
 pub struct Recover {
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `conclave restore`: a backup becomes a cluster.
+//! `conclave restore`: bootstraps a new cluster from a backup.
 
 use super::{
     Failure,
@@ -15,14 +15,16 @@ use conclave_cluster::{
 };
 use std::path::PathBuf;
 
-/// Restores a backup into a new cluster of one node. Run it on the node's host while the node is stopped. Its data
-/// directory must belong to no cluster, and its seal key must be the one that the backup names.
+/// Restore a backup into a new one-node cluster
 ///
-/// By default, tokens and keys with an expiry are revoked, and those without one are kept. Single-use and counted
-/// credentials and pending logins are always revoked.
+/// Run it on the node's host while the node is stopped. Its data directory must belong to no cluster, and its
+/// seal key must be the one that the backup names.
+///
+/// By default, tokens and keys with an expiry are revoked, and those without one are kept. Single-use and
+/// counted credentials and pending logins are always revoked.
 #[derive(Args, Debug)]
 pub struct Restore {
-    /// What `conclave backup` wrote, or `vault operator raft snapshot save`.
+    /// A file from `conclave backup` or `vault operator raft snapshot save`
     #[arg(value_name = "FILE")]
     backup: PathBuf,
     #[command(flatten)]
@@ -67,7 +69,7 @@ impl Restore {
         };
         let founded = founder.restore_reviewed(backup, progress(format, "restoring"), accept, review);
         let founded = founded.map_err(|error| match error {
-            // It names what it is about.
+            // The error already names its file.
             BackupError::Io(error) => error.into(),
             unsound @ BackupError::Unsound(_) => failure(&self.backup, unsound),
         })??;

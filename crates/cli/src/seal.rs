@@ -1,4 +1,4 @@
-//! `conclave seal generate-key|status|retry|rotate|rekey`: what opens and closes the nodes.
+//! `conclave seal`: seal key generation, seal status, unseal retries, key rotation and rekeying.
 
 use super::{
     Failure,
@@ -15,7 +15,7 @@ use conclave_seal::KeyFile;
 use serde_json::json;
 use std::{future::Future, path::PathBuf, time::Duration};
 
-/// Makes seal keys, and shows and changes how the nodes are sealed.
+/// Create seal keys, show seal status, and rotate keys
 #[derive(Args, Debug)]
 pub struct Seal {
     #[command(subcommand)]
@@ -24,41 +24,44 @@ pub struct Seal {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Makes a seal key: a file of 32 random bytes with mode 0600. An existing file is never
-    /// overwritten. Keep a copy: without it nobody can open the cluster again.
+    /// Generate a seal key file
+    ///
+    /// Writes 32 random bytes with mode 0600, and never overwrites a file. Keep a copy: without the key, the
+    /// cluster cannot be unsealed.
     GenerateKey {
-        /// The file to write; "-" is standard output.
+        /// The file to write, or "-" for standard output
         file: PathBuf,
     },
-    /// Shows how each known node's seal stands.
+    /// Show each node's seal status
     Status {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Lets each known node try its seal key again, once. Exit code 6 when one stays sealed or does
-    /// not answer.
+    /// Make each node try its seal key again. Exits with 6 if a node stays sealed or does not respond
     Retry {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Adds a data-key term, and seals everything again under it in the background.
+    /// Rotate the data key, and re-encrypt all data in the background
     Rotate {
-        /// Wait until everything is sealed again. A write that was under way on a node which did not
-        /// know of the rotation yet is sealed again about a minute later.
+        /// Wait until all data is re-encrypted. A write that was in progress during the rotation is
+        /// re-encrypted about a minute later
         #[arg(long)]
         wait: bool,
-        /// After the seal key leaked, and `conclave seal rekey` replaced it: also makes new keys for the digests of
-        /// values and for signing checkpoints and backups. Give auditors the new `conclave audit key`.
+        /// Also replace the keys for value digests and for signing checkpoints and backups. Use it after a
+        /// leaked seal key was replaced with `conclave seal rekey`, then give auditors the new output of
+        /// `conclave audit key`
         #[arg(long)]
         after_leak: bool,
         #[command(flatten)]
         connection: Connection,
     },
-    /// Wraps the keyring under another key file. Give the file to every node first, and let their
-    /// configurations name it afterwards. One node does it, which --addresses has to name alone. Keep the
-    /// previous key: earlier backups can only be restored with it.
+    /// Replace the seal key with a new key file
+    ///
+    /// Copy the file to every node first. Run the command against one node (--addresses), then set
+    /// seal.key_file on all nodes. Keep the previous key: earlier backups can only be restored with it.
     Rekey {
-        /// The new key file, by its absolute path on that node.
+        /// The absolute path of the new key file on that node
         key_file: PathBuf,
         #[command(flatten)]
         connection: Connection,
@@ -144,7 +147,7 @@ impl Seal {
                     .addresses()
                     .map(|url| url.as_str().trim_end_matches('/').to_owned());
                 let (Some(address), None) = (addresses.next(), addresses.next()) else {
-                    // The path is one of one node's, so no other may answer in its place.
+                    // The path is local to one node, so the request must not fail over to another.
                     let message =
                         "the key file is looked for on one node: name that one alone with --addresses";
                     return Err(Failure::Usage(message.into()));
@@ -179,7 +182,7 @@ fn earlier_backups_warning(previous_key_id: Option<String>) -> String {
     )
 }
 
-/// A node that does not know the route answers 404, in plain text.
+/// Explains the plain-text 404 of a node that does not have this route.
 fn of_older_node(error: ClientError) -> ClientError {
     match error {
         ClientError::Other(said) if said.contains("404") => ClientError::Invalid(
@@ -189,13 +192,13 @@ fn of_older_node(error: ClientError) -> ClientError {
     }
 }
 
-/// What one node answered.
+/// One node's response.
 struct NodeAnswer {
     address: String,
     answer: Result<SealStatus, ClientError>,
 }
 
-/// Asks each known node.
+/// Sends a request to each configured node.
 async fn each<F: Future<Output = Result<SealStatus, ClientError>>>(
     client: &Client,
     ask: impl Fn(Client) -> F,
@@ -234,7 +237,7 @@ fn show(answers: &[NodeAnswer], format: Format) -> Result<(), Failure> {
     }
 }
 
-/// The nodes with how their seals stand; fails with the first error.
+/// Returns each node's address and seal status, or the first error.
 fn all_answered(answers: Vec<NodeAnswer>) -> Result<Vec<(String, SealStatus)>, Failure> {
     answers
         .into_iter()
@@ -263,7 +266,8 @@ fn none_is_sealed(nodes: &[(String, SealStatus)]) -> Result<(), Failure> {
     }
 }
 
-/// How a node's seal stands, in a word: who only waits for keys has nothing wrong with its own.
+/// A node's seal state in one word. A node that waits for the keyring is not reported as sealed, because its
+/// seal key is fine.
 pub(super) fn standing(sealed: bool, reason: Option<&String>, waits_for: Option<&String>) -> &'static str {
     match (reason, waits_for) {
         (None, Some(_)) => "waits",
@@ -310,11 +314,11 @@ fn progress_of(status: &SealStatus) -> String {
     }
 }
 
-/// Each look is an operation with a record of its own, so there are few after the first.
+/// Each poll writes an audit entry, so the interval backs off.
 const FIRST_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const LONGEST_LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Each node reports only its own work, so all are asked.
+/// Polls all nodes, because each reports only its own re-encryption.
 async fn wait_until_resealed(
     client: &Client,
     rotated: &SealStatus,
@@ -343,8 +347,9 @@ async fn wait_until_resealed(
     }
 }
 
-/// What a node says of it, once one has finished, none works any more and each that has keys has the new one. Who did
-/// nothing for this rotation may still tell of an earlier one.
+/// Returns the finishing node's status once the rotation is complete: one node has finished, none is still
+/// working, and every unsealed node has the new key. A node that did no work for this rotation may still
+/// report an earlier one.
 fn resealed(rotated: &SealStatus, nodes: Vec<SealStatus>) -> Option<SealStatus> {
     let has_old_keys = |status: &SealStatus| status.key_term.is_some() && status.key_term < rotated.key_term;
     if nodes.iter().any(has_old_keys) {
@@ -357,7 +362,7 @@ fn resealed(rotated: &SealStatus, nodes: Vec<SealStatus>) -> Option<SealStatus> 
     at_work.into_iter().max_by_key(resealed_term).filter(|_| all_have)
 }
 
-/// The term that a node seals everything under again, or did last.
+/// The key term of a node's current or last re-encryption.
 fn resealed_term(status: &SealStatus) -> Option<u32> {
     status.reseal.as_ref().map(|reseal| reseal.key_term)
 }
@@ -428,7 +433,7 @@ mod tests {
         let (idle, sealed) = (node(Some(3), None), node(None, None));
         let finished = node(Some(3), Some((3, true)));
         let after = |nodes: &[&SealStatus]| resealed(&rotated, nodes.iter().copied().cloned().collect());
-        // Who does it did not answer, or still works.
+        // The re-encrypting node did not respond, or is still working.
         assert_eq!(after(&[&earlier, &idle]), None);
         assert_eq!(after(&[&earlier, &rotated, &finished]), None);
         assert_eq!(after(&[&finished, &node(Some(2), Some((2, true)))]), None);

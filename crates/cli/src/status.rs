@@ -1,4 +1,4 @@
-//! `conclave status`: every known node.
+//! `conclave status`: shows the status and warnings of each configured node.
 
 use super::{
     Failure,
@@ -12,7 +12,7 @@ use conclave_proto::messages::{NodeRole, Status as NodeStatus};
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// Shows how each node stands.
+/// Show each node's status
 #[derive(Args, Debug)]
 pub struct Status {
     #[command(flatten)]
@@ -23,7 +23,7 @@ impl Status {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let client = self.connection.client()?;
         let asked = (0..client.addresses().len()).map(|position| {
-            // A node that is down must not hold up the others' lines for long.
+            // A node that is down must not delay the output for long.
             let node = client
                 .at(position)
                 .with_timeout(self.connection.timeout().min(NODE_TIMEOUT));
@@ -68,7 +68,7 @@ impl Status {
     }
 }
 
-/// One node that answers is enough to call the command done; else the most telling reason counts.
+/// Succeeds if any node responded. Otherwise returns the most informative error.
 fn conclusion(answers: Vec<Result<NodeStatus, ClientError>>) -> Result<(), ClientError> {
     let mut errors = Vec::with_capacity(answers.len());
     for answer in answers {
@@ -77,7 +77,7 @@ fn conclusion(answers: Vec<Result<NodeStatus, ClientError>>) -> Result<(), Clien
             Err(error) => errors.push(error),
         }
     }
-    // What somebody answered says more than that nobody did.
+    // An error response says more than no response.
     let telling = |error: &ClientError| match error {
         ClientError::Denied(_) | ClientError::Invalid(_) | ClientError::NotFound(_) => 3,
         ClientError::Other(_) => 2,
@@ -106,7 +106,8 @@ async fn pending_upgrade(client: &Client, answers: &[Result<NodeStatus, ClientEr
     None
 }
 
-/// A node left behind shows by its digest, also where it reports no error.
+/// Reports nodes with different grants. The digest reveals a node that missed an update, even if it reports
+/// no error.
 fn differing_grants(addresses: &[String], answers: &[Result<NodeStatus, ClientError>]) -> Option<String> {
     let mut holders: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (address, status) in addresses.iter().zip(answers) {
@@ -124,7 +125,7 @@ fn differing_grants(addresses: &[String], answers: &[Result<NodeStatus, ClientEr
     Some(format!("the grants differ: {}", sides.join("; ")))
 }
 
-/// So much of a digest that people can tell it from another.
+/// Shortens a digest for display.
 fn beginning(digest: &str) -> &str {
     digest.get(..8).unwrap_or(digest)
 }
@@ -132,7 +133,7 @@ fn beginning(digest: &str) -> &str {
 const NODE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-/// So long before the audit is full it is said.
+/// Warn this long before the audit log is full.
 const AUDIT_WARNING_MS: u64 = 30 * DAY_MS;
 
 const HEADINGS: [&str; 11] = [
@@ -194,7 +195,7 @@ fn role(role: NodeRole) -> &'static str {
     }
 }
 
-/// What deserves a sentence of its own.
+/// The warnings to print below the table for one node.
 fn notes(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
     let status = match answer {
         Err(error) => return vec![error.to_string()],
@@ -259,7 +260,7 @@ fn notes(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
 pub(super) mod tests {
     use super::*;
 
-    /// A status as a node answers it.
+    /// A sample status response.
     pub fn status(grants_digest: &str) -> NodeStatus {
         let json = json!({
             "cluster_id": "c", "cluster_name": "dev", "node_id": 1, "node_name": "node-1", "role": "leader",

@@ -1,9 +1,9 @@
-//! `conclave vault`: what Vault's API needs before its own clients can do the rest.
+//! `conclave vault root-token`: issues the first token for the Vault API.
 
 use super::{Failure, connection::Connection, output::Format};
 use clap::{Args, Subcommand};
 
-/// Prepares Vault's API.
+/// Set up access to the Vault API
 #[derive(Args, Debug)]
 pub struct Vault {
     #[command(subcommand)]
@@ -12,8 +12,10 @@ pub struct Vault {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Makes a token that may do everything in Vault's API, and prints it. It has no end: make others with it, and revoke it
-    /// then (`vault token revoke -self`). Needs `operate`, and all rights on all secrets.
+    /// Create and print a Vault root token
+    ///
+    /// The token does not expire. Use it to create other tokens, then revoke it (`vault token revoke -self`).
+    /// Requires an administrator: `operate`, and all secret actions on all secrets.
     RootToken {
         #[command(flatten)]
         connection: Connection,

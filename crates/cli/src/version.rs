@@ -1,9 +1,9 @@
-//! `conclave version`.
+//! `conclave version`: prints the version of this binary.
 
 use super::{Failure, output::Format};
 use clap::Args;
 
-/// Shows the version.
+/// Print the version
 #[derive(Args, Debug)]
 pub struct Version {}
 

@@ -1,4 +1,5 @@
-//! `conclave put|create-version|activate|delete|delete-version`: what changes secrets.
+//! `conclave put`, `create-version`, `activate`, `delete` and `delete-version`: the commands that change
+//! secrets.
 
 use super::{
     Failure,
@@ -9,11 +10,13 @@ use super::{
 use clap::Args;
 use serde_json::json;
 
-/// Adds a value. The first value of a secret becomes active; later ones wait for `activate`. A
-/// value equal to the active or the latest one makes no new version.
+/// Add a version to a secret
+///
+/// A secret's first version becomes active. Later ones are staged until you `activate` them. A value that
+/// equals the active or the latest version creates no new version.
 #[derive(Args, Debug)]
 pub struct Put {
-    /// The secret's name.
+    /// The secret's name
     name: String,
     #[command(flatten)]
     value: ValueSource,
@@ -21,12 +24,12 @@ pub struct Put {
     connection: Connection,
 }
 
-/// Makes exactly this version and activates it. Refused if the version ever had a value.
+/// Create and activate a version with this exact number. Fails if the number was ever used
 #[derive(Args, Debug)]
 pub struct CreateVersion {
-    /// The secret's name.
+    /// The secret's name
     name: String,
-    /// The version.
+    /// The version number
     #[arg(value_name = "VERSION")]
     number: u32,
     #[command(flatten)]
@@ -35,22 +38,22 @@ pub struct CreateVersion {
     connection: Connection,
 }
 
-/// Makes a version the active one.
+/// Make a version the active one
 #[derive(Args, Debug)]
 pub struct Activate {
-    /// The secret's name.
+    /// The secret's name
     name: String,
-    /// The version.
+    /// The version number
     #[arg(value_name = "VERSION")]
     number: u32,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// Destroys a secret with all versions.
+/// Permanently destroy a secret and all its versions
 #[derive(Args, Debug)]
 pub struct Delete {
-    /// The secret's name.
+    /// The secret's name
     name: String,
     #[command(flatten)]
     confirmation: Confirmation,
@@ -58,12 +61,12 @@ pub struct Delete {
     connection: Connection,
 }
 
-/// Destroys one version that isn't active.
+/// Permanently destroy one inactive version
 #[derive(Args, Debug)]
 pub struct DeleteVersion {
-    /// The secret's name.
+    /// The secret's name
     name: String,
-    /// The version.
+    /// The version number
     #[arg(value_name = "VERSION")]
     number: u32,
     #[command(flatten)]

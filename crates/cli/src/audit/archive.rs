@@ -1,5 +1,5 @@
-//! `conclave audit archive`: every record with its proofs, in a folder of bundles that follow one another. Nodes can do
-//! the same by themselves (`audit.archive`).
+//! `conclave audit archive`: appends the audit log, with proofs, to a directory of consecutive bundles. Nodes
+//! can do the same automatically (`audit.archive`).
 
 use super::time::parse_pause;
 use crate::{
@@ -17,23 +17,27 @@ use conclave_proto::{
 use std::{fs, path::PathBuf, time::Duration};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
-/// Writes all records that a folder does not have yet into it, with their proofs, and tells the cluster, which may
-/// then prune them (`conclave audit limit --at-limit prune-archived`). `conclave audit verify FOLDER` verifies it.
+/// Archive the audit log to a directory
+///
+/// Appends all new entries with their proofs, and tells the cluster, which may then prune them (`conclave
+/// audit limit --at-limit prune-archived`). Check the archive with `conclave audit verify FOLDER`.
 #[derive(Args, Debug)]
 pub struct Archive {
-    /// The folder. Bundles in it name people and secrets, and no values; they may be moved away, but for the last.
+    /// The archive directory. Its bundles name callers and secrets but contain no values. All but the newest
+    /// may be moved elsewhere
     folder: PathBuf,
-    /// Go on, although another archive has more. From then on this is the one that counts: what it has may be pruned.
+    /// Continue even if another archive is further ahead. From then on, this archive determines what may be
+    /// pruned
     #[arg(long)]
     begin: bool,
-    /// Go on, with a pause of so long, as: 10m, 1h.
+    /// Keep running, and archive at this interval, such as 10m or 1h
     #[arg(long, value_name = "SPAN", value_parser = parse_pause)]
     every: Option<Duration>,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// The audit as the API gives it out.
+/// Reads the audit log through the cluster's API.
 struct AuditOfCluster {
     client: Client,
     runtime: Handle,
@@ -74,7 +78,7 @@ impl Archive {
     }
 }
 
-/// Whether it may go on by itself.
+/// Whether the error is transient, so that a retry may succeed.
 fn passes(error: &ArchiveError<ClientError>) -> bool {
     matches!(
         error,

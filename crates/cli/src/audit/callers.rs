@@ -1,4 +1,4 @@
-//! `conclave audit callers`: who makes the most records, and so uses up the audit's room.
+//! `conclave audit callers`: shows which principals fill the audit log.
 
 use super::{pages::Pages, time::Period};
 use crate::{
@@ -11,26 +11,26 @@ use conclave_proto::messages::{AuditEntry, AuditListRequest};
 use serde::Serialize;
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// Counts the newest records by who made them and what they did, the most first.
+/// Count recent audit entries by principal and action, highest count first
 #[derive(Args, Debug)]
 pub struct Callers {
     #[command(flatten)]
     period: Period,
-    /// Of so many records; 0: all.
+    /// Count at most this many entries; 0 means all
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     limit: usize,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// Records of one caller and action.
+/// The counts for one principal and action.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 struct Counted {
-    /// `None`: the cluster itself.
+    /// `None` for the cluster itself.
     principal: Option<String>,
     action: String,
     records: u64,
-    /// How many requests they stand for.
+    /// The number of requests, which is higher if entries were aggregated.
     requests: u64,
 }
 
@@ -58,7 +58,7 @@ impl Callers {
     }
 }
 
-/// Records and requests by principal and action.
+/// The numbers of entries and requests, by principal and action.
 #[derive(Default)]
 struct Counts(BTreeMap<(Option<String>, String), (u64, u64)>);
 

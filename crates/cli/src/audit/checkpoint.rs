@@ -1,4 +1,5 @@
-//! `conclave audit checkpoint`: the signed state of the log. `conclave audit key`: who signed it.
+//! `conclave audit checkpoint` and `conclave audit key`: a signed checkpoint of the audit log, and the keys
+//! that verify it.
 
 use crate::{
     Failure,
@@ -8,16 +9,19 @@ use crate::{
 use clap::Args;
 use conclave_proto::messages::{AuditCheckpoint, AuditCheckpointRequest};
 
-/// Prints the keys that sign checkpoints, for `conclave audit verify --key`: the log's, then each node's. Get them
-/// when you begin to trust the cluster, and keep them where its operators cannot change them.
+/// Print the public keys that verify audit checkpoints
+///
+/// Prints the log's key, then each node's, for `conclave audit verify --key`. Fetch them while you trust the
+/// cluster, and store them where its operators cannot change them.
 #[derive(Args, Debug)]
 pub struct Key {
     #[command(flatten)]
     connection: Connection,
 }
 
-/// Has the nodes sign the present state of the audit log, and prints that. Kept elsewhere, it shows later that
-/// nothing up to now was changed or removed.
+/// Print a new signed checkpoint of the audit log
+///
+/// Store it outside the cluster to prove later that no earlier entry was changed or removed.
 #[derive(Args, Debug)]
 pub struct Checkpoint {
     #[command(flatten)]
@@ -28,7 +32,8 @@ impl Key {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let keys = self.connection.client()?.audit_key().await?;
         if format == Format::Text && !keys.former.is_empty() {
-            // Not among the others: whoever has these could sign a backup or another history with them.
+            // Not on standard output: an attacker who has a former key could sign a forged backup or history
+            // with it.
             eprintln!(
                 "The log signed with other keys before they were replaced, which vouch only for what you had then: {}",
                 keys.former.join(" ")
@@ -50,7 +55,7 @@ impl Checkpoint {
     }
 }
 
-/// Tells people who has not signed; programs have it in the answer.
+/// Warns about nodes that did not sign. JSON output already lists them.
 pub(super) fn warn_of_missing(format: Format, made: &AuditCheckpoint) {
     if format == Format::Text && !made.unsigned_by.is_empty() {
         let missing = made.unsigned_by.join(", ");

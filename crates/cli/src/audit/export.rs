@@ -1,4 +1,4 @@
-//! `conclave audit export`: records in plain, with the proofs that they are what was recorded, and all of it.
+//! `conclave audit export`: writes decrypted audit entries with proofs that they are authentic and complete.
 
 use super::{NOTE_BYTES_MAX, checkpoint::warn_of_missing, time::Period};
 use crate::{
@@ -22,36 +22,36 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Writes records with their proofs into a file that `conclave audit verify` verifies without a cluster.
+/// Export audit entries with proofs, for `conclave audit verify`
 #[derive(Args, Debug)]
 pub struct Export {
-    /// The file to write; "-" is standard output. It names people and secrets, and no values.
+    /// The file to write, or "-" for standard output. It names callers and secrets but contains no values
     #[arg(long, short, value_name = "FILE")]
     output: PathBuf,
     #[command(flatten)]
     period: Period,
-    /// All records about the secret with this name; * stands for anything, and all records are looked through for such
-    /// names. May be given several times. Nothing about other secrets is written.
+    /// Export only the entries for this secret. A * matches anything, and requires a scan of the whole log.
+    /// Can be repeated
     #[arg(long, value_name = "NAME")]
     secret: Vec<String>,
-    /// An earlier checkpoint, to prove that the log continues it.
+    /// An earlier checkpoint. The export then proves that the log extends it
     #[arg(long, value_name = "FILE")]
     previous: Option<PathBuf>,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// What was written.
+/// The summary of an export.
 #[derive(Serialize)]
 struct Exported {
     records: u64,
-    /// How many records the log has.
+    /// The number of entries in the whole log.
     size: u64,
     /// The nodes that have not signed the checkpoint.
     unsigned_by: Vec<String>,
 }
 
-/// So often it is begun anew when records were pruned before they were read.
+/// The maximum number of attempts if entries are pruned during the export.
 const TRIES: usize = 5;
 const PAGE_RECORDS: usize = 1_000;
 
@@ -88,7 +88,7 @@ impl Export {
         Err(ClientError::Unavailable(reason.to_owned()).into())
     }
 
-    /// Whom it is about; `None`: everything.
+    /// The secrets to export one bundle each for. `None` means the whole log.
     async fn secrets(&self, client: &Client) -> Result<Vec<Option<String>>, Failure> {
         let (patterns, names): (Vec<&String>, Vec<&String>) =
             self.secret.iter().partition(|name| name.contains('*'));
@@ -98,7 +98,7 @@ impl Export {
             limit: Some(PAGE_RECORDS),
             ..AuditListRequest::default()
         };
-        // A list of secrets would lack those that were deleted.
+        // Search the audit log, because a listing would miss deleted secrets.
         while !patterns.is_empty() {
             let page = client.audit_list(&request).await?;
             let of_setec = page.records.into_iter().filter(|record| record.store.is_none());
@@ -119,7 +119,7 @@ impl Export {
         }
     }
 
-    /// Writes a bundle for each. `None` if records were pruned before they were read.
+    /// Writes one bundle per secret. Returns `None` if entries were pruned before they were read.
     async fn write(
         &self,
         client: &Client,
@@ -190,11 +190,11 @@ impl Export {
             let report = verifier.finish(true);
             for fault in &report.faults {
                 match fault {
-                    // What nobody can open is exported as it is.
+                    // An entry that cannot be decrypted is exported as it is.
                     Fault::Unopened { .. } => {}
-                    // So is what is forged.
+                    // So is a forged one.
                     Fault::Forged { .. } => eprintln!("{fault}. `verify` will say so."),
-                    // Nothing was kept of what was pruned by a version before this one.
+                    // Entries that were pruned before the cluster had proofs left no trace.
                     Fault::MissingAbout(_) if !has_pruned => say(&format!(
                         "{}: {fault}. They were pruned by an earlier version, which nothing proves: `verify` will say so.",
                         secret.as_deref().unwrap_or_default()
@@ -216,7 +216,7 @@ fn unsound(reason: impl std::fmt::Display) -> Failure {
     ))
 }
 
-/// Its signature is for whoever verifies.
+/// The log size in a checkpoint file. The signature is left to `audit verify`.
 fn size_of_checkpoint(path: &Path) -> Result<u64, Failure> {
     let named = |error: &dyn std::fmt::Display| Failure::Invalid(format!("{}: {error}", path.display()));
     let note = text::read(path, NOTE_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;

@@ -1,27 +1,28 @@
-//! Of whom and of what records are wanted.
+//! The filter options that `audit list` and `audit follow` share.
 
 use clap::Args;
 
-/// Of whom and of what.
+/// Filters by caller, action and result.
 #[derive(Args, Debug)]
 pub(super) struct Filter {
-    /// By this principal, as: uri:…, email:…, dns:…, cn:…, tailscale:…, dev.
+    /// Only this principal: uri:…, email:…, dns:…, cn:…, device:…, tailscale:…, token:…, key:…, jwt:… or dev
     #[arg(long)]
     pub(super) principal: Option<String>,
-    /// Of this action, as: get, info, list, put, create-version, activate, delete-version, delete,
-    /// audit-read, operate.
+    /// Only this action, such as get, info, list, put, create-version, activate, delete-version, delete,
+    /// login, grant, redeem, revoke, configure, audit-read or operate
     #[arg(long)]
     pub(super) action: Option<String>,
-    /// With this outcome, as: done, not-found, denied, refused.
+    /// Only this outcome, such as done, not-found, denied or refused
     #[arg(long)]
     pub(super) outcome: Option<String>,
-    /// By this subject, as the identity provider or the certificate names it.
+    /// Only this subject, as named by the identity provider or the certificate
     #[arg(long)]
     pub(super) subject: Option<String>,
-    /// For this purpose, as: read, write, rotate, delete, destroy_versions, undelete, read_metadata, owner_update.
+    /// Only this purpose, such as read, write, rotate, delete, destroy_versions, undelete, read_metadata or
+    /// owner_update
     #[arg(long)]
     pub(super) purpose: Option<String>,
-    /// With this effect: permit, deny, or indeterminate where nobody could decide.
+    /// Only this authorization result: permit, deny, or indeterminate if no decision was available
     #[arg(long)]
     pub(super) effect: Option<String>,
 }

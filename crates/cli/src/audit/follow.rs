@@ -1,4 +1,4 @@
-//! `conclave audit follow`: who does what, as it happens.
+//! `conclave audit follow`: streams the audit log.
 
 use super::{
     filter::Filter,
@@ -13,17 +13,18 @@ use clap::Args;
 use conclave_client::Received;
 use conclave_proto::events::{AuditEvent, StreamRequest};
 
-/// Prints records as they are made, as a table, (--json) one CloudEvent a line, or (--format vault) as Vault's audit
-/// devices write them; or posts them (--webhook).
-/// Goes on at another node by itself when one fails; no record is left out.
+/// Stream audit entries as they are logged
+///
+/// Prints a table, one CloudEvent per line (--json) or Vault's audit format (--format vault), or posts each
+/// entry to a webhook (--webhook). If a node fails, the stream resumes on another one without gaps.
 #[derive(Args, Debug)]
 pub struct Follow {
     #[command(flatten)]
     filter: Filter,
-    /// By this API, as: setec, conclave.
+    /// Only this API: conclave, setec, vault, crud, scaleway or tailscale
     #[arg(long)]
     api: Option<String>,
-    /// Write them in another format. vault: two JSON lines a record, a request and a response.
+    /// Use another output format. vault: two JSON lines per entry, a request and a response
     #[arg(long, value_enum, conflicts_with = "webhook")]
     format: Option<OtherFormat>,
     #[command(flatten)]

@@ -1,21 +1,24 @@
-//! `conclave audit limit`: how much of the audit is kept.
+//! `conclave audit limit`: shows and sets audit log retention.
 
 use crate::{Failure, connection::Connection, input::Confirmation, output::Format};
 use clap::Args;
 use conclave_audit_retention::AtAuditLimit;
 use conclave_proto::messages::AuditLimit;
 
-/// Sets how much audit the cluster keeps, and what happens at that limit. Without an option it says what is set.
+/// Show or set the audit log's size limit and retention
+///
+/// Without options, shows the current settings.
 #[derive(Args, Debug)]
 pub struct Limit {
-    /// So many bytes of records and their keys, at least 16384.
+    /// The size limit in bytes, including database keys; at least 16384
     #[arg(long, value_name = "N")]
     bytes: Option<u64>,
-    /// There, `prune-oldest` (a record of the gap stays), `refuse-disclosures`, or `prune-archived`: only what
-    /// `conclave audit archive` has written is ever pruned, and values are refused where that leaves no room.
+    /// What happens at the limit. prune-oldest: delete the oldest entries and log the gap.
+    /// refuse-disclosures: reject secret reads. prune-archived: delete only archived entries, and reject
+    /// secret reads if that frees too little
     #[arg(long, value_name = "WHAT")]
     at_limit: Option<AtAuditLimit>,
-    /// Prune records after so many days, whatever room there is; 0: none for its age.
+    /// Prune entries after this many days, regardless of size; 0 means no age limit
     #[arg(long, value_name = "N")]
     keep_days: Option<u32>,
     #[command(flatten)]

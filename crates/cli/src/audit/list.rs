@@ -1,4 +1,4 @@
-//! `conclave audit list`: who did what, and what was refused.
+//! `conclave audit list`: queries the audit log.
 
 use super::{filter::Filter, pages::Pages, time::Period};
 use crate::{
@@ -10,27 +10,29 @@ use clap::Args;
 use conclave_identity::Decision;
 use conclave_proto::messages::{AuditEntry, AuditListRequest};
 
-/// Lists records, the newest first, as a table or (--json) one JSON object a line. With --json, and
-/// more records than --limit, the last line is {"next": …}, for --cursor.
+/// List audit entries, newest first
+///
+/// With --json, prints one object per line. If there are more entries than --limit, the last line is {"next":
+/// …}, for --cursor.
 #[derive(Args, Debug)]
 pub struct List {
     #[command(flatten)]
     period: Period,
-    /// About the secret with this name.
+    /// Only entries for this secret
     #[arg(long, value_name = "NAME")]
     secret: Option<String>,
-    /// That secret in this store, as records name it, and not in setec's.
+    /// The KV mount of --secret, by its accessor (the `store` field of entries). Default: the default mount
     #[arg(long, value_name = "STORE", requires = "secret")]
     store: Option<String>,
     #[command(flatten)]
     filter: Filter,
-    /// At most so many records; 0: all.
+    /// List at most this many entries; 0 means all
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: usize,
-    /// Go on where an earlier list ended.
+    /// Continue an earlier listing from this cursor
     #[arg(long)]
     cursor: Option<String>,
-    /// The oldest first.
+    /// List the oldest entries first
     #[arg(long)]
     oldest_first: bool,
     #[command(flatten)]
@@ -125,7 +127,7 @@ pub(super) fn row(record: &AuditEntry) -> [String; 9] {
     ]
 }
 
-/// Who decided about it, where that were not the caller's grants alone.
+/// Describes the authorization decision, unless the caller's grants alone made it.
 fn decided(record: &AuditEntry) -> Option<String> {
     let access = &record.access;
     let (by, effect) = (access.decided_by.as_deref()?, access.effect.as_deref()?);

@@ -1,18 +1,20 @@
-//! `conclave audit mirror`: the log's tree in a folder, for whoever verifies without asking the cluster.
+//! `conclave audit mirror`: copies the audit log's Merkle tree to a directory, for verifiers without access
+//! to the cluster.
 
 use crate::{Failure, connection::Connection, output::Format};
 use clap::Args;
 use conclave_audit as audit;
 use std::path::PathBuf;
 
-/// Copies the tree of the audit log into a folder that any web server can serve: hashes and the newest checkpoint,
-/// and nothing about who did what. Run again it fetches what is new, and refuses a log that does not continue the
-/// mirrored one.
+/// Mirror the audit log's Merkle tree to a directory
+///
+/// The directory holds only hashes and the newest checkpoint, so any web server can publish it. Later runs
+/// fetch what is new, and fail if the log does not extend the mirrored one.
 #[derive(Args, Debug)]
 pub struct Mirror {
-    /// The folder. It is made if it is not there.
+    /// The mirror directory. It is created if necessary
     folder: PathBuf,
-    /// What `conclave audit key` printed: a majority of these nodes must have signed what is mirrored.
+    /// The output of `conclave audit key`. A quorum of these nodes must have signed the checkpoint
     #[arg(long, value_name = "KEY", required = true, value_delimiter = '\n')]
     key: Vec<String>,
     #[command(flatten)]

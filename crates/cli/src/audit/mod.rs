@@ -1,19 +1,19 @@
-//! `conclave audit`: what was done and refused, how much of it is kept, and how it is proven.
+//! `conclave audit`: commands that read, retain, export and verify the audit log.
 //!
-//! | file         | idea                                                             |
-//! |--------------|------------------------------------------------------------------|
-//! | `list`       | who did what                                                     |
-//! | `follow`     | the same, as it happens                                          |
-//! | `callers`    | who makes the most records                                       |
-//! | `limit`      | how much is kept                                                 |
-//! | `checkpoint` | the signed state of the log, and the keys that sign it           |
-//! | `export`     | records with their proofs, in a file                             |
-//! | `archive`    | all of them, in a folder that goes on where it ends              |
-//! | `verify`     | verifies either, without a cluster                               |
-//! | `mirror`     | the log's tree in a folder                                       |
-//! | `filter`     | of whom and of what records are wanted                           |
-//! | `time`       | of which time                                                    |
-//! | `pages`      | records up to a limit                                            |
+//! | module | purpose |
+//! |---|---|
+//! | `list` | queries entries |
+//! | `follow` | streams entries |
+//! | `callers` | counts entries by principal |
+//! | `limit` | retention settings |
+//! | `checkpoint` | signed checkpoints, and their public keys |
+//! | `export` | writes entries with proofs to a file |
+//! | `archive` | appends all entries with proofs to a directory |
+//! | `verify` | verifies an export or an archive offline |
+//! | `mirror` | copies the Merkle tree to a directory |
+//! | `filter` | the shared filter options |
+//! | `time` | the `--since` and `--until` options |
+//! | `pages` | pagination |
 
 mod archive;
 mod callers;
@@ -31,10 +31,10 @@ mod verify;
 use super::{Failure, output::Format};
 use clap::{Args, Subcommand};
 
-/// The most bytes of a checkpoint in a file.
+/// The maximum size of a checkpoint file.
 const NOTE_BYTES_MAX: u64 = 1 << 20;
 
-/// Reads the audit log, exports it with proofs, and verifies those.
+/// Read, export and verify the audit log
 #[derive(Args, Debug)]
 pub struct Audit {
     #[command(subcommand)]

@@ -1,9 +1,9 @@
-//! Records of the audit, page by page, up to a limit.
+//! Pagination over audit entries, up to a limit.
 
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{AuditEntry, AuditListRequest};
 
-/// What is still to be read.
+/// A paginated audit query in progress.
 pub(super) struct Pages {
     client: Client,
     request: AuditListRequest,
@@ -11,11 +11,11 @@ pub(super) struct Pages {
     is_over: bool,
 }
 
-/// The server's limit.
+/// The server's maximum page size.
 const PAGE_RECORDS: usize = 1_000;
 
 impl Pages {
-    /// What the request asks for, up to `limit` records; 0: all.
+    /// Starts a query for at most `limit` entries; 0 means all.
     pub fn new(client: Client, request: AuditListRequest, limit: usize) -> Self {
         Self {
             client,
@@ -38,7 +38,7 @@ impl Pages {
         Ok(Some(page.records))
     }
 
-    /// Where those begin that are beyond the limit, if there are any.
+    /// The cursor for the entries beyond the limit, if there are any.
     pub fn rest(self) -> Option<String> {
         self.request.cursor
     }

@@ -1,28 +1,28 @@
-//! Of which time records are wanted.
+//! The `--since` and `--until` options, and parsers for times and durations.
 
 use clap::Args;
 use jiff::{Span, SpanRelativeTo, Timestamp, Zoned, civil};
 use std::time::Duration;
 
-/// Of which time.
+/// A time range.
 #[derive(Args, Debug)]
 pub struct Period {
-    /// From this time on: 2026-01-31T12:00:00Z, "2026-01-31 12:00" or 12:00 (this machine's time), today, yesterday (both
-    /// begin at midnight), or as long ago as: 90m, 12h, "2 days ago".
+    /// Start at this time: 2026-01-31T12:00:00Z, a local time ("2026-01-31 12:00", 12:00), today, yesterday
+    /// (both at midnight), or an age (90m, 12h, "2 days ago")
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<Timestamp>,
-    /// Before this time, likewise.
+    /// End before this time, in the same formats as --since
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<Timestamp>,
 }
 
 impl Period {
-    /// When it begins, in milliseconds since 1970.
+    /// The start, in Unix milliseconds.
     pub fn since_ms(&self) -> Option<u64> {
         self.since.map(milliseconds)
     }
 
-    /// Before when it ends, likewise.
+    /// The exclusive end, in Unix milliseconds.
     pub fn until_ms(&self) -> Option<u64> {
         self.until.map(milliseconds)
     }
@@ -40,7 +40,7 @@ fn parse_time(text: &str) -> Result<Timestamp, String> {
     })
 }
 
-/// A point in time, or how long ago it was.
+/// Parses an absolute time, or an age relative to `now`.
 fn time_by(text: &str, now: &Zoned) -> Option<Timestamp> {
     if let Ok(time) = text.parse::<Timestamp>() {
         return Some(time);
@@ -61,12 +61,12 @@ fn time_by(text: &str, now: &Zoned) -> Option<Timestamp> {
     {
         return local(now.date().to_datetime(time));
     }
-    // "12h", "-12h" and "12 hours ago" are the same; "+12h" is still to come.
+    // "12h", "-12h" and "12 hours ago" mean the same. "+12h" is in the future, and is rejected.
     let ago: Span = text.parse().ok().filter(|_| !text.starts_with('+'))?;
     Some(now.checked_sub(ago.abs()).ok()?.timestamp())
 }
 
-/// A pause of a second at least.
+/// Parses a duration of at least one second.
 pub fn parse_pause(text: &str) -> Result<Duration, String> {
     let pause = text.trim().parse::<Span>().ok();
     let pause = pause.and_then(|pause| pause.to_duration(SpanRelativeTo::days_are_24_hours()).ok());

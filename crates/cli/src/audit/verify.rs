@@ -1,4 +1,4 @@
-//! `conclave audit verify`: whether a bundle holds what the cluster recorded, and all of it.
+//! `conclave audit verify`: checks offline that an export or archive is authentic and complete.
 
 use super::NOTE_BYTES_MAX;
 use crate::{Failure, output::Format};
@@ -14,47 +14,48 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Verifies an exported file or an archive, without a cluster: that each record is as it was recorded, and that none
-/// is missing. Ends with code 5 if anything is wrong, naming it.
+/// Verify an audit export or archive offline
+///
+/// Checks that no entry was changed and that none is missing. Lists any problems and exits with 5.
 #[derive(Args, Debug)]
 pub struct Verify {
-    /// The file that `conclave audit export` wrote, or the folder of `conclave audit archive`.
+    /// A file from `conclave audit export`, or a directory from `conclave audit archive`
     bundle: PathBuf,
-    /// What `conclave audit key` printed. A majority of the nodes must have signed whose keys are given; several keys
-    /// of one name are one node's.
+    /// The output of `conclave audit key`. A quorum of these nodes must have signed. Keys with the same name
+    /// count as one node
     #[arg(long, value_name = "KEY", required = true, value_delimiter = '\n')]
     key: Vec<String>,
-    /// A checkpoint from before, that the log must continue.
+    /// An earlier checkpoint that the log must extend
     #[arg(long, value_name = "FILE")]
     previous: Option<PathBuf>,
-    /// A folder of `conclave audit mirror`, at least as new as the file, that must have the same past.
+    /// A directory from `conclave audit mirror`, at least as new as the bundle, whose history must match
     #[arg(long, value_name = "FOLDER")]
     mirror: Option<PathBuf>,
-    /// Take it for no fault that older records were pruned. The cluster signs until when.
+    /// Accept that older entries were pruned. The checkpoint states up to when
     #[arg(long)]
     allow_pruned: bool,
 }
 
-/// What is printed with `--json`.
+/// The output for `--json`.
 #[derive(Serialize)]
 struct Verified {
     verified: bool,
-    /// What the bundle says to be about. Look whether that is what you asked for.
+    /// The scope that the bundle claims. The caller must check that it is the one they requested.
     secret: Option<String>,
     since_ms: Option<u64>,
     until_ms: Option<u64>,
-    /// Of an archive: the numbers of its records, the end excluded.
+    /// For an archive, the range of leaf indexes.
     leaves: Option<Range<u64>>,
     records: u64,
-    /// How many records the log had at the checkpoint, and when that was.
+    /// The log's size and the time at the checkpoint.
     size: u64,
     time_ms: u64,
-    /// Until when records are gone; 0: none.
+    /// The time up to which entries were pruned; 0 if none were.
     gone_until_ms: u64,
-    /// What --allow-pruned took for no fault.
+    /// The gap that `--allow-pruned` accepted.
     allowed: Option<String>,
     faults: Vec<String>,
-    /// Which log it is of.
+    /// The checkpoint's origin, which identifies the log.
     log: String,
 }
 
@@ -85,7 +86,7 @@ impl Verify {
         }
     }
 
-    /// Shows what a bundle turned out to be; answers how many faults it has.
+    /// Prints the result for one bundle, and returns the number of problems.
     fn show(&self, mut report: Report, format: Format) -> Result<usize, Failure> {
         if let Some(folder) = &self.mirror {
             let roots = &report.checkpoint.roots;
@@ -116,7 +117,7 @@ impl Verify {
         reports.map_err(|error| Failure::Invalid(format!("{}: {error}", file.display())))
     }
 
-    /// Each bundle of the folder, and that each continues the one before.
+    /// Verifies each bundle in the directory, and that each extends the previous one.
     fn verify_archive(&self, previous: Option<&Checkpoint>) -> Result<Report, Failure> {
         let bundles = Archive::new(self.bundle.clone(), false).bundles()?;
         let mut together: Option<Report> = None;
@@ -157,7 +158,7 @@ impl Verify {
     }
 }
 
-/// What is wrong, if an archive's records are not those of an earlier checkpoint, and more.
+/// Returns the problem if an archive does not extend an earlier checkpoint.
 fn broken_continuation(
     bundles: &[PathBuf],
     now: &Checkpoint,

@@ -1,14 +1,13 @@
-//! What `conclave audit follow` and `conclave events follow` have in common: where they begin, how they keep
-//! their place, and where events go.
+//! The options and the loop that `conclave audit follow` and `conclave events follow` share.
 //!
-//! Invariant: the place moves on only once an event was printed, or accepted by the webhook's receiver, and
-//! nothing is read ahead of that.
+//! Invariant: the stored cursor advances only after an event was printed or accepted by the webhook, and no
+//! further event is read before that.
 //!
-//! | file      | idea                                                  |
-//! |-----------|-------------------------------------------------------|
-//! | `place`   | how far it is, in a file                              |
-//! | `webhook` | hands events to an HTTP endpoint                      |
-//! | `vault`   | writes what Vault's audit devices write               |
+//! | module | purpose |
+//! |---|---|
+//! | `cursor_file` | stores the stream position in a file |
+//! | `webhook` | posts events to an HTTPS endpoint |
+//! | `vault` | prints entries in the format of Vault's audit devices |
 
 mod place;
 mod vault;
@@ -29,21 +28,19 @@ use place::Place;
 use std::path::PathBuf;
 use webhook::WebhookOptions;
 
-/// Where to begin, where to keep how far it is, and where events go.
+/// Where a stream starts, where its position is stored, and where its events go.
 #[derive(Args, Debug)]
 pub struct Following {
-    /// Keep in this file how far it is, and go on there the next time. Each event is printed, or accepted by the
-    /// webhook, before the file says so: the last one before the command was killed may come again, with the
-    /// same number.
+    /// Store the stream position in this file, and resume from it next time. Delivery is at least once: if
+    /// the command is killed, the last event may be repeated with the same ID
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
-    /// Begin after the event with this number; 0: with the first that is left. Default: with what happens
-    /// from now on.
+    /// Start after the event with this ID; 0 starts at the oldest retained event. Default: new events only
     #[arg(long, value_name = "N", conflicts_with = "since")]
     after: Option<u64>,
     #[command(flatten)]
     period: Period,
-    /// Only about secrets whose names match; * stands for anything.
+    /// Only secrets whose names match this pattern; * matches anything
     #[arg(long, value_name = "PATTERN")]
     secret: Option<String>,
     #[command(flatten)]
@@ -53,7 +50,7 @@ pub struct Following {
 }
 
 impl Following {
-    /// What to ask for. What the file says outranks where it was to begin.
+    /// Builds the stream request. A stored position overrides `--after` and `--since`.
     pub fn request(&self) -> Result<StreamRequest, Failure> {
         let place = self.state.as_deref().map(Place::open).transpose()?;
         let kept = place.and_then(|place| place.after());
@@ -66,7 +63,7 @@ impl Following {
         })
     }
 
-    /// Hands events on until there are no more, or nobody reads them.
+    /// Prints or posts events until the stream ends or standard output is closed.
     pub async fn hand_on<const COLUMNS: usize>(
         &self,
         follower: Follower,
@@ -88,7 +85,7 @@ impl Following {
         .await
     }
 
-    /// Hands events to this until there are no more, or it says that nobody reads them.
+    /// Passes each event to `take`, until the stream ends or `take` returns false.
     pub async fn hand_each_on(
         &self,
         mut follower: Follower,
@@ -109,7 +106,7 @@ impl Following {
     }
 }
 
-/// Prints an event. False: nobody reads them any more.
+/// Prints an event. Returns false if standard output is closed.
 fn print<const COLUMNS: usize>(
     received: &Received,
     format: Format,
@@ -123,14 +120,14 @@ fn print<const COLUMNS: usize>(
     }
 }
 
-/// Says on standard error that events are gone.
+/// Reports a range of pruned events on standard error.
 fn tell_pruned(received: &Received) -> Result<(), Failure> {
     let PrunedEvent { first, last } = data(received)?;
     eprintln!("Events {first} to {last} are gone: they were pruned.");
     Ok(())
 }
 
-/// An event's own part.
+/// Deserializes an event's `data` field.
 pub fn data<T: serde::de::DeserializeOwned>(received: &Received) -> Result<T, Failure> {
     let data = serde_json::from_value(received.event.data.clone());
     data.map_err(|error| Failure::Other(format!("an event cannot be understood: {error}")))

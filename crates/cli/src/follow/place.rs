@@ -1,7 +1,8 @@
-//! How far a stream was followed, in a file.
+//! The `--state` file, which stores the ID of the last delivered event.
 //!
-//! Invariant: however the process or the machine ends, the file holds one whole number, or none if none was kept
-//! yet. So it is written over in place, always with the same length. After a power cut it may be an older one.
+//! Invariant: after any crash or power failure, the file holds one complete number, or nothing if none was
+//! stored yet. It is therefore overwritten in place, always with the same length. After a power failure the
+//! number may be an older one.
 
 use crate::Failure;
 use std::{
@@ -11,22 +12,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The file.
+/// An open state file.
 pub struct Place {
     path: PathBuf,
     file: File,
     after: Option<u64>,
-    /// Whether it has its length, on the disk too.
+    /// Whether the file has its full length, durably.
     has_length: bool,
 }
 
-/// The longest number and the end of its line.
+/// The length of the largest `u64` and a newline.
 const LENGTH: usize = 21;
 
 impl Place {
-    /// Opens the file, or makes one in which nothing is kept.
+    /// Opens the file, or creates an empty one.
     pub fn open(path: &Path) -> Result<Self, Failure> {
-        // A pipe would be waited for, and a device keeps nothing.
+        // Reading a pipe would block, and a device stores nothing.
         if path == Path::new("-") || fs::metadata(path).is_ok_and(|there| !there.is_file()) {
             let reason = "not a regular file, and only one can keep how far it is";
             return Err(Failure::Invalid(format!("{}: {reason}", path.display())));
@@ -59,12 +60,12 @@ impl Place {
         })
     }
 
-    /// The number of the last event that was handed on, if any was.
+    /// The ID of the last delivered event, if any.
     pub fn after(&self) -> Option<u64> {
         self.after
     }
 
-    /// Keeps the number of an event that was handed on.
+    /// Stores the ID of a delivered event.
     pub fn move_to(&mut self, after: u64) -> Result<(), Failure> {
         let text = format!("{after:<width$}\n", width = LENGTH - 1);
         let mut written = self.file.write_all_at(text.as_bytes(), 0);
@@ -96,7 +97,7 @@ mod tests {
             place.move_to(number).unwrap();
             assert_eq!(kept().unwrap(), Some(number));
         }
-        // As somebody writes it by hand.
+        // A manually written file has no padding.
         fs::write(&path, "41\n").unwrap();
         let mut place = Place::open(&path).unwrap();
         assert_eq!(place.after(), Some(41));

@@ -1,4 +1,4 @@
-//! Writes records as Vault's audit devices do: one JSON object a line, and nothing else.
+//! Prints audit entries in the format of Vault's audit devices: one JSON object per line, and nothing else.
 
 use super::tell_pruned;
 use crate::{Failure, output::Format};
@@ -7,15 +7,15 @@ use conclave_proto::events::PrunedEvent;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// How records are written where that is neither a table nor the cluster's own events.
+/// An output format other than a table or CloudEvents.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum OtherFormat {
-    /// As Vault's audit devices write them.
+    /// The format of Vault's audit devices
     Vault,
 }
 
 impl OtherFormat {
-    /// As the cluster knows it.
+    /// The format's name in a stream request.
     pub fn name(self) -> &'static str {
         match self {
             Self::Vault => "vault",
@@ -23,14 +23,14 @@ impl OtherFormat {
     }
 }
 
-/// An event whose data are such lines.
+/// An event whose data is a list of Vault audit lines.
 #[derive(Deserialize)]
 struct Event<'e> {
     #[serde(borrow)]
     data: Vec<&'e RawValue>,
 }
 
-/// Writes the lines of an event. False: nobody reads them any more.
+/// Prints an event's lines. Returns false if standard output is closed.
 pub fn write(received: &Received) -> Result<bool, Failure> {
     if received.event.kind == PrunedEvent::KIND {
         return tell_pruned(received).map(|()| true);

@@ -1,6 +1,8 @@
-//! Hands events to an HTTP endpoint, signed as [Standard Webhooks](https://www.standardwebhooks.com) has it.
+//! Posts events to an HTTPS endpoint, signed according to [Standard
+//! Webhooks](https://www.standardwebhooks.com).
 //!
-//! Invariant: an event is posted until it was accepted, under an id that is its own, and no other one meanwhile.
+//! Invariant: an event is retried under its own unique ID until it is accepted, and no other event is posted
+//! in between.
 
 use crate::{Failure, output::say};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -23,17 +25,17 @@ use std::{
 use tokio::time::sleep;
 use zeroize::Zeroizing;
 
-/// Where events go instead of being printed.
+/// The webhook options.
 #[derive(Args, Debug)]
 pub struct WebhookOptions {
-    /// Post each event to this address (https://…) instead of printing it, signed as Standard Webhooks has it.
-    /// One that is not accepted is posted again until it is, and no other one is read meanwhile.
+    /// Post each event to this HTTPS URL instead of printing it, with a Standard Webhooks signature. An event
+    /// is retried until it is accepted, and later events wait for it
     #[arg(long, value_name = "URL", value_parser = parse_address, requires = "webhook_secret")]
     webhook: Option<Url>,
-    /// The file with the secret that signs them: whsec_ and 24 to 64 bytes in base64.
+    /// File with the signing secret: whsec_ followed by 24 to 64 bytes in base64
     #[arg(long, value_name = "FILE", requires = "webhook")]
     webhook_secret: Option<PathBuf>,
-    /// PEM file of the CA that signs the receiver's certificate. Default: those that this system trusts.
+    /// PEM file of the CA that signs the receiver's certificate. Default: the system's trusted CAs
     #[arg(long, value_name = "FILE", requires = "webhook")]
     webhook_ca: Option<PathBuf>,
 }
@@ -45,17 +47,17 @@ pub struct Webhook {
     secret: Secret,
 }
 
-/// What signs events. Shared with their receiver.
+/// The signing secret, shared with the receiver.
 struct Secret(Zeroizing<Vec<u8>>);
 
-/// Before an event is posted again; then twice as long each time.
+/// The first retry delay. It doubles with each retry.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// A receiver may ask for more than that, up to here.
+/// The longest `Retry-After` that is honored.
 const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
 
 impl WebhookOptions {
-    /// The endpoint, if one is given. Each try may take so long.
+    /// Creates the webhook client, if a URL is given. `timeout` applies to each attempt.
     pub fn open(&self, timeout: Duration) -> Result<Option<Webhook>, Failure> {
         let Some((address, secret)) = self.webhook.clone().zip(self.webhook_secret.as_deref()) else {
             return Ok(None);
@@ -77,10 +79,10 @@ impl WebhookOptions {
 }
 
 impl Webhook {
-    /// Returns once the receiver has accepted an event, however long that takes.
+    /// Posts an event, and retries until the receiver accepts it.
     ///
     /// # Errors
-    /// The receiver says that it never will (410).
+    /// The receiver responds with 410 Gone.
     pub async fn deliver(&self, received: &Received) -> Result<(), Failure> {
         let number = &received.event.id;
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
@@ -104,7 +106,7 @@ impl Webhook {
     }
 
     async fn post(&self, received: &Received) -> reqwest::Result<Response> {
-        // An event's number is its own among those of its source.
+        // An event's ID is unique only within its source.
         let id = format!("{}/{}", received.event.source, received.event.id);
         let time_s = Timestamp::now().as_second().to_string();
         let signature = self.secret.sign(&id, &time_s, &received.json);
@@ -144,7 +146,8 @@ impl Secret {
     }
 }
 
-/// What to say where every user of the machine has the secret. It was always taken so, and still is.
+/// Returns a warning if every local user can access the secret's file. For compatibility, this is not an
+/// error.
 fn exposed(path: &Path) -> Option<String> {
     let mode = fs::metadata(path).ok()?.mode() & 0o777;
     let file = path.display();
@@ -170,7 +173,7 @@ fn invalid(path: &Path, reason: &dyn fmt::Display) -> Failure {
 mod tests {
     use super::*;
 
-    /// Computed by Python's `hmac`.
+    /// The expected signature was computed with Python's `hmac`.
     #[test]
     fn events_are_signed_as_others_sign_them() {
         let secret = Secret::parse("whsec_dHdlbnR5LWZvdXIgYnl0ZXMgc2VjcmV0").expect("a secret");

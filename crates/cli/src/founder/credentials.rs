@@ -1,4 +1,4 @@
-//! Which credentials survive `restore` and `cluster recover`, and how many of each kind (rule 16).
+//! Selects and counts the credentials that survive `restore` and `cluster recover` (rule 16).
 
 use super::{
     super::{Failure, output::table},

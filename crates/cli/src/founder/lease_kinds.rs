@@ -1,7 +1,7 @@
-//! Tells credentials from internal leases in a state that no node is serving.
+//! Classifies the leases of an offline state as credentials or internal leases.
 //!
-//! A lease's store is a keyed hash of its kind and namespace, so with the keyring each kind is known exactly. Without
-//! it, only the expiry and the use count are visible.
+//! A lease's store is a keyed hash of its kind and namespace, so with the keyring each kind is known exactly.
+//! Without it, only the expiry and the use count are visible.
 
 use conclave_cluster::{
     command::LeaseView,
@@ -66,7 +66,7 @@ pub enum LeaseKind {
     WithExpiry,
     Counted,
     PendingLogin,
-    /// Opens nothing by itself: the parent of a mount's tokens, a device's name, a cubbyhole entry.
+    /// Not a credential: the parent of a mount's tokens, a device's name, a cubbyhole entry.
     Internal,
 }
 

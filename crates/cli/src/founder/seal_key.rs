@@ -1,4 +1,5 @@
-//! Compares the configured seal with the one that a restored or recovered state needs, and opens its keyring if possible.
+//! Compares the configured seal with the one that a restored or recovered state needs, and decrypts its
+//! keyring if possible.
 
 use super::super::{Failure, output::Format};
 use conclave_cluster::state::StateView;
@@ -11,7 +12,7 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Room for 255 unseal keys in hexadecimal.
+/// Enough for 255 unseal keys in hexadecimal.
 const UNSEAL_KEYS_BYTES_MAX: usize = 32 * 1024;
 
 /// The `[seal]` section of the node's configuration.
@@ -20,7 +21,7 @@ pub struct ConfiguredSeal {
     is_shamir: bool,
 }
 
-/// What became of the attempt to open a state's keyring.
+/// The result of trying to decrypt a state's keyring.
 pub struct SealCheck {
     /// The seal key that the state needs. `None` if the cluster was never initialized.
     pub seal_key_id: Option<String>,

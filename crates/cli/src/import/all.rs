@@ -1,4 +1,4 @@
-//! Copies many, several at a time, until all are copied, a server cannot go on, or somebody wants it to end.
+//! Drives an import's concurrent copies until all are done, a server fails or a signal arrives.
 
 use super::report::{Imported, Report};
 use crate::{Failure, output::Format, progress::Progress};
@@ -11,13 +11,14 @@ use std::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-/// How many secrets may be copied at a time: a node serves no more to one caller.
+/// Parses the concurrency. The maximum is a node's default limit of concurrent requests per principal.
 pub(super) fn at_once() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..=128)
 }
 
-/// Tells the report of each copy. Once it `is_stopped` no copy begins; those that have begun get to an end of their own. Answers
-/// why it ended early, if a server could not go on or nothing could be printed.
+/// Adds each copy's result to the report. Once `is_stopped` is set, no new copy starts, and running ones stop
+/// at a safe point. The inner error is why the import ended early: a server failed, or output could not be
+/// written.
 pub(super) async fn copy_all(
     copies: impl Stream<Item = Result<Imported, ClientError>>,
     is_stopped: &AtomicBool,

@@ -1,11 +1,11 @@
-//! Copies one secret: every version under its own number, and the active one.
+//! Copies one secret from a setec server, preserving its version numbers and its active version.
 //!
-//! Versions are added without becoming active, and the active one is made last, and active, in one step: until then a
-//! copy is recognised as unfinished, and gone on with.
+//! Versions are added without being activated. The active version is created last, and activated in the same
+//! step. Until then the copy is recognizable as unfinished, and a later run resumes it.
 //!
-//! Invariant: what is active here stays so until all is there, and nothing is overwritten or deleted. What differs
-//! stops the copy of its secret before anything is written. (Only that a number was used here before, by a secret that
-//! was deleted, shows when it is to be made.)
+//! Invariant: the destination's active version does not change until all versions are copied, and nothing is
+//! overwritten or deleted. A difference stops the secret's copy before anything is written. The exception is
+//! a version number that a deleted secret already used, which shows only when the version is created.
 
 use super::{into::Halt, report::Outcome};
 use conclave_client::{Client, ClientError, SecretInfo, SecretValue};
@@ -14,21 +14,22 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-/// From where, to where, and how.
+/// The source, destination and options of a setec import.
 pub(super) struct Copier {
     pub(super) from: Client,
     pub(super) to: Client,
-    /// Find out what would be done.
+    /// Only report what would be done.
     pub(super) is_dry_run: bool,
-    /// Somebody wants it to end: a version that was begun is finished.
+    /// Set by a signal or an error. The version in progress is completed.
     pub(super) is_stopped: AtomicBool,
 }
 
 impl Copier {
-    /// Copies what is missing `here` of what is `there`; answers which versions those were.
+    /// Copies the versions of `there` (the source) that `here` (the destination) lacks, and returns their
+    /// numbers.
     ///
     /// # Errors
-    /// One of the servers cannot go on.
+    /// One of the servers is unavailable.
     pub(super) async fn copy(
         &self,
         there: &SecretInfo,
@@ -68,7 +69,7 @@ impl Copier {
             return Ok(Outcome::Alike);
         }
         if self.is_dry_run {
-            // Says whether the value may be read, and does not send it.
+            // Checks the permission to read the value without transferring it.
             let asked = self.from.get_if_changed(&there.name, there.active_version).await;
             asked.map_err(of_old)?;
             *copied = missing;
@@ -90,14 +91,14 @@ impl Copier {
         Ok(Outcome::Copied)
     }
 
-    /// Makes a version. False: it was there meanwhile, with this value.
+    /// Creates a version. Returns false if it already existed with this value.
     async fn create(&self, name: &str, value: &SecretValue, activate: bool) -> Result<bool, Halt> {
         let SecretValue { value, version } = value;
         let refused = match self.to.add_version(name, *version, value, activate).await {
             Ok(_) => return Ok(true),
             Err(refused) => refused,
         };
-        // An answer may have been lost, or somebody else imports too.
+        // A response may have been lost, or another import may be running.
         if matches!(refused, ClientError::OutcomeUnknown(_) | ClientError::Invalid(_))
             && let Ok(present) = self.to.get(name, Some(*version)).await
         {
@@ -117,7 +118,7 @@ impl Copier {
     }
 }
 
-/// The versions that are to be made, in this order; or what tells the two apart already.
+/// Returns the versions to create, in order, or the difference that prevents the copy.
 fn missing(there: &SecretInfo, here: Option<&SecretInfo>) -> Result<Vec<u32>, Outcome> {
     let known: BTreeSet<u32> = here.iter().flat_map(|here| &here.versions).copied().collect();
     let of_old: BTreeSet<u32> = there.versions.iter().copied().collect();
@@ -179,7 +180,7 @@ mod tests {
     fn the_active_version_is_made_last() {
         let there = secret(&[1, 2, 5, 9], 2);
         assert_eq!(missing(&there, None), Ok(vec![1, 5, 9, 2]));
-        // Broken off, of a new secret and of one that had an active version.
+        // Interrupted copies: of a new secret, and of one that had an active version.
         assert_eq!(missing(&there, Some(&secret(&[1, 5], 0))), Ok(vec![9, 2]));
         assert_eq!(missing(&there, Some(&secret(&[1, 5], 1))), Ok(vec![9, 2]));
         assert_eq!(missing(&there, Some(&secret(&[1, 2, 5], 2))), Ok(vec![9]));

@@ -1,5 +1,7 @@
-//! One secret of another server into the cluster, by Conclave's own API. That compares by itself and says which values it wants,
-//! so that none is read there, or sent, that is here already.
+//! Writes one imported secret to the cluster through the native import route.
+//!
+//! The cluster compares the secret with its own copy and responds with the versions whose values it needs. So
+//! values that it already has are neither read from the source nor sent.
 
 use super::{
     report::{Imported, Outcome},
@@ -10,59 +12,61 @@ use conclave_proto::messages::{ImportSecret, ImportVersion, InBase64, SecretImpo
 use conclave_types::plaintext::Plaintext;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// Where secrets go, and how.
+/// The destination mount and the options of an import.
 pub(super) struct Destination {
     pub(super) client: Client,
-    /// The path of the store, from the root namespace on.
+    /// The mount's path from the root namespace.
     pub(super) mount: String,
-    /// Nothing is there to compare with: only a trial begins so.
+    /// The mount does not exist, so there is nothing to compare with. Only in a dry run.
     pub(super) is_missing: bool,
-    /// Find out what would be done.
+    /// Only report what would be done.
     pub(super) is_dry_run: bool,
-    /// Somebody wants it to end: a secret whose values are being sent is left unfinished.
+    /// Set by a signal or an error. A secret whose values are being sent is left unfinished.
     pub(super) is_stopped: AtomicBool,
-    /// So many of those that were copied last were not here before.
+    /// How many of the most recent secrets in a row were new to the cluster.
     new_in_a_row: AtomicUsize,
     room: Room,
 }
 
-/// After so many new ones the next is taken for new as well: its values are sent before the cluster asks for them.
+/// After this many new secrets in a row, the next is assumed to be new too, and its values are sent before
+/// the cluster asks for them.
 const NEW_IN_A_ROW: usize = 8;
 
-/// What is said in the end wherever an earlier import may have copied something.
+/// The final note of every import into a mount that an earlier import may have written to.
 pub(super) const ONLY_HERE: &str = "Secrets that lie only here were not looked at: one that was removed or renamed there since an \
                                     earlier import can be read here until you delete it.";
 
-/// Why a copy ends early.
+/// Why the copy of a secret stops early.
 pub(super) enum Halt {
-    /// This secret's.
+    /// Only this secret is affected.
     Secret(Outcome),
-    /// One of the servers cannot go on.
+    /// One of the servers failed, so the whole import stops.
     All(ClientError),
 }
 
-/// Bytes of values that are sent at once, beside which all else has room. Larger ones go alone.
+/// The maximum bytes of values in one request, which leaves space for the rest of the body. A larger value is
+/// sent alone.
 const PART_BYTES: usize = 1 << 20;
-/// The cluster makes no more versions at once: further values would be read once more.
+/// The most versions that the cluster creates per request. Further values would have to be read again.
 const PART_VALUES: usize = 200;
 
-/// One secret on its way.
+/// The state of one secret's copy.
 struct Copying<'d> {
     to: &'d Destination,
     secret: ImportSecret<InBase64>,
     made: Vec<u32>,
     only_numbers: Vec<u32>,
-    /// What was not here when the cluster last answered.
+    /// The versions that the cluster lacked in its last response.
     missing: Vec<u32>,
     is_changed: bool,
-    /// Whether the cluster has said yet what it wants.
+    /// Whether the cluster has responded at least once.
     is_answered: bool,
-    /// Read, and too large for the part that was sent last.
+    /// A value that was read but did not fit into the last request.
     held: Option<(u32, Plaintext)>,
 }
 
 impl Destination {
-    /// A store that is there.
+    /// Creates a destination for an existing mount.
     pub(super) fn new(client: Client, mount: String, is_dry_run: bool) -> Self {
         Self {
             client,
@@ -75,12 +79,12 @@ impl Destination {
         }
     }
 
-    /// Makes a secret here what it is there. `read` gives the value of a version that was listed as one that can be read, and is
-    /// asked for 0 where that has no number. Where it fails, for whatever reason, its number is not taken: the next import may
-    /// find it.
+    /// Brings the cluster's copy of a secret up to date with the source. `read` fetches the value of a
+    /// readable version, and is called with 0 for an unversioned secret. If it fails for any reason, the
+    /// version number stays unused, so that the next import can retry it.
     ///
     /// # Errors
-    /// One of the servers cannot go on.
+    /// One of the servers is unavailable.
     pub(super) async fn copy(
         &self,
         secret: ImportSecret<InBase64>,
@@ -121,7 +125,7 @@ impl Copying<'_> {
             return Ok(Outcome::Unfinished);
         }
         let mut room = None;
-        // Only its value tells whether one without a number is another by now.
+        // An unversioned secret can only be compared by its value.
         if let [only @ ImportVersion { version: None, .. }] = self.secret.versions.as_mut_slice() {
             room = Some(self.to.room.enter().await);
             if self.to.is_stopped.load(Ordering::Relaxed) {
@@ -136,7 +140,7 @@ impl Copying<'_> {
             return Ok(Outcome::Copied);
         }
         let mut wanted = self.foreseen();
-        // Each part brings at least one value, or the news that there is none.
+        // Each request delivers at least one value, or shows that none is needed.
         for _ in 0..self.secret.versions.len() + 2 {
             if !wanted.is_empty() {
                 if room.is_none() {
@@ -160,7 +164,7 @@ impl Copying<'_> {
             self.only_numbers = only_numbers;
             wanted = unsure;
             if self.to.is_dry_run {
-                // Nothing is noted here of those that were compared.
+                // In a dry run, the cluster does not remember which versions it has compared.
                 wanted.retain(|number| !self.was_sent(*number));
                 if wanted.is_empty() {
                     self.would_make(missing);
@@ -190,7 +194,7 @@ impl Copying<'_> {
         versions.filter_map(|version| version.version).collect()
     }
 
-    /// What a trial would have made, and which of it without a value.
+    /// Records the versions that a dry run would create, and which of them would have no value.
     fn would_make(&mut self, versions: Vec<u32>) {
         let without_value = |number: &u32| {
             let is_hidden = |state| matches!(state, StateThere::Disabled | StateThere::Deleted);
@@ -203,7 +207,7 @@ impl Copying<'_> {
         self.made = versions;
     }
 
-    /// The versions whose values are likely to be wanted, in the order in which the cluster would ask for them.
+    /// The versions whose values the cluster will probably need, in the order in which it would ask for them.
     fn foreseen(&self) -> Vec<u32> {
         let is_known = |version: &ImportVersion<InBase64>| {
             version.version.is_some() && version.state != StateThere::Recoverable
@@ -217,7 +221,7 @@ impl Copying<'_> {
         numbers
     }
 
-    /// Remembers whether the secret was new here.
+    /// Records whether the secret was new to the cluster.
     fn learn(&self, answer: &SecretImported) {
         let new = answer.made.len() + answer.missing.len();
         if new > 0 && new == self.secret.versions.len() {
@@ -227,7 +231,7 @@ impl Copying<'_> {
         }
     }
 
-    /// Sends it as far as it was read.
+    /// Sends the secret with the values that have been read so far.
     async fn send(&mut self) -> Result<SecretImported, Halt> {
         let sent = self
             .secret
@@ -238,13 +242,14 @@ impl Copying<'_> {
         let answer = self.to.client.import_secret(&self.secret).await;
         for version in &mut self.secret.versions {
             if version.value.take().is_some() && self.to.is_dry_run {
-                // So it is remembered which ones were compared.
+                // Mark the version as compared.
                 version.written = SENT.to_owned();
             }
         }
         let is_first = !self.is_answered;
         let answer = answer.map_err(|error| match of_cluster(error) {
-            // Of a first one all that is said of the secret may be the reason.
+            // The first request may also be rejected for the secret's metadata, so only later ones blame the
+            // version.
             Halt::Secret(Outcome::Refused(reason))
                 if numbers.len() == 1 && !is_first && !reason.contains("version") =>
             {
@@ -267,7 +272,7 @@ impl Copying<'_> {
         versions.any(|version| version.version == Some(number) && version.written == SENT)
     }
 
-    /// Reads the next values that are wanted.
+    /// Reads as many of the needed values as fit into one request.
     async fn take(
         &mut self,
         wanted: &[u32],
@@ -282,7 +287,7 @@ impl Copying<'_> {
             else {
                 continue;
             };
-            // Nothing is undeleted there that is here already.
+            // Never undelete a version at the source that the cluster already has.
             let is_to_recover = version.state == StateThere::Recoverable && self.missing.contains(&number);
             if version.state != StateThere::Enabled && !is_to_recover {
                 continue;
@@ -307,10 +312,10 @@ impl Copying<'_> {
     }
 }
 
-/// Stands in place of when a version was written, once its value was compared in a trial.
+/// In a dry run, replaces a version's write time once its value has been compared.
 const SENT: &str = "compared";
 
-/// A version under its number, of which nothing else is known yet.
+/// A version with this number and state, and no other attributes.
 pub(super) fn version(number: u32, written: &str, state: StateThere) -> ImportVersion<InBase64> {
     ImportVersion {
         version: Some(number),
@@ -323,18 +328,18 @@ pub(super) fn version(number: u32, written: &str, state: StateThere) -> ImportVe
     }
 }
 
-/// What one secret is refused for by the other server, and what ends everything.
+/// Classifies an error from the source as affecting one secret or the whole import.
 pub(super) fn of_server(error: ClientError) -> Halt {
     match error {
         ClientError::Denied(_) => Halt::Secret(Outcome::Unreadable),
         ClientError::NotFound(_) => Halt::Secret(changed()),
-        // One that is damaged there is no reason to leave the others.
+        // One corrupt secret is no reason to skip the others.
         ClientError::Invalid(_) | ClientError::Other(_) => Halt::Secret(Outcome::Refused(error.to_string())),
         ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_) => Halt::All(error),
     }
 }
 
-/// Something was there, and is no longer, or is another one.
+/// The outcome for an object that was changed or removed at the source during the import.
 pub(super) fn changed() -> Outcome {
     Outcome::Differs("it was changed there meanwhile: import once more".to_owned())
 }

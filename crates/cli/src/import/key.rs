@@ -1,4 +1,5 @@
-//! What the other server knows the caller by: from a file or a variable, and never from an argument, which others see.
+//! Reads the token or API key for the source server from a file or an environment variable. It is never an
+//! argument, which other users could see.
 
 use crate::Failure;
 use conclave_files::text;
@@ -6,10 +7,10 @@ use conclave_types::credential;
 use std::{env, path::Path};
 use zeroize::Zeroizing;
 
-/// No token or key is longer.
+/// The maximum size of a token or key.
 const KEY_BYTES_MAX: u64 = 16 << 10;
 
-/// Reads it from the file that `option` names, or else from a variable.
+/// Reads the credential from the file that `option` names, or otherwise from `variable`.
 pub(super) fn read(file: Option<&Path>, option: &str, variable: &str) -> Result<Zeroizing<String>, Failure> {
     let (text, from) = match file {
         Some(path) => {

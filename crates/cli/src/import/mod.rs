@@ -1,16 +1,16 @@
-//! `conclave import`: secrets from other servers, with their history.
+//! `conclave import`: migrates secrets and their versions from other servers.
 //!
-//! | file       | idea                                                                 |
-//! |------------|----------------------------------------------------------------------|
-//! | `setec`    | all that the caller may read on setec's own server                   |
-//! | `copy`     | one of its secrets, version by version                               |
-//! | `vault`    | a key/value store of Vault or OpenBao, policies, and AppRole's roles |
-//! | `scaleway` | a project of Scaleway's Secret Manager                               |
-//! | `into`     | one secret of either, into the cluster                               |
-//! | `room`     | how much of them is in memory at a time                              |
-//! | `all`      | several at a time, until somebody wants it to end                    |
-//! | `report`   | what became of each, and what is to be looked at                     |
-//! | `key`      | what the other server knows the caller by                            |
+//! | module | purpose |
+//! |---|---|
+//! | `setec` | imports all readable secrets of a setec server |
+//! | `setec_copy` | copies one setec secret, version by version |
+//! | `vault` | imports a KV mount, policies and AppRole roles from Vault or OpenBao |
+//! | `scaleway` | imports a project from Scaleway's Secret Manager |
+//! | `destination` | writes one Vault or Scaleway secret to the cluster |
+//! | `memory_budget` | limits the memory used by values |
+//! | `runner` | drives the concurrent copies, and handles signals |
+//! | `report` | each object's outcome, and the summary |
+//! | `source_key` | reads the credential for the source server |
 
 mod all;
 mod copy;
@@ -25,7 +25,7 @@ mod vault;
 use super::{Failure, output::Format};
 use clap::{Args, Subcommand};
 
-/// Copies secrets from another server into the cluster.
+/// Import secrets from Vault, OpenBao, setec or Scaleway
 #[derive(Args, Debug)]
 pub struct Import {
     #[command(subcommand)]

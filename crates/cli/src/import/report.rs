@@ -1,6 +1,6 @@
-//! What became of each secret: told one by one to programs, and to people in the end.
+//! The import report: one JSON line per object as it is copied, or a table at the end.
 //!
-//! Of a million secrets people are told only what they have to look at, and how many others there were.
+//! For a large import, the table shows the objects that need attention and counts the rest.
 
 use crate::{
     Failure,
@@ -10,41 +10,41 @@ use conclave_client::ClientError;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// What became of a secret, or of something else that was copied.
+/// The outcome for a secret or another imported object.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "outcome", content = "reason", rename_all = "kebab-case")]
 pub(super) enum Outcome {
-    /// It is here now as it is there.
+    /// The destination now matches the source.
     Copied,
-    /// It was already.
+    /// The destination already matched the source.
     Alike,
-    /// What is here under its name is not what is there: it stays as it is.
+    /// The destination has a different object of this name, which is left unchanged.
     Differs(String),
-    /// The other server does not give its values to the caller.
+    /// The source does not let the caller read it.
     Unreadable,
-    /// The cluster does not take it, or part of it.
+    /// The cluster rejected all or part of it.
     Refused(String),
-    /// The command was ended before it was whole.
+    /// The import stopped before the copy was complete.
     Unfinished,
 }
 
-/// A secret, as it is told.
+/// One object's line in the report.
 #[derive(Serialize)]
 pub(super) struct Imported {
     pub(super) name: String,
-    /// What it is, if no secret.
+    /// The kind of object. `None` for a secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) kind: Option<&'static str>,
-    /// Those that were copied.
+    /// The versions that were copied.
     pub(super) versions: Vec<u32>,
-    /// Those whose number alone is here: nobody can read their values there now.
+    /// The versions that were copied without a value, because it cannot be read at the source.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) only_numbers: Vec<u32>,
     #[serde(flatten)]
     pub(super) outcome: Outcome,
 }
 
-/// How many secrets had which outcome.
+/// The number of objects with each outcome.
 #[derive(Default, Serialize)]
 struct Summary {
     dry_run: bool,
@@ -54,39 +54,39 @@ struct Summary {
     differs: usize,
     unreadable: usize,
     refused: usize,
-    /// Those that were not reached are among them, where it is known how many there are.
+    /// Includes the secrets that were not reached, if their number is known.
     unfinished: usize,
-    /// Versions whose value stayed where it was.
+    /// The number of versions that were copied without a value.
     #[serde(skip_serializing_if = "is_none")]
     only_numbers: usize,
     /// The names of objects at the source that the import does not copy, by kind.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     not_copied: BTreeMap<&'static str, Vec<String>>,
-    /// What else was not copied.
+    /// Notes on anything else that was not copied.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
 }
 
-/// What became of all.
+/// Collects the outcomes of an import.
 pub(super) struct Report {
     format: Format,
-    /// What the other server is called.
+    /// The source's name in messages.
     server: &'static str,
     summary: Summary,
-    /// Whether it was ended before all was looked at.
+    /// Whether the import stopped before it had examined everything.
     is_broken_off: bool,
-    /// How many of each kind differ or were refused.
+    /// The number of objects of each kind that differ or were rejected.
     mismatches: BTreeMap<&'static str, usize>,
-    /// In which nobody has to look at anything.
+    /// Rows that need no attention.
     plain: Rows,
-    /// The others.
+    /// Rows that need attention.
     striking: Rows,
 }
 
-/// Rows for people, as many as anybody reads.
+/// A bounded list of table rows.
 struct Rows {
     rows: Vec<[String; 3]>,
-    /// So many come first that are about no secrets.
+    /// The number of leading rows that are not secrets.
     others: usize,
     most: usize,
     left_out: usize,
@@ -98,7 +98,7 @@ const PLAIN_ROWS_MAX: usize = 1_000;
 const STRIKING_ROWS_MAX: usize = 100_000;
 
 impl Imported {
-    /// Something else than a secret.
+    /// The outcome for an object other than a secret.
     pub(super) fn other(kind: &'static str, name: impl Into<String>, outcome: Outcome) -> Self {
         Self {
             name: name.into(),
@@ -109,7 +109,7 @@ impl Imported {
         }
     }
 
-    /// A secret of which no version was copied.
+    /// The outcome for a secret of which no version was copied.
     pub(super) fn secret(name: impl Into<String>, outcome: Outcome) -> Self {
         Self {
             kind: None,
@@ -149,7 +149,7 @@ fn noun(kind: &str, count: usize) -> String {
     }
 }
 
-/// Numbers of versions, for people.
+/// Joins version numbers with commas.
 pub(super) fn listed(numbers: &[u32]) -> String {
     let numbers: Vec<String> = numbers.iter().map(u32::to_string).collect();
     numbers.join(",")
@@ -169,7 +169,7 @@ impl Outcome {
 }
 
 impl Report {
-    /// Of an import from this server.
+    /// Starts the report of an import from `server`.
     pub(super) fn new(format: Format, server: &'static str, dry_run: bool) -> Self {
         let rows = |most| Rows {
             rows: Vec::new(),
@@ -191,7 +191,7 @@ impl Report {
         }
     }
 
-    /// Tells what became of one.
+    /// Records one object's outcome.
     pub(super) fn tell(&mut self, imported: &Imported) -> Result<(), Failure> {
         if self.format == Format::Json {
             self.format.print(imported, String::new)?;
@@ -214,7 +214,7 @@ impl Report {
         Ok(())
     }
 
-    /// Tells in the end of something else that was not copied.
+    /// Adds a note to the end of the report.
     pub(super) fn note(&mut self, note: impl Into<String>) {
         self.summary.notes.push(note.into());
     }
@@ -226,13 +226,13 @@ impl Report {
         }
     }
 
-    /// It ends before all was looked at. `left`: so many secrets, where that is known.
+    /// Marks the import as interrupted, with `left` secrets remaining if that number is known.
     pub(super) fn break_off(&mut self, left: usize) {
         self.is_broken_off = true;
         self.summary.unfinished += left;
     }
 
-    /// How far it is.
+    /// The text of the progress line.
     pub(super) fn progress(&self) -> String {
         let Summary {
             copied,
@@ -248,18 +248,18 @@ impl Report {
         format!("{copied} copied ({copied_versions} versions), {alike} alike{others}")
     }
 
-    /// Whether there are versions whose value stayed where it was.
+    /// Whether any version was copied without its value.
     pub(super) fn has_only_numbers(&self) -> bool {
         self.summary.only_numbers > 0
     }
 
-    /// How many were told of.
+    /// The number of objects recorded so far.
     pub(super) fn looked_at(&self) -> usize {
         self.summary.all()
     }
 
-    /// Says what there is to say, and fails unless everything that the other server shows is here as it is there, or would
-    /// be. `ended`: why it ended early, if a server could not go on.
+    /// Prints the summary. Fails unless everything that the source shows matches in the destination, or would
+    /// after a dry run. `ended` is the error that stopped the import early, if any.
     pub(super) fn finish(mut self, ended: Result<(), Failure>) -> Result<(), Failure> {
         self.format.print(&self.summary, || {
             let mut text = String::new();
@@ -330,7 +330,7 @@ impl Rows {
         }
     }
 
-    /// Secrets are told of as they are copied, several at a time.
+    /// Sorts the secrets, which are recorded in the order in which their concurrent copies finish.
     fn in_order(&mut self) -> &[[String; 3]] {
         self.rows[self.others..].sort_unstable();
         &self.rows

@@ -1,17 +1,17 @@
-//! Room for values in memory. However many secrets are copied at a time, and however large they are, no more than this is held
-//! of them: large ones are copied fewer at a time.
+//! Limits the memory that an import uses for values. The larger the values are, the fewer secrets are copied
+//! concurrently.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The room.
+/// A semaphore over the memory for values.
 pub(super) struct Room {
     kib: Semaphore,
-    /// What a secret is expected to take: nobody says it before it is read.
+    /// The estimated size of the next secret, because sources do not report sizes in advance.
     expected_kib: AtomicU32,
 }
 
-/// Of values themselves. What they are read from and written into takes three times as much.
+/// The budget for the values themselves. Request and response buffers take three times as much.
 const ROOM_KIB: u32 = 32 << 10;
 
 impl Default for Room {
@@ -24,17 +24,17 @@ impl Default for Room {
 }
 
 impl Room {
-    /// Waits until there is room for the values of one more secret, as far as they are in memory at a time.
+    /// Waits until the budget allows the values of one more secret.
     pub(super) async fn enter(&self) -> SemaphorePermit<'_> {
         let kib = self.expected_kib.load(Ordering::Relaxed).clamp(1, ROOM_KIB);
         let entered = self.kib.acquire_many(kib).await;
         entered.expect("it is never closed")
     }
 
-    /// Learns how much one took.
+    /// Updates the estimate with a secret's actual size.
     pub(super) fn note(&self, bytes: usize) {
         let kib = u32::try_from(bytes >> 10).map_or(ROOM_KIB, |kib| kib.min(ROOM_KIB));
-        // Where one is large others are: that is forgotten only slowly.
+        // Large secrets come in groups, so the estimate decays slowly.
         let next = |expected: u32| Some(kib.max(expected - expected.div_ceil(16)));
         let _ = self
             .expected_kib

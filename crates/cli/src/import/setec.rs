@@ -1,4 +1,4 @@
-//! `conclave import setec`: moves from setec's own server to the cluster.
+//! `conclave import setec`: migrates secrets from a setec server.
 
 use super::{
     all::copy_all,
@@ -11,25 +11,29 @@ use conclave_client::{Client, ClientError, SecretInfo};
 use futures::stream::{self, StreamExt};
 use std::{collections::BTreeMap, path::PathBuf, sync::atomic::AtomicBool};
 
-/// Copies every secret that you may read on a setec server: each version under its number, gaps included, and which one
-/// is active. Run it on a machine that has `info` and `get` for them in that server's tailnet. What is here already is
-/// compared: what is alike stays, what differs is named and stays as well. So it can be broken off and run again.
+/// Import all secrets that you can read from a setec server
+///
+/// Copies every version under its original number, and preserves the active version. Run it on a host in the
+/// server's tailnet that has `info` and `get` for the secrets.
+///
+/// Existing secrets are compared and never overwritten, and differences are reported. You can interrupt the
+/// import and run it again.
 #[derive(Args, Debug)]
 pub struct Setec {
-    /// The setec server (https://host). It knows you by your tailnet address.
+    /// The setec server (https://host). It authenticates you by your tailnet address
     #[arg(long, value_name = "URL")]
     from: String,
-    /// PEM file of the CA that signs the setec server's certificate. Default: those that this system trusts.
+    /// PEM file of the CA that signs the setec server's certificate. Default: the system's trusted CAs
     #[arg(long, value_name = "FILE")]
     from_ca: Option<PathBuf>,
-    /// Only say what would be copied, and what differs.
+    /// Only report what would be copied and what differs
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// Secrets that are copied at a time.
+/// The number of secrets that are copied concurrently.
 const AT_ONCE: usize = 8;
 
 impl Setec {
@@ -67,7 +71,7 @@ impl Setec {
     }
 }
 
-/// The server says nothing else to whom its tailnet does not know.
+/// Explains the error that setec returns to a caller outside its tailnet.
 fn of_old_server(error: ClientError) -> ClientError {
     match error {
         ClientError::Other(reason) if reason.contains("unable to identify caller") => {

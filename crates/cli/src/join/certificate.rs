@@ -1,4 +1,4 @@
-//! What a machine reads in its own certificate: who it is, and when it has to ask for the next.
+//! Parses a device's own certificate for its ID, expiry and renewal time.
 
 use super::HOW_TO_JOIN;
 use crate::Failure;
@@ -11,22 +11,22 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// A machine's certificate.
+/// A device certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
-    /// Whom it names: the machine's id.
+    /// The device ID.
     pub device: String,
-    /// When it ends.
+    /// When it expires.
     pub ends: SystemTime,
-    /// From when on the next one is asked for.
+    /// When renewal is due.
     pub due: SystemTime,
 }
 
 impl Certificate {
-    /// Reads the first one of a text.
+    /// Parses the first certificate in a PEM string.
     ///
     /// # Errors
-    /// Why it is no machine's, in words.
+    /// It is not a device certificate.
     pub fn read(pem: &str) -> Result<Self, String> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes())
             .map_err(|_| "it holds no certificate by PEM".to_owned())?;
@@ -44,7 +44,7 @@ impl Certificate {
         })
     }
 
-    /// Refuses to call by one that no node takes any more.
+    /// Fails if the certificate has expired, because no node would accept it.
     pub fn expect_valid(&self) -> Result<(), Failure> {
         if !self.has_ended() {
             return Ok(());
@@ -54,26 +54,26 @@ impl Certificate {
         Err(ClientError::Denied(reason).into())
     }
 
-    /// Whether it ended, by this machine's clock.
+    /// Whether it has expired, by the local clock.
     pub fn has_ended(&self) -> bool {
         self.ends <= SystemTime::now()
     }
 
-    /// Whether the next one should be asked for.
+    /// Whether renewal is due.
     pub fn is_due(&self) -> bool {
         self.due <= SystemTime::now()
     }
 }
 
-/// After two thirds of its life, give or take a thirtieth: machines that joined together do not come together. Of one
-/// certificate it is always the same time, so that all commands of a machine agree.
+/// Renewal is due after two thirds of the lifetime, plus or minus a thirtieth, so that devices that joined
+/// together do not renew together. The jitter comes from the fingerprint, so all commands on a device agree.
 fn due(begins: SystemTime, ends: SystemTime, fingerprint: &Fingerprint) -> SystemTime {
     let chance = f64::from(fingerprint.start()[0]) / f64::from(u8::MAX);
     let life = ends.duration_since(begins).unwrap_or_default();
     begins + life.mul_f64(2.0 / 3.0 + (chance - 0.5) / 15.0)
 }
 
-/// For people.
+/// Formats a time for messages.
 pub fn written_time(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     written(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))

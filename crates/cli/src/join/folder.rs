@@ -1,12 +1,12 @@
-//! What a machine that joined keeps, and every command on it reads. All of it is for its owner alone, and each file is
-//! there whole or not at all.
+//! The device directory, which `conclave join` writes and every client command reads. Only its owner can read
+//! the files, and each is written atomically.
 //!
-//! | file          | what                                                                               |
-//! |---------------|------------------------------------------------------------------------------------|
-//! | `device.pem`  | its certificate and the key of that, in one file, so that both are replaced at once |
-//! | `ca.pem`      | by what it knows the nodes                                                          |
-//! | `device.json` | where the nodes are, and what the machine is called                                 |
-//! | `joining.key`, `renewing.key` | the key pair that a certificate is being asked for, kept over all tries |
+//! | file | content |
+//! |---|---|
+//! | `device.pem` | the certificate and its key, in one file so that both are replaced together |
+//! | `ca.pem` | the CAs that sign the nodes' API certificates |
+//! | `device.json` | the nodes' addresses, and the device's ID and name |
+//! | `joining.key`, `renewing.key` | the key of a pending certificate request, reused across retries |
 
 use super::certificate::{Certificate, written_time};
 use crate::{Failure, new_file::NewFile};
@@ -24,44 +24,45 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// The folder.
+/// The path of a device directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceFolder(PathBuf);
 
-/// What a machine knows beside its certificate.
+/// The content of `device.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Joined {
-    /// Its id.
+    /// The device ID.
     pub device: String,
-    /// Its name.
+    /// The device name.
     pub name: String,
     /// The nodes' API addresses.
     pub addresses: Vec<String>,
-    /// The id of the key that it joined with.
+    /// The ID of the auth key that the device joined with.
     pub key: String,
 }
 
-/// What a certificate is being asked for.
+/// The purpose of a certificate request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Asking {
     Joining,
     Renewing,
 }
 
-/// Nobody else writes into the folder until it is dropped.
+/// An exclusive lock on the directory, released on drop.
 pub struct Locked<'a> {
     folder: &'a DeviceFolder,
     _lock: File,
 }
 
-/// Where a machine's own service keeps it, and root.
+/// The system-wide directory, used by root and by the device's service.
 const OF_THE_MACHINE: &str = "/var/lib/conclave-device";
 const LARGEST_BYTES: u64 = 1 << 20;
-/// How long another command may need that writes there: it asks a node.
+/// How long to wait for the lock. Its holder may be waiting for a node.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 impl DeviceFolder {
-    /// The one that is named; or else the machine's, for root and for whom it belongs to, and others have their own.
+    /// Returns the named directory if there is one. Otherwise root and the owner of the system-wide directory
+    /// get that one, and other users get their own.
     pub fn of(named: Option<&Path>) -> Option<Self> {
         if let Some(named) = named {
             return Some(Self(named.to_owned()));
@@ -79,22 +80,23 @@ impl DeviceFolder {
         Some(Self(states.join("conclave/device")))
     }
 
-    /// For people.
+    /// The path, for messages.
     pub fn display(&self) -> std::path::Display<'_> {
         self.0.display()
     }
 
-    /// The machine's certificate and key.
+    /// The path of the device's certificate and key.
     pub fn identity(&self) -> PathBuf {
         self.0.join("device.pem")
     }
 
-    /// By what it knows the nodes.
+    /// The path of the CA bundle.
     pub fn authority(&self) -> PathBuf {
         self.0.join("ca.pem")
     }
 
-    /// What a machine is that has joined, and its certificate. `None`: it has not, or was cut off while it did.
+    /// Reads the enrollment and the certificate. Returns `None` if the device has not joined, or was
+    /// interrupted while joining.
     pub fn joined(&self) -> Result<Option<(Joined, Certificate)>, Failure> {
         let Some(joined) = self.read("device.json")? else {
             return Ok(None);
@@ -111,7 +113,7 @@ impl DeviceFolder {
         Ok((certificate.device == joined.device).then_some((joined, certificate)))
     }
 
-    /// For a client that calls as this machine.
+    /// The settings of a client that authenticates as this device.
     pub fn settings(&self, joined: &Joined, timeout: Duration) -> Settings {
         Settings {
             addresses: joined.addresses.clone(),
@@ -121,13 +123,13 @@ impl DeviceFolder {
         }
     }
 
-    /// Makes the folder where there is none.
+    /// Creates the directory if necessary.
     pub fn make(&self) -> Result<(), Failure> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.0);
         made.map_err(|error| self.failure("", &error))
     }
 
-    /// Keeps others from writing there. `None`: somebody does.
+    /// Takes the lock. Returns `None` if another process holds it.
     pub fn try_lock(&self) -> Result<Option<Locked<'_>>, Failure> {
         let mut options = File::options();
         let lock = options
@@ -146,7 +148,7 @@ impl DeviceFolder {
         }
     }
 
-    /// The same, and waits for others for a while.
+    /// Takes the lock, waiting for a limited time.
     pub async fn lock(&self) -> Result<Locked<'_>, Failure> {
         let began = Instant::now();
         loop {
@@ -161,7 +163,7 @@ impl DeviceFolder {
         }
     }
 
-    /// A file's text. `None`: there is none.
+    /// Reads a file. Returns `None` if it does not exist.
     fn read(&self, name: &str) -> Result<Option<Zeroizing<String>>, Failure> {
         let path = self.0.join(name);
         match fs::symlink_metadata(&path) {
@@ -188,11 +190,12 @@ impl Asking {
 }
 
 impl Locked<'_> {
-    /// The key pair that a certificate is asked for: the same until there is one for it.
+    /// The key pair for a certificate request. Retries get the same one until a certificate is installed for
+    /// it.
     pub fn key_pair(&self, asking: Asking) -> Result<NewKeyPair, Failure> {
         let kept = self.folder.read(asking.file())?;
         let in_use = self.folder.read("device.pem")?.unwrap_or_default();
-        // One that has its certificate was to be deleted, and its command cut off just before.
+        // A key that is already in use was left behind by a command that was interrupted before deleting it.
         let kept = kept.filter(|kept| !in_use.contains(kept.trim()));
         if let Some(pair) = kept.and_then(|kept| NewKeyPair::from_pem(&kept).ok()) {
             return Ok(pair);
@@ -203,22 +206,22 @@ impl Locked<'_> {
         Ok(pair)
     }
 
-    /// Whether a certificate was asked for so lately, in vain.
+    /// Whether an unsuccessful request was made within this time.
     pub fn asked_within(&self, asking: Asking, time: Duration) -> bool {
         let asked = fs::metadata(self.folder.0.join(asking.file())).and_then(|file| file.modified());
         asked.is_ok_and(|asked| asked.elapsed().is_ok_and(|since| since < time))
     }
 
-    /// Notes that one is asked for now.
+    /// Records the time of a request.
     pub fn note_asking(&self, asking: Asking) {
         let file = File::options()
             .append(true)
             .open(self.folder.0.join(asking.file()));
-        // It is only about how soon the next command asks again.
+        // A failure only makes the next command retry sooner.
         let _ = file.and_then(|file| file.set_modified(std::time::SystemTime::now()));
     }
 
-    /// Takes up a certificate for the key pair that it was asked for.
+    /// Installs a certificate for the key pair of the request.
     pub fn take_up(
         &self,
         asking: Asking,
@@ -233,7 +236,7 @@ impl Locked<'_> {
         let certificate = Certificate::read(&identity)
             .map_err(|reason| Failure::Other(format!("the node's answer cannot be used: {reason}")))?;
         if certificate.has_ended() {
-            // Taken up, it would be asked for again at once, and again.
+            // Installing it would cause an endless loop of renewals.
             let ends = written_time(certificate.ends);
             return Err(Failure::Other(format!(
                 "the new certificate ends on {ends}, and by this machine's clock that is over: set the clock, and run the \
@@ -242,13 +245,14 @@ impl Locked<'_> {
         }
         self.take_up_authorities(authorities_pem)?;
         self.note(joined)?;
-        // Until this one is there, the machine has not joined.
+        // Written last: the device counts as joined only once this file exists.
         self.write("device.pem", &identity)?;
         let _ = fs::remove_file(self.folder.0.join(asking.file()));
         Ok(certificate)
     }
 
-    /// Takes up by what the nodes say that they are known, if they do: so the next CA is known before it is needed.
+    /// Stores the CA bundle that the nodes sent, if any, so that the device learns a new CA before it is
+    /// needed.
     pub fn take_up_authorities(&self, told: Option<&str>) -> Result<(), Failure> {
         let Some(told) = told else { return Ok(()) };
         let kept = self.folder.read("ca.pem")?;
@@ -258,13 +262,13 @@ impl Locked<'_> {
         Ok(())
     }
 
-    /// Writes what the machine knows of itself and the nodes.
+    /// Writes `device.json`.
     pub fn note(&self, joined: &Joined) -> Result<(), Failure> {
         let text = serde_json::to_string(joined).map_err(|error| Failure::Other(error.to_string()))?;
         self.write("device.json", &text).map(drop)
     }
 
-    /// Writes a file for its owner alone, whole or not at all.
+    /// Writes a file atomically, with mode 0600.
     pub fn write(&self, name: &str, text: &str) -> Result<PathBuf, Failure> {
         let path = self.folder.0.join(name);
         let mut file = NewFile::begin(&path, 0o600)?;
@@ -273,7 +277,7 @@ impl Locked<'_> {
         Ok(path)
     }
 
-    /// Deletes a file that served its turn.
+    /// Deletes a file that is no longer needed.
     pub fn remove(&self, name: &str) {
         let _ = fs::remove_file(self.folder.0.join(name));
     }
@@ -294,7 +298,7 @@ mod tests {
         }
     }
 
-    /// A certificate of the machine for what the pair asks for.
+    /// Issues a device certificate for the key pair.
     fn certify(pair: &NewKeyPair, device: &str) -> String {
         certify_until(pair, device, Validity::days(1))
     }
@@ -324,7 +328,7 @@ mod tests {
         let taken = locked.take_up(Asking::Joining, &pair, &certificate, &joined("n1"), Some("a CA"));
         assert_eq!(folder.joined().unwrap(), Some((joined("n1"), taken.unwrap())));
         assert_ne!(pem(Asking::Joining), first, "the next time it is another machine");
-        // As if the command had been cut off before it deleted the file.
+        // As if the command had been interrupted before it deleted the file.
         locked.write("renewing.key", &first).unwrap();
         assert_ne!(pem(Asking::Renewing), first);
         for file in fs::read_dir(&folder.0).unwrap() {
@@ -348,7 +352,7 @@ mod tests {
         assert!(matches!(folder.joined(), Err(Failure::Invalid(_))));
     }
 
-    /// Else a machine whose clock is ahead would join on and on.
+    /// Otherwise a device whose clock is ahead would rejoin endlessly.
     #[test]
     fn a_new_certificate_that_is_over_by_this_clock_is_not_taken_up() {
         let place = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! A machine's next certificate: asked for over the present one, with a new key pair, by whichever command finds it due.
+//! Renews a device's certificate. Any command that finds it due requests a new one for a new key pair,
+//! authenticated by the current one.
 
 use super::{
     certificate::{Certificate, written_time},
@@ -13,22 +14,22 @@ use conclave_proto::messages::Renew;
 use std::{sync::OnceLock, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// The folder whose certificate this command shows.
+/// The device directory whose certificate this command presents.
 static IN_USE: OnceLock<DeviceFolder> = OnceLock::new();
 
-/// A command that has done its work waits so long for a certificate, and what it needs it for is done.
+/// How long a finished command waits for a renewal. It is short, because the command's own work is done.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// After one was asked for in vain, other commands let so much time pass.
+/// How long other commands wait after a failed renewal.
 const PAUSE: Duration = Duration::from_secs(10 * 60);
-/// How often a command looks that runs on and on.
+/// How often a long-running command checks whether renewal is due.
 const LOOKS_EVERY: Duration = Duration::from_secs(15 * 60);
 
-/// Notes that this command calls as the machine that the folder is of.
+/// Records that this command authenticates with the certificate in this directory.
 pub fn calls_as(folder: &DeviceFolder) {
     let _ = IN_USE.set(folder.clone());
 }
 
-/// Runs a command, and renews the machine's certificate, if the command shows that and it is due.
+/// Runs a command, and renews the device's certificate if the command uses it and renewal is due.
 pub async fn and_renew(
     command: impl Future<Output = Result<(), Failure>>,
     format: Format,
@@ -43,7 +44,7 @@ pub async fn and_renew(
         ended = command => ended,
         () = renewing => unreachable!("it goes on until the command ends"),
     };
-    // If no node served it, none would this.
+    // If no node was available for the command, a renewal would fail too.
     if !matches!(
         ended,
         Err(Failure::Client(
@@ -55,7 +56,7 @@ pub async fn and_renew(
     ended
 }
 
-/// Says what went wrong and leaves it at that: the present certificate is good for days yet.
+/// Renews if due. A failure is only a warning, because the current certificate is valid for days yet.
 async fn renew_own(format: Format) {
     let Some(folder) = IN_USE.get() else { return };
     let renewed = async {
@@ -65,7 +66,7 @@ async fn renew_own(format: Format) {
         if !certificate.is_due() || certificate.has_ended() {
             return Ok(());
         }
-        // Another command is at it.
+        // Another command is renewing it.
         let Some(locked) = folder.try_lock()? else {
             return Ok(());
         };
@@ -91,10 +92,10 @@ async fn renew_own(format: Format) {
     }
 }
 
-/// Renews the certificate of a machine that has joined, if it is due by now. `None`: it was not.
+/// Renews the device's certificate. Returns `None` if renewal is not due.
 pub async fn renew_if_due(folder: &DeviceFolder, patience: Duration) -> Result<Option<Certificate>, Failure> {
     let locked = folder.lock().await?;
-    // Another command may have renewed it meanwhile.
+    // Another command may have renewed it while this one waited for the lock.
     let Some((joined, certificate)) = folder.joined()? else {
         return Ok(None);
     };

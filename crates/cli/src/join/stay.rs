@@ -1,4 +1,4 @@
-//! `conclave join --stay`: keeps a machine known for as long as it runs.
+//! `conclave join --stay`: the service that renews a device's certificate and sends keepalives.
 
 use super::{HOW_TO_JOIN, certificate::written_time, folder::DeviceFolder, renewal::renew_if_due};
 use crate::{Failure, output::Format};
@@ -6,11 +6,11 @@ use conclave_client::{Client, ClientError};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often a node hears of the machine: an ephemeral one is forgotten after 30 minutes of silence.
+/// The keepalive interval. An ephemeral device is removed after 30 minutes without a request.
 const CALLS_EVERY: Duration = Duration::from_secs(5 * 60);
 
-/// Goes on until the machine's certificate has ended, as after a long sleep. Fails once the cluster no longer knows the
-/// machine: it never joins anew by itself then, for whoever deleted it meant that.
+/// Runs until the certificate has expired, as after a long suspend. Fails if the cluster no longer knows the
+/// device: it does not rejoin automatically, because the deletion was deliberate.
 pub async fn stay(folder: &DeviceFolder, timeout: Duration, format: Format) -> Result<(), Failure> {
     loop {
         if let Some((_, certificate)) = folder.joined()?

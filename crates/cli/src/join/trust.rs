@@ -1,4 +1,4 @@
-//! By what a machine knows the nodes before it sends its key to one: a CA that it was given, or the digest of one.
+//! Authenticates the nodes before a device sends its auth key, by a CA file or a CA fingerprint.
 
 use crate::Failure;
 use clap::Args;
@@ -8,25 +8,27 @@ use conclave_pki::certificate_pem;
 use conclave_raft::transport::certificates::Fingerprint;
 use std::{path::PathBuf, time::Duration};
 
-/// The nodes' CA.
+/// The options that identify the nodes' CA.
 #[derive(Args, Debug)]
 pub struct Trust {
-    /// PEM file of the CA that signs the nodes' API certificates. The key is sent to no other server.
+    /// PEM file of the CA that signs the nodes' API certificates. The auth key is sent only to a server that
+    /// it verifies
     #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// SHA-256 fingerprint of that CA's certificate, in place of the file, or for one of its certificates: `openssl x509
-    /// -in ca.pem -noout -fingerprint -sha256`
+    /// SHA-256 fingerprint of that CA's certificate, in place of --ca or to select one certificate from it.
+    /// To get it: `openssl x509 -in ca.pem -noout -fingerprint -sha256`
     #[arg(long, value_name = "HEX")]
     ca_sha256: Option<Fingerprint>,
 }
 
 impl Trust {
-    /// Whether anything was said.
+    /// Whether either option was given.
     pub fn is_given(&self) -> bool {
         self.ca.is_some() || self.ca_sha256.is_some()
     }
 
-    /// The certificates by PEM. Where only the digest is known, a server is asked for them, and nothing is sent to it.
+    /// Returns the trusted certificates as PEM. With only a fingerprint, they are fetched from a server
+    /// without sending any credential.
     pub async fn authorities(&self, servers: &[String], timeout: Duration) -> Result<String, Failure> {
         let certificates = match (&self.ca, &self.ca_sha256) {
             (Some(path), _) => {

@@ -12,11 +12,13 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval},
 };
 
-/// Keeps the label `conclave/role` of a pod as its node stands: `leader`, `follower` and so on. By it a Service finds the
-/// leader. Ends when it is told to.
+/// Keep a pod's `conclave/role` label up to date
+///
+/// The label is the node's role, such as `leader` or `follower`, so that a Service can select the leader.
+/// Runs until it is stopped.
 #[derive(Args, Debug)]
 pub(super) struct LabelLeader {
-    /// The node's pod.
+    /// The node's pod
     #[arg(long, env = "POD_NAME", value_name = "NAME")]
     pod: String,
     #[command(flatten)]
@@ -25,9 +27,9 @@ pub(super) struct LabelLeader {
     connection: Connection,
 }
 
-/// How often the node is asked.
+/// How often the node is polled.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Somebody else may have changed the label.
+/// An unchanged label is rewritten at this interval, because something else may have changed it.
 const WRITTEN_AGAIN: Duration = Duration::from_secs(60);
 
 impl LabelLeader {
@@ -53,7 +55,7 @@ impl LabelLeader {
                     eprintln!("conclave: {} is labelled {role}", self.pod);
                     (written, has_failed) = (Some((role, Instant::now())), false);
                 }
-                // It is tried again in a moment, and said once.
+                // The next tick retries. Report the error only once.
                 Err(reason) if !has_failed => {
                     eprintln!(
                         "conclave: {} could not be labelled {role} yet: {reason}",
@@ -74,7 +76,7 @@ impl LabelLeader {
     }
 }
 
-/// How the node stands, in the word of its health.
+/// The node's state, as its health route reports it.
 async fn role(client: &Client) -> String {
     let state = client.health().await.ok().map(|health| json!(health.state));
     let state = state.as_ref().and_then(|state| state.as_str());

@@ -7,7 +7,7 @@ mod roll_pods;
 use super::{Failure, output::Format};
 use clap::{Args, Subcommand};
 
-/// For nodes that run in Kubernetes. The Helm chart uses it.
+/// Helper processes for the Helm chart
 #[derive(Args, Debug)]
 pub struct Kubernetes {
     #[command(subcommand)]

@@ -19,7 +19,9 @@ use tokio::{
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Replaces outdated pods one at a time, the leader last, and only while all other pods are ready. Runs until it is
+/// Replace a StatefulSet's outdated pods without losing quorum
+///
+/// Evicts one pod at a time, the leader last, and only while all other pods are ready. Runs until it is
 /// stopped.
 #[derive(Args, Debug)]
 pub(super) struct RollPods {
@@ -109,7 +111,7 @@ struct PodState {
 #[derive(PartialEq, Debug)]
 enum Step<'a> {
     Done,
-    /// For these pods to become ready.
+    /// Wait for these pods to become ready.
     Wait(Vec<&'a str>),
     Evict(&'a PodState),
 }

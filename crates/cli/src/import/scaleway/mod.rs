@@ -1,4 +1,4 @@
-//! `conclave import scaleway`: moves from Scaleway's Secret Manager to the cluster.
+//! `conclave import scaleway`: migrates a project from Scaleway's Secret Manager.
 
 mod source;
 
@@ -15,26 +15,34 @@ use futures::StreamExt;
 use source::Source;
 use std::path::PathBuf;
 
-/// Copies a project of Scaleway's Secret Manager: each version of each secret under its number, with descriptions, tags, types
-/// and when versions end. Nothing changes there: of versions that are disabled or deleted, or can be read only once, the number
-/// alone is copied. Run again it copies what changed there since; what was changed here stays, and is named. So it can be broken
-/// off at any time. A secret that was removed or renamed there stays here, and is not named. Needs `put`, `create-version`,
-/// `activate` and `delete` here.
+/// Import a project from Scaleway's Secret Manager
+///
+/// Copies every version of every secret under its original number, with descriptions, tags, types and expiry.
+/// The source is not modified, so versions that are disabled, deleted or readable only once are copied
+/// without their values.
+///
+/// You can interrupt the import and run it again. A later run copies what changed at the source. Secrets that
+/// were changed in Conclave are kept and reported. Secrets that were removed or renamed at the source are
+/// kept and not reported.
+///
+/// Requires `put`, `create-version`, `activate` and `delete` in Conclave.
 #[derive(Args, Debug)]
 pub struct Scaleway {
-    /// The project's id.
+    /// The project's ID
     #[arg(long, value_name = "UUID")]
     project: String,
-    /// The region.
+    /// The region
     #[arg(long, value_name = "REGION", default_value = "fr-par")]
     region: String,
-    /// File with the secret half of an API key that may read there. Default: the variable SCW_SECRET_KEY.
+    /// File with the secret key of a Scaleway API key that can read the project. Default: the variable
+    /// SCW_SECRET_KEY
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// The store here, by its path in Vault's API. `secret` is that of the default project's first region.
+    /// The destination KV mount, by its path in the Vault API. `secret` is the mount of the default project's
+    /// first region
     #[arg(long, value_name = "PATH", default_value = "secret")]
     to: String,
-    /// The service's address.
+    /// The URL of Scaleway's API
     #[arg(
         long,
         visible_alias = "from",
@@ -42,13 +50,13 @@ pub struct Scaleway {
         default_value = "https://api.scaleway.com"
     )]
     address: String,
-    /// PEM file of the CA that signs the service's certificate. Default: those that this system trusts.
+    /// PEM file of the CA that signs the source's certificate. Default: the system's trusted CAs
     #[arg(long, value_name = "FILE")]
     from_ca: Option<PathBuf>,
-    /// How many secrets are copied at a time.
+    /// Number of secrets to copy concurrently
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = at_once())]
     at_once: usize,
-    /// Only say what would be copied, and what differs.
+    /// Only report what would be copied and what differs
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

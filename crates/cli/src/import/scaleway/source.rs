@@ -1,4 +1,4 @@
-//! What lies in a project, as Scaleway's API tells it.
+//! Reads a project's secrets and versions through Scaleway's API.
 
 use super::super::{
     into::{self, Destination, Halt, changed, of_server},
@@ -22,16 +22,16 @@ use zeroize::Zeroizing;
 /// One region of a project.
 pub(super) struct Source {
     http: KeyedClient,
-    /// The path that all others begin with.
+    /// The URL path of the region's secrets.
     secrets: String,
     project: String,
     region: String,
-    /// Whether the list changed between two of its pages. They are counted from its beginning, so a secret that goes moves
-    /// another one to a page that was read already.
+    /// Whether the list changed between two pages. Pages are offsets from the start, so deleting a secret
+    /// moves another one to a page that was already read.
     has_shifted: Cell<bool>,
 }
 
-/// Some secrets of the list.
+/// One page of the list of secrets.
 #[derive(Deserialize)]
 struct Page {
     secrets: VecDeque<Secret>,
@@ -39,14 +39,14 @@ struct Page {
     total_count: u64,
 }
 
-/// Where a page ended.
+/// The last ID and the total count of a page, for detecting changes to the list.
 #[derive(PartialEq)]
 struct End {
     last_id: Option<String>,
     total_count: u64,
 }
 
-/// A secret, as a list has it.
+/// A secret as it appears in a listing.
 #[derive(Deserialize)]
 pub(super) struct Secret {
     id: String,
@@ -77,7 +77,7 @@ struct Version {
     ephemeral_properties: Option<Ephemeral>,
 }
 
-/// When versions end: all of a secret, or one.
+/// The expiry settings of a secret or of one version.
 #[derive(Deserialize)]
 struct Ephemeral {
     #[serde(default)]
@@ -90,7 +90,7 @@ struct Ephemeral {
     action: String,
 }
 
-/// The most that the service gives.
+/// Scaleway's maximum page size.
 const PAGE: usize = 100;
 
 impl Source {
@@ -116,7 +116,7 @@ impl Source {
         })
     }
 
-    /// All secrets, the oldest first, so that new ones move no page. An error is the last that is given.
+    /// Lists all secrets, oldest first, so that new ones do not shift pages. The stream ends after an error.
     pub(super) fn secrets<'a>(
         &'a self,
         is_stopped: &'a AtomicBool,
@@ -150,7 +150,7 @@ impl Source {
         })
     }
 
-    /// Fails where a secret may have been left out.
+    /// Fails if the listing may have missed a secret.
     pub(super) fn check_all_were_listed(&self) -> Result<(), Failure> {
         if self.has_shifted.get() {
             let reason =
@@ -160,10 +160,10 @@ impl Source {
         Ok(())
     }
 
-    /// A page, which is to begin where the one before it ended.
+    /// Fetches a page, and checks that it starts where the previous one ended.
     async fn next_page(&self, number: usize, before: Option<End>) -> Result<Page, ClientError> {
         let page = self.page(number).await?;
-        // Where one went and another came there are as many as before.
+        // One deletion and one creation leave the total unchanged, so read the previous page again.
         if let Some(before) = before
             && (page.total_count != before.total_count || self.page(number - 1).await?.end() != before)
         {
@@ -197,7 +197,7 @@ impl Source {
             mount: String::new(),
             secret: name,
             source: format!("{}/{}", self.region, self.project),
-            // Its readers ask for the latest, or for the latest that is enabled.
+            // Scaleway's clients read `latest` or `latest_enabled`.
             active: readable.or(highest),
             about: secret.about(),
             versions,
@@ -296,7 +296,7 @@ impl Page {
 }
 
 impl Secret {
-    /// Path `/a/b` and name `c` are `a/b/c`.
+    /// Joins path and name: `/a/b` and `c` give `a/b/c`.
     fn full_name(&self) -> String {
         match self.path.trim_matches('/') {
             "" => self.name.clone(),
@@ -326,7 +326,7 @@ impl Version {
     fn found(&self) -> ImportVersion<InBase64> {
         let properties = self.ephemeral_properties.as_ref();
         let state = match self.status.as_str() {
-            // To read it would be its end.
+            // Reading it would use it up.
             "enabled" if properties.is_some_and(Ephemeral::is_read_once) => StateThere::Disabled,
             "enabled" => StateThere::Enabled,
             "disabled" => StateThere::Disabled,
@@ -351,7 +351,7 @@ impl Ephemeral {
         self.expires_once_accessed.unwrap_or(false)
     }
 
-    /// Seconds, with decimals: `3600.5s`.
+    /// Parses a TTL in seconds with decimals, such as `3600.5s`.
     fn lifetime_ms(&self) -> Option<u64> {
         let duration: SignedDuration = self.time_to_live.as_deref()?.parse().ok()?;
         u64::try_from(duration.as_millis()).ok().filter(|ms| *ms > 0)

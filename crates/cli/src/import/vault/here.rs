@@ -1,4 +1,5 @@
-//! The other side: the same store in the cluster, by Vault's API, which alone knows mounts, policies and roles.
+//! Prepares the destination of a Vault import: its namespace, KV mount and mount configuration. It uses the
+//! cluster's Vault API, because only that API manages mounts, policies and roles.
 
 use super::{
     super::report::{Imported, Outcome, Report},
@@ -10,7 +11,7 @@ use conclave_client::{Client, ClientError, KeyedClient};
 use serde::Deserialize;
 use serde_json::json;
 
-/// The cluster, for who may do everything there.
+/// The destination cluster, accessed with a temporary root token.
 pub(super) struct Here {
     pub(super) server: Server,
     namespace: String,
@@ -20,21 +21,22 @@ pub(super) struct Here {
     token: String,
 }
 
-/// What there is of the store here.
+/// The state of the destination mount.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Store {
-    /// It was there before.
+    /// It already existed.
     Found,
     Made,
-    /// A trial would have made it.
+    /// It does not exist, and a dry run would have created it.
     Missing,
 }
 
-/// The token ends by itself, should the command be killed before it ends it. Policies and roles are copied within minutes.
+/// The token expires even if the command is killed before revoking it. Policies and roles are copied within
+/// minutes.
 const TOKEN_TTL: &str = "1h";
 
 impl Here {
-    /// Makes a token for this import. `None`: the caller has not all rights here.
+    /// Creates a token for this import. Returns `None` if the caller is not an administrator.
     pub(super) async fn open(client: &Client, namespace: &str) -> Result<Option<Self>, Failure> {
         #[derive(Deserialize)]
         struct Made {
@@ -55,7 +57,7 @@ impl Here {
             "display_name": "import", "no_parent": true, "policies": ["root"], "renewable": false, "ttl": TOKEN_TTL
         });
         let made = lasting.write("auth/token/create", &wanted).await;
-        // What has no end goes at once, whatever came of the other.
+        // Revoke the token without an expiry immediately, even if creating the other one failed.
         lasting.write("auth/token/revoke-self", &json!({})).await?;
         let Made { auth } = made?.expect()?;
         Ok(Some(Self {
@@ -67,12 +69,12 @@ impl Here {
         }))
     }
 
-    /// Ends the token. It would end anyway.
+    /// Revokes the token. Errors are ignored, because it expires anyway.
     pub(super) async fn close(self) {
         let _ = self.root.write("auth/token/revoke-self", &json!({})).await;
     }
 
-    /// Sees to it that a store like the other is there.
+    /// Creates a KV mount like the source's, unless it exists.
     pub(super) async fn make_store(
         &self,
         source: &Source,
@@ -121,7 +123,7 @@ impl Here {
         Ok(store)
     }
 
-    /// The rules that a store has for all its secrets. Those that somebody set here stay.
+    /// Copies the KV mount's configuration, unless the destination's was already changed.
     async fn copy_rules(
         &self,
         there: &Rules,
@@ -169,7 +171,7 @@ impl Here {
 }
 
 impl Rules {
-    /// Whether nobody set any.
+    /// Whether all settings have their defaults.
     pub(super) fn are_none(&self) -> bool {
         self.is_same(&Self::default())
     }
@@ -183,7 +185,7 @@ impl Rules {
     }
 }
 
-/// From the root namespace on.
+/// The path from the root namespace.
 pub(super) fn full_path(namespace: &str, path: &str) -> String {
     match namespace.trim_matches('/') {
         "" => path.to_owned(),

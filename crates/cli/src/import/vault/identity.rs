@@ -1,4 +1,5 @@
-//! What a role's entity and groups add to its tokens. Identities are not copied, so this is lost in the move.
+//! Finds the permissions that a role's tokens get from their entity and groups. Identities are not copied, so
+//! a migration loses these.
 
 use super::{
     accessors::alias_selector,

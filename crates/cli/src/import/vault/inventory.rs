@@ -1,4 +1,4 @@
-//! Names everything at the source that the import does not copy.
+//! Lists everything at the source that the import does not copy.
 
 use super::{
     super::report::Report,
@@ -7,7 +7,7 @@ use super::{
 use conclave_client::ClientError;
 use serde_json::{Map, Value};
 
-/// What this run copied, or reported on by itself.
+/// What this run has already copied or reported.
 pub(super) struct ImportScope<'a> {
     pub(super) mount: &'a str,
     pub(super) has_policies_and_roles: bool,

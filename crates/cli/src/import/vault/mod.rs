@@ -1,14 +1,19 @@
-//! `conclave import vault`: moves from Vault or OpenBao to the cluster.
+//! `conclave import vault`: migrates a KV mount, policies and AppRole roles from Vault or OpenBao.
 //!
-//! | file       | idea                                                                   |
-//! |------------|------------------------------------------------------------------------|
-//! | `server`   | Vault's API, as both sides speak it                                    |
-//! | `source`   | a key/value store there: its names, what is said of them, their values |
-//! | `walk`     | all its names, folder by folder, never all at once                     |
-//! | `undelete` | deleted versions with their values: undeleted there for a moment       |
-//! | `here`     | the same store in the cluster, made if it is not there                 |
-//! | `rights`   | AppRole mounts and roles, by way of `policies`, `accessors`, `identity` |
-//! | `inventory`| everything at the source that is not copied                            |
+//! In these modules, `there` is the source and `here` is the destination cluster.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `server` | a Vault API client, used for both sides |
+//! | `source` | reads the source mount's names, metadata and values |
+//! | `walk` | lists the source mount recursively, in bounded memory |
+//! | `undelete` | undeletes versions temporarily to copy their values |
+//! | `target` | creates the destination's namespace and mount |
+//! | `approle` | copies AppRole mounts and roles |
+//! | `policies` | copies ACL policies |
+//! | `accessors` | rewrites mount accessors in policies |
+//! | `identity` | finds permissions that come from entities and groups |
+//! | `inventory` | lists everything that is not copied |
 
 mod accessors;
 mod here;
@@ -39,59 +44,65 @@ use std::path::PathBuf;
 use undelete::Undeletions;
 use walk::Found;
 
-/// Copies a key/value store of Vault or OpenBao: each version of each secret under its number and in its state, with custom
-/// metadata and the rules for versions. Then the policies, and the roles of AppRole, that the token may see. Nothing changes
-/// there, so that of a deleted version only the number is copied, unless --undelete is given. It can be broken off at any time.
-/// The report names everything else at the source, and a role that would grant more here is left out (exit code 5).
+/// Import a KV mount, policies and AppRole roles from Vault or OpenBao
 ///
-/// Run again it copies what changed in the secrets there; what was changed here stays, and is named. Old versions go here as
-/// max_versions dropped them there, and a changed value of a store without versions replaces its copy. A policy, a role or the
-/// store's rules that changed there are named, and not copied again. A secret that was removed there stays here, and is not named.
+/// Copies every version of every secret with its number, state, custom metadata and version settings, then
+/// the policies and AppRole roles that the token can read. The source is not modified, so deleted versions
+/// are copied without their values unless you use --undelete. The report lists everything that is not copied.
+/// A role that would grant more in Conclave is skipped (exit code 5).
 ///
-/// Whoever has all rights here needs no more. With `put`, `create-version`, `activate` and `delete` alone secrets are copied
-/// into `secret/`, and policies, roles and the store's rules are left out.
+/// You can interrupt the import and run it again. A later run copies what changed in the source's secrets: it
+/// destroys the old versions that max_versions dropped there, and replaces changed KV v1 values. Secrets that
+/// were changed in Conclave are kept and reported. Policies, roles and mount settings that changed at the
+/// source are reported but not copied again. Secrets that were removed at the source are kept and not
+/// reported.
+///
+/// A full import requires an administrator. With only `put`, `create-version`, `activate` and `delete`,
+/// secrets are copied to `secret/`, and policies, roles and mount settings are skipped.
 #[derive(Args, Debug)]
 pub struct Vault {
-    /// The server to copy from (https://host:port).
+    /// The source server (https://host:port)
     #[arg(long, visible_alias = "from", value_name = "URL")]
     address: String,
-    /// PEM file of the CA that signs that server's certificate. Default: those that this system trusts.
+    /// PEM file of the CA that signs the source's certificate. Default: the system's trusted CAs
     #[arg(long, value_name = "FILE")]
     from_ca: Option<PathBuf>,
-    /// File with a token that may read there. Default: the variable VAULT_TOKEN.
+    /// File with a token for the source. Default: the variable VAULT_TOKEN
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// The namespace there, and here: its path is the same.
+    /// The namespace, which has the same path in the source and the destination
     #[arg(long, value_name = "PATH", default_value = "")]
     namespace: String,
-    /// The store: where the key/value engine is mounted.
+    /// The path of the source's KV mount
     #[arg(long, value_name = "PATH", default_value = "secret")]
     mount: String,
-    /// The store here, if its path is to be another. Policies and roles are left out then, for they name the path.
+    /// A different path for the destination mount. Policies and roles are then skipped, because they name the
+    /// old path
     #[arg(long, value_name = "PATH")]
     to: Option<String>,
-    /// Leave policies and roles out.
+    /// Skip policies and roles
     #[arg(long)]
     only_secrets: bool,
-    /// Copy deleted versions with their values: each is undeleted there for the moment in which it is read, and this folder holds
-    /// which ones, so that they are deleted again even if the import is broken off: by the next one with the same folder. The
-    /// token has to be allowed that. Where a version's number was copied without its value before, it is too late.
+    /// Also copy the values of deleted versions, by briefly undeleting each one at the source. The token
+    /// needs permission to undelete and delete. DIR records the undeleted versions, so that after an
+    /// interruption the next run with the same DIR deletes them again. Use this on the first import: a
+    /// version that was copied without its value stays that way
     #[arg(long, value_name = "DIR")]
     undelete: Option<PathBuf>,
-    /// How many secrets are copied at a time. Fewer spare the server.
+    /// Number of secrets to copy concurrently. Lower it to reduce load on the source
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = at_once())]
     at_once: usize,
-    /// Speak with a server on another machine without TLS. Everybody on the way can read the secrets.
+    /// Allow plain HTTP to a remote source. Anyone on the network path can read the secrets
     #[arg(long)]
     allow_http: bool,
-    /// Only say what would be copied, and what differs.
+    /// Only report what would be copied and what differs
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// What errors and the summary call it.
+/// The source's name in errors and in the summary.
 const SERVER: &str = "the server";
 const WITHOUT_VALUES: &str = "Values of versions that are deleted there were not copied, and a number that is here without its value \
                               stays so. A first import with --undelete copies them too.";
@@ -108,7 +119,7 @@ impl Vault {
         let store = format!("{}/{store}", self.address.trim_end_matches('/'));
         let undeletions = Undeletions::open(folder, store)?;
         let ended = self.copy(format, Some(undeletions.clone())).await;
-        // However it ended.
+        // Report versions that are still undeleted, even after an error.
         let told = undeletions.tell_left(format);
         ended.and(told)
     }

@@ -82,7 +82,7 @@ struct RoleCopier<'a> {
     reduced_roles: Vec<String>,
 }
 
-/// For how many seconds tokens live that are given at a mount, where a role does not say it, and at most.
+/// An auth mount's default and maximum token TTL, in seconds.
 #[derive(Deserialize, Serialize, Clone, Copy, PartialEq, Eq, Default)]
 struct Lifetimes {
     default_lease_ttl: u64,
@@ -131,7 +131,7 @@ impl Servers<'_> {
         let mut accessors = AccessorMap::default();
         for mount in &mut approle_mounts {
             mount.accessor_here = mounts_here.auth.get(&format!("{}/", mount.name)).map(accessor);
-            // Stays where a dry run has not created the mount.
+            // A placeholder that remains if a dry run has not created the mount.
             accessors.insert(&mount.accessor_there, &mount.accessor_there);
         }
         for (path, there) in &mounts_there.auth {
@@ -146,7 +146,8 @@ impl Servers<'_> {
         Ok((approle_mounts, accessors))
     }
 
-    /// Sees to it that one can log in there by AppRole, and that tokens live no longer than there. False: that is not so.
+    /// Creates the AppRole mount with the source's TTLs, unless it exists. Returns false if it cannot be
+    /// created, or if the existing mount has another type or other TTLs.
     async fn make_method(&self, mount: &str, there: &Value, report: &mut Report) -> Result<bool, Failure> {
         let mounts = self.here.mounts().await?;
         let (name, path) = (format!("auth/{mount}"), path_of(mount).unwrap_or_default());
@@ -173,8 +174,8 @@ impl Servers<'_> {
         Ok(is_there)
     }
 
-    /// Those of a mount there, and of the same one here. What a server sets for all its mounts is among them, if the token may
-    /// see it.
+    /// The TTLs of a mount at the source and at the destination. They include the server-wide defaults if the
+    /// token may read those.
     async fn lifetimes(
         &self,
         path: &str,
@@ -294,7 +295,7 @@ impl RoleCopier<'_> {
         name: &str,
         role: &Map<String, Value>,
     ) -> Result<Option<String>, ClientError> {
-        // The second is what older servers call them.
+        // `policies` is the field's name in older servers.
         let named = ["token_policies", "policies"].map(|field| role.get(field).and_then(Value::as_array));
         let named: Vec<&str> = named
             .into_iter()
@@ -399,13 +400,13 @@ impl RoleCopier<'_> {
 }
 
 impl Lifetimes {
-    /// As a list of mounts has them: 0 stands for what the server sets for all.
+    /// Reads the TTLs from a mount table entry, where 0 means the server-wide default.
     fn said(mounted: &Value) -> Self {
         Self::deserialize(&mounted["config"]).unwrap_or_default()
     }
 }
 
-/// A role with its id, by which programs name it.
+/// Reads a role together with its role ID.
 async fn read_role(server: &Server, path: &str) -> Result<Option<Map<String, Value>>, ClientError> {
     let Some(mut role) = server.read::<Map<String, Value>>(path).await? else {
         return Ok(None);
@@ -415,7 +416,7 @@ async fn read_role(server: &Server, path: &str) -> Result<Option<Map<String, Val
     Ok(Some(role))
 }
 
-/// Nothing is said in several ways.
+/// Compares two field values, treating all spellings of "unset" as equal.
 fn is_same(here: &Value, there: Option<&Value>) -> bool {
     let there = there.unwrap_or(&Value::Null);
     let says_nothing = |value: &Value| match value {

@@ -1,4 +1,4 @@
-//! Vault's API, as a server of Vault's or OpenBao's speaks it, and as our cluster does.
+//! A minimal Vault API client, used for the source (Vault or OpenBao) and for the destination cluster.
 
 use crate::Failure;
 use conclave_client::{ClientError, KeyedAnswer, KeyedClient};
@@ -7,36 +7,36 @@ use reqwest::StatusCode;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
-/// One namespace of a server, for who holds a token.
+/// A client for one namespace of a server, authenticated by a token.
 #[derive(Clone)]
 pub(super) struct Server(KeyedClient);
 
-/// What lies around every answer.
+/// The wrapper around the data of every response.
 #[derive(Deserialize)]
 struct Envelope<T> {
     data: T,
 }
 
-/// What is mounted where the token may do anything, by its path.
+/// Mount tables, by path.
 #[derive(Deserialize)]
 pub(super) struct Mounts {
-    /// Stores and other engines.
+    /// Secrets engines.
     #[serde(default)]
     pub(super) secret: Map<String, Value>,
-    /// Ways to log in.
+    /// Auth methods.
     #[serde(default)]
     pub(super) auth: Map<String, Value>,
 }
 
-/// Some names of a folder, in order.
+/// One page of a folder's names, in order.
 #[derive(PartialEq, Debug)]
 pub(super) struct Page {
     pub(super) names: Vec<String>,
-    /// Behind which the next page begins, if there is one.
+    /// The `after` parameter for the next page, if there is one.
     pub(super) last: Option<String>,
 }
 
-/// So many names are asked for at once.
+/// The number of names requested per page.
 const PAGE_NAMES: usize = 2_000;
 
 impl Server {
@@ -58,12 +58,12 @@ impl Server {
         }
     }
 
-    /// Asks for a path, whatever the answer says.
+    /// Sends a GET request, and returns the response whatever its status.
     pub(super) async fn get(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
         self.0.get(&format!("/v1/{path}")).await
     }
 
-    /// What lies at a path. `None`: nothing does.
+    /// Reads the data at a path. Returns `None` for 404.
     pub(super) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, ClientError> {
         let answer = self.get(path).await?;
         if answer.status == StatusCode::NOT_FOUND {
@@ -76,7 +76,7 @@ impl Server {
         }
     }
 
-    /// Names below a path, behind one of them.
+    /// Lists one page of the names below a path, starting after `after`.
     pub(super) async fn list(&self, path: &str, after: &str) -> Result<Page, ClientError> {
         #[derive(Deserialize)]
         struct Keys {
@@ -94,7 +94,7 @@ impl Server {
         Ok(Page::new(names, after, PAGE_NAMES))
     }
 
-    /// All names below a path. `None`: the token may not list them.
+    /// Lists all names below a path. Returns `None` if the token may not list them.
     pub(super) async fn names(&self, path: &str) -> Result<Option<Vec<String>>, ClientError> {
         let (mut all, mut after) = (Vec::new(), Some(String::new()));
         while let Some(last) = after {
@@ -129,7 +129,7 @@ impl Server {
         }
     }
 
-    /// What is mounted in the namespace.
+    /// The mounts in the namespace that the token has access to.
     pub(super) async fn mounts(&self) -> Result<Mounts, ClientError> {
         let mounts: Option<Mounts> = self.read("sys/internal/ui/mounts").await?;
         mounts.ok_or_else(|| ClientError::NotFound("there is no such namespace".to_owned()))
@@ -137,7 +137,8 @@ impl Server {
 }
 
 impl Page {
-    /// What a server answered that was asked for so many names behind one. HashiCorp's knows no pages, and gives all each time.
+    /// Interprets the response to a request for `most` names after `after`. HashiCorp Vault has no
+    /// pagination, and returns all names each time.
     fn new(mut names: Vec<String>, after: &str, most: usize) -> Self {
         let given = names.len();
         names.retain(|name| name.as_str() > after);
@@ -161,7 +162,7 @@ pub(super) fn warnings_of(response: &KeyedAnswer) -> Vec<String> {
         .unwrap_or_default()
 }
 
-/// What stands in a path as it is.
+/// The characters to percent-encode in a URL path.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -169,7 +170,8 @@ const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~')
     .remove(b'/');
 
-/// A name as a part of a path. `None`: none leads to it, for others would be asked for.
+/// Encodes a name for a URL path. Returns `None` if it has an empty, `.` or `..` segment, because the URL
+/// would address something else.
 pub(super) fn path_of(name: &str) -> Option<String> {
     let parts = name.strip_suffix('/').unwrap_or(name).split('/');
     let is_plain = parts.into_iter().all(|part| !matches!(part, "" | "." | ".."));
@@ -191,7 +193,7 @@ mod tests {
         assert_eq!(page(&["a", "a/", "b"], ""), ("a a/ b".to_owned(), more("b")));
         assert_eq!(page(&["c", "d"], "b"), ("c d".to_owned(), None));
         assert_eq!(page(&[], "d"), (String::new(), None));
-        // All, each time.
+        // A server without pagination returns all names each time.
         assert_eq!(page(&["a", "b", "c", "d"], ""), ("a b c d".to_owned(), None));
         assert_eq!(page(&["a", "b", "c"], "c"), (String::new(), None));
     }

@@ -1,4 +1,4 @@
-//! A key/value store of another server: its names, what is said of them, and their values.
+//! Reads names, metadata and values from a KV mount of Vault or OpenBao.
 
 use super::{
     super::{
@@ -17,24 +17,24 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
-/// The store.
+/// The source KV mount.
 pub(super) struct Source {
     pub(super) server: Server,
-    /// Its path in its namespace, as a part of a URL, without a slash at its end.
+    /// The mount's URL-encoded path in its namespace, without a trailing slash.
     pub(super) path: String,
-    /// What tells it from every other store, also of other servers, and stays when it or its server moves.
+    /// Identifies the mount across servers, even after the mount or its server moves.
     id: String,
-    /// Whether it keeps versions.
+    /// Whether it is KV v2.
     pub(super) has_versions: bool,
-    /// `None`: the token may not read them.
+    /// The mount's configuration. `None` if the token may not read it.
     pub(super) rules: Option<Rules>,
-    /// Whether the token may ask about itself, as almost all may: so it shows when it lives no longer.
+    /// Whether the token may look itself up, as almost all may. That reveals when it has expired.
     knows_itself: bool,
-    /// Where deleted versions are copied with their values.
+    /// Set if deleted versions are copied with their values.
     pub(super) undeletions: Option<Undeletions>,
 }
 
-/// What holds for its secrets that say nothing themselves.
+/// The version settings of a KV v2 mount or secret.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(super) struct Rules {
@@ -43,7 +43,7 @@ pub(super) struct Rules {
     pub(super) delete_version_after: String,
 }
 
-/// What is said of a secret.
+/// A KV v2 secret's metadata.
 #[derive(Deserialize)]
 struct Metadata {
     current_version: u32,
@@ -60,18 +60,18 @@ struct Metadata {
 #[derive(Deserialize)]
 struct Version {
     created_time: String,
-    /// Empty where it is not deleted, and will not be by itself.
+    /// Empty if the version is neither deleted nor scheduled for deletion.
     deletion_time: String,
     destroyed: bool,
 }
 
-/// So many versions are kept where nobody says how many.
+/// Vault's default for `max_versions`.
 const KEPT_BY_DEFAULT: u32 = 10;
-/// What stands for the time at which a value was written whose server tells none.
+/// The placeholder for the write time of a KV v1 value, which has none.
 const UNNUMBERED: &str = "kv version 1";
 
 impl Source {
-    /// Finds a store in the server's namespace.
+    /// Finds a KV mount in the server's namespace.
     pub(super) async fn open(server: Server, namespace: &str, mount: &str) -> Result<Self, ClientError> {
         let name = mount.trim_matches('/');
         let mounts = server.mounts().await?;
@@ -80,7 +80,7 @@ impl Source {
             return Err(ClientError::NotFound(reason));
         };
         let engine = mounted["type"].as_str().unwrap_or_default();
-        // What version 1 was called at first.
+        // `generic` is the original name of KV v1.
         if !matches!(engine, "kv" | "generic") {
             let reason = format!("{name:?} is no key/value store there, but of the type {engine:?}");
             return Err(ClientError::Invalid(reason));
@@ -108,7 +108,7 @@ impl Source {
         Ok(source)
     }
 
-    /// What lies in a folder, behind one of the names there. `None`: the token may not list it.
+    /// Lists one page of a folder. Returns `None` if the token may not list it.
     pub(super) async fn list(&self, folder: &str, after: &str) -> Result<Option<Page>, ClientError> {
         let Some(folder) = path_of(folder) else {
             return Ok(None);
@@ -121,7 +121,7 @@ impl Source {
         }
     }
 
-    /// Goes on only while the token lives: else all would seem to be hidden from now on.
+    /// Fails if the token has expired. Otherwise all remaining secrets would be reported as unreadable.
     async fn check_token(&self) -> Result<(), ClientError> {
         if self.knows_itself && !is_living(&self.server).await? {
             return Err(ClientError::Denied("the token lives no longer there".to_owned()));
@@ -221,7 +221,7 @@ impl Source {
         }
     }
 
-    /// A secret of a store without versions. When its value was written nobody says there, so it is read each time.
+    /// Describes a KV v1 secret. It has no write time to compare, so every import reads its value.
     fn only_version(&self, name: &str) -> ImportSecret<InBase64> {
         ImportSecret {
             about: AboutSecret {
@@ -248,7 +248,7 @@ impl Source {
         }
     }
 
-    /// The value at a path, which was listed as one that can be read.
+    /// Reads a value that the metadata listed as readable.
     async fn value(&self, path: &str) -> Result<Plaintext, Halt> {
         #[derive(Deserialize)]
         struct Found<'a> {
@@ -266,7 +266,7 @@ impl Source {
             let unclear = |_| Halt::Secret(Outcome::Refused("its value cannot be understood".to_owned()));
             found = serde_json::from_str(around.get()).map_err(unclear)?;
         }
-        // Some servers keep versions without any data.
+        // Some servers have versions without data.
         let data = found.data.map_or("{}", RawValue::get);
         let object = Object::parse(data.as_bytes());
         let object = object.map_err(|error| Halt::Secret(Outcome::Refused(error.to_string())))?;
@@ -291,7 +291,8 @@ impl Version {
     }
 }
 
-/// How many versions a secret keeps in its store: the greater number counts. `None`: nobody knows, so none is to go here.
+/// A secret's effective `max_versions`: the greater of its own and its mount's. `None` if the mount's is
+/// unknown, so that the import destroys no version.
 fn kept(own: &Rules, store: Option<&Rules>) -> Option<u32> {
     Some(match own.max_versions.max(store?.max_versions) {
         0 => KEPT_BY_DEFAULT,
@@ -299,12 +300,12 @@ fn kept(own: &Rules, store: Option<&Rules>) -> Option<u32> {
     })
 }
 
-/// Whether the token may ask about itself.
+/// Whether the token can look itself up.
 async fn is_living(server: &Server) -> Result<bool, ClientError> {
     Ok(server.get("auth/token/lookup-self").await?.status.is_success())
 }
 
-/// As Go writes it. `None`: no time at all.
+/// Parses a Go duration. Returns `None` if it is zero or invalid.
 fn duration_ms(text: &str) -> Option<u64> {
     let duration: SignedDuration = text.parse().ok()?;
     u64::try_from(duration.as_millis()).ok().filter(|ms| *ms > 0)

@@ -1,7 +1,9 @@
-//! Versions that are deleted there, with their values: each is undeleted, read, and deleted again before the next.
+//! `--undelete`: copies the values of deleted versions by undeleting, reading and deleting each one at the
+//! source.
 //!
-//! Invariant: what is undeleted there has a file here before, and keeps it until it is deleted again. So whatever broke an import
-//! off, the next one with the same folder finds what it left, and deletes that first.
+//! Invariant: a journal file exists from before a version is undeleted until after it is deleted again. So
+//! after any interruption, the next import with the same directory finds the leftovers and deletes them
+//! first.
 
 use super::{
     super::{
@@ -30,30 +32,29 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-/// The folder.
+/// The journal directory.
 #[derive(Clone)]
 pub(super) struct Undeletions {
     folder: PathBuf,
     store: String,
 }
 
-/// Versions of a secret that are undeleted now, or were to be.
+/// A journal file: versions of one secret that may currently be undeleted.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct Undeleted {
-    /// In which store, with its server's address.
+    /// The source server's address and the mount's path.
     store: String,
     secret: String,
     versions: Vec<u32>,
 }
 
 const ENDING: &str = "undeleted";
-/// A secret has no more versions than would fit.
+/// More than the journal file of any secret needs.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 impl Source {
-    /// From now on deleted versions are copied with their values. What an import that was broken off left undeleted is deleted
-    /// before.
+    /// Enables copying deleted versions, after deleting what an interrupted import left undeleted.
     pub(super) async fn copy_deleted(
         &mut self,
         undeletions: Undeletions,
@@ -78,7 +79,7 @@ impl Source {
         Ok(())
     }
 
-    /// Undeletes a version for as long as it is read, unless the token may not delete it again.
+    /// Undeletes a version while `read` runs, unless the token may not delete it again.
     pub(super) async fn while_undeleted(
         &self,
         undeletions: &Undeletions,
@@ -95,13 +96,13 @@ impl Source {
         };
         let of_folder = |error: Failure| Halt::All(ClientError::Other(error.to_string()));
         let versions = [version];
-        // It is deleted: nothing comes of it but whether it may.
+        // The version is already deleted, so this only tests the permission.
         let tried = self.change("delete", secret, &versions).await;
         tried.map_err(refused)?;
         let undeleted = undeletions.begin(secret, &versions).await.map_err(of_folder)?;
         let value = match self.change("undelete", secret, &versions).await {
             Ok(()) => read.await,
-            // It may have been done all the same.
+            // The undelete may have taken effect despite the error.
             Err(error) => Err(refused(error)),
         };
         if let Err(error) = self.change("delete", secret, &versions).await {
@@ -122,7 +123,7 @@ impl Source {
 }
 
 impl Undeletions {
-    /// Of a store. The folder is made if it is not there.
+    /// Opens the journal for a mount, and creates its directory if necessary.
     pub(super) fn open(folder: &Path, store: String) -> Result<Self, Failure> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
         made.map_err(|error| failed(folder, &error))?;
@@ -132,7 +133,8 @@ impl Undeletions {
         })
     }
 
-    /// Names what is left undeleted, on standard error: standard output may be what failed.
+    /// Reports the versions that are still undeleted. It uses standard error, because standard output may be
+    /// what failed.
     pub(super) fn tell_left(&self, format: Format) -> Result<(), Failure> {
         for left in self.left()? {
             format.print_to(Stream::Error, &json!({"undeleted": left}), || {
@@ -145,7 +147,7 @@ impl Undeletions {
         Ok(())
     }
 
-    /// What an import that was broken off left undeleted.
+    /// The versions that an interrupted import left undeleted.
     fn left(&self) -> Result<Vec<Undeleted>, Failure> {
         let mut left = Vec::new();
         for entry in fs::read_dir(&self.folder).map_err(|error| failed(&self.folder, &error))? {
@@ -169,7 +171,7 @@ impl Undeletions {
         Ok(left)
     }
 
-    /// Notes what is going to be undeleted.
+    /// Durably records versions before they are undeleted.
     async fn begin(&self, secret: &str, versions: &[u32]) -> Result<Undeleted, Failure> {
         let undeleted = Undeleted {
             store: self.store.clone(),
@@ -187,7 +189,7 @@ impl Undeletions {
         Ok(undeleted)
     }
 
-    /// It is deleted again.
+    /// Removes the record after the versions were deleted again.
     fn end(&self, undeleted: &Undeleted) -> Result<(), Failure> {
         let path = self.path(&undeleted.secret);
         fs::remove_file(&path).map_err(|error| failed(&path, &error))

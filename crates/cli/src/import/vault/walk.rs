@@ -1,5 +1,7 @@
-//! All names of a store, folder by folder and page by page. A few folders are listed ahead, so that copying never waits for a
-//! list; of all others no name is in memory, but for the folders that lie beside those.
+//! Lists all secrets in a KV mount recursively, in bounded memory.
+//!
+//! A few folders are listed ahead, so that copying never waits for a listing. Of the remaining folders, only
+//! the names of their siblings are in memory.
 
 use super::{server::path_of, source::Source};
 use conclave_client::ClientError;
@@ -13,15 +15,15 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-/// What was found.
+/// An item found by the walk.
 pub(super) enum Found {
-    /// A secret of this name.
+    /// A secret with this name.
     Secret(String),
     /// A folder that the token may not list.
     Hidden(String),
 }
 
-/// Finds them, until it is stopped. An error is the last that it gives.
+/// Walks the mount until `is_stopped` is set. The stream ends after an error.
 pub(super) fn all<'a>(
     source: &'a Source,
     is_stopped: &'a AtomicBool,
@@ -46,29 +48,29 @@ pub(super) fn all<'a>(
 
 struct Walk<'a> {
     source: &'a Source,
-    /// What is still to be listed, the next one last.
+    /// A stack of the pages that remain to be listed.
     unlisted: Vec<Part>,
     listing: FuturesUnordered<LocalBoxFuture<'a, Result<Listed, ClientError>>>,
     found: VecDeque<Found>,
 }
 
-/// What a folder has behind one of its names.
+/// A page to list: the names in `folder` that sort after `after`.
 #[derive(Default)]
 struct Part {
-    /// Nothing, or with a slash at its end.
+    /// Empty, or with a trailing slash.
     folder: String,
     after: String,
 }
 
 struct Listed {
     found: VecDeque<Found>,
-    /// The folders in it, and what else it has.
+    /// The subfolders, and the folder's next page.
     unlisted: Vec<Part>,
 }
 
-/// So many lists are asked for at once.
+/// The maximum number of concurrent list requests.
 const LISTS: usize = 16;
-/// None is asked for while so many names wait.
+/// No further listing starts while this many names are queued.
 const NAMES: usize = 1_000;
 
 impl Walk<'_> {
@@ -80,7 +82,7 @@ impl Walk<'_> {
             }
             let listed = match self.found.is_empty() {
                 true => self.listing.next().await,
-                // They go on while what was found is copied.
+                // Poll the listings without waiting, so that they progress while queued secrets are copied.
                 false => self.listing.next().now_or_never().flatten(),
             };
             if let Some(listed) = listed {
@@ -114,7 +116,7 @@ async fn list(source: &Source, part: Part) -> Result<Listed, ClientError> {
     };
     for name in page.names {
         let name = format!("{folder}{name}");
-        // One that no path leads to is told of as a secret would be.
+        // A folder that no URL can address is reported like a secret.
         if name.ends_with('/') && path_of(&name).is_some() {
             listed.unlisted.push(Part {
                 folder: name,
