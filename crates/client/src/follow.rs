@@ -28,10 +28,10 @@ use tokio_util::{
 pub struct Follower {
     client: Client,
     path: &'static str,
-    /// Its `after` is the last number that was seen.
+    /// Its `after` is the last event ID seen.
     request: StreamRequest,
     open: Option<Lines>,
-    /// Once it was connected it tries for ever.
+    /// After the first successful connection, reconnecting has no time limit.
     was_connected: bool,
 }
 
@@ -53,27 +53,27 @@ pub struct Received {
 
 type Lines = FramedRead<StreamReader<BoxStream<'static, io::Result<Bytes>>, Bytes>, LinesCodec>;
 
-/// What stands between two empty lines.
+/// One server-sent event: the lines between two empty lines.
 #[derive(Default)]
 struct Block {
     id: Option<u64>,
     data: String,
 }
 
-/// One node's refusal to open a stream.
+/// Why a node did not open a stream.
 enum Refused {
-    /// Another node, or a later time, may do better.
+    /// Another node, or a later attempt, may succeed.
     Here(String),
-    /// It does not take our certificate, which was read at the start.
+    /// The node rejected the client certificate.
     Certificate(String),
     Everywhere(ClientError),
 }
 
-/// A node that says nothing for so long is gone: it sends a heartbeat every 15 seconds.
+/// The read timeout of a stream. A healthy node sends a heartbeat every 15 seconds.
 pub(super) const SILENCE: Duration = Duration::from_secs(45);
-/// How long a node may take to open a stream.
+/// The timeout for opening a stream on one node.
 const OPENING: Duration = Duration::from_secs(10);
-/// The longest line, and the longest refusal.
+/// The maximum size of a line, and of an error body.
 const LINE_BYTES: usize = 1 << 20;
 
 impl Client {
@@ -165,20 +165,20 @@ impl Follower {
                 continue;
             }
             self.request.after = Some(after);
-            // It was for the beginning.
+            // `since_ms` applies only to the first connection.
             self.request.since_ms = None;
             return Ok(Some(Followed { after, event }));
         }
     }
 
-    /// Goes on at the next node.
+    /// Drops the connection, so that the next one goes to the next node.
     fn leave(&mut self) {
         self.open = None;
         self.client.preferred.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-/// Opens a stream at whichever node does. `target` is its path below [`ROOT`], with the query.
+/// Opens a stream on the first node that accepts it. `target` is the path below [`ROOT`], with the query.
 pub(super) async fn connect(
     client: &Client,
     target: &str,
@@ -188,7 +188,7 @@ pub(super) async fn connect(
     let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     loop {
         let mut reasons = Vec::new();
-        // Those that do not take our certificate: only where no other is left is it hopeless.
+        // A rejected client certificate is fatal only if every node rejects it.
         let mut refusals = Vec::new();
         for _ in 0..client.addresses.len() {
             let position = client.preferred.load(Ordering::Relaxed) % client.addresses.len();
@@ -266,7 +266,7 @@ fn lines(response: Response) -> Lines {
     FramedRead::new(StreamReader::new(chunks.boxed()), codec)
 }
 
-/// What the stream says next; `None` once it has ended, however it did.
+/// Reads the next event. Returns `None` once the stream has ended, for any reason.
 async fn next_block(lines: &mut Lines) -> Option<Block> {
     let mut block = Block::default();
     loop {
@@ -282,7 +282,7 @@ async fn next_block(lines: &mut Lines) -> Option<Block> {
         match field {
             "id" => block.id = value.parse().ok(),
             "data" => block.data += value,
-            // When to try again we know better; what has no name is a comment.
+            // Ignore comments, and `retry` because the client has its own backoff.
             _ => {}
         }
     }

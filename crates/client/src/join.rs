@@ -1,4 +1,4 @@
-//! Enrols a device, and renews its certificate.
+//! Enrolls a device, and renews its certificate.
 
 use super::{Client, ClientError, Repetition, SettingsError, settings::parse_address};
 use conclave_outbound::{self as outbound, ServerTrust};
@@ -23,8 +23,8 @@ impl Client {
         self.look("join").await.map_err(ClientError::of_reading)
     }
 
-    /// Enrols this device with an auth key. If it awaits approval, repeat the same request until it returns a
-    /// certificate.
+    /// Enrolls this device with an auth key. If it awaits approval, repeat the same request until it returns
+    /// a certificate.
     pub async fn join(&self, request: &Join) -> Result<JoinAnswer, ClientError> {
         let joining = self.order("join", request, Repetition::Harmless);
         joining.await.map_err(ClientError::of_reading)

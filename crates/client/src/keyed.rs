@@ -170,7 +170,7 @@ impl KeyedAnswer {
     }
 }
 
-/// The reason in an error's body: Vault has several in a list, Scaleway one.
+/// Extracts the message from an error body: Vault's `errors` list, Scaleway's `message`, or plain text.
 pub(super) fn told(body: &[u8]) -> String {
     #[derive(Deserialize)]
     struct Told {
@@ -188,7 +188,7 @@ pub(super) fn told(body: &[u8]) -> String {
         Ok(_) => "no reason is given".to_owned(),
         Err(_) => String::from_utf8_lossy(body).trim().to_owned(),
     };
-    // A page of a proxy says no more in its tenth line than in its first.
+    // Truncate, because a proxy may return a whole HTML page.
     text.chars().take(REASON_CHARACTERS_MAX).collect()
 }
 

@@ -163,7 +163,7 @@ impl Client {
         let request = DeleteSecret {
             secret: name.to_owned(),
         };
-        // A repetition would deny that the first attempt deleted anything.
+        // Not retried, because a retry would report that nothing was deleted.
         match self.order("secrets/delete", &request, Repetition::Harmful).await {
             Ok(SecretDeleted { deleted }) => Ok(Some(deleted)),
             // The response was lost, or the node is too old to have the route. setec's method can be repeated.
@@ -217,7 +217,7 @@ impl Client {
     /// Has every node rescan its stored state, and compares the digests. A large state needs a longer
     /// [timeout](Self::with_timeout). Requires `operate`. **Not idempotent.**
     pub async fn verify(&self) -> Result<Verification, ClientError> {
-        // The nodes give up a little earlier than this client does, so that they say how it ended.
+        // The nodes time out slightly before this client does, so that they can report the outcome.
         let wait = self.timeout().saturating_sub(ANSWER_TIME).max(self.timeout() / 2);
         let request = Verify {
             timeout_ms: u64::try_from(wait.as_millis()).ok(),
@@ -389,7 +389,7 @@ impl Client {
     }
 }
 
-/// What an answer says that is no success.
+/// Converts an error response of the native API.
 pub(super) fn failure(status: StatusCode, body: &[u8]) -> ClientError {
     match serde_json::from_slice::<ErrorBody>(body) {
         Ok(ErrorBody { error }) => refusal(error.code, error.message),
@@ -400,12 +400,12 @@ pub(super) fn failure(status: StatusCode, body: &[u8]) -> ClientError {
     }
 }
 
-/// What a node may need for its answer once it has one.
+/// The time reserved for a node to send its response after its own timeout.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
 pub(super) const ROOT: &str = "/conclave/v1";
 
-/// A request without content.
+/// An empty JSON object as a request body.
 #[derive(Serialize)]
 struct Nothing {}
 

@@ -1,5 +1,5 @@
-//! Our certificate, as its files are when a connection begins. Certificates are renewed while a command runs that follows
-//! something for months; from the next connection on it shows the new one.
+//! Supplies the client certificate to rustls, and reloads it when its files change. A command that follows a
+//! stream for months thus presents a renewed certificate from its next connection on.
 
 use super::SettingsError;
 use conclave_files::{certificate_flaws::CertificateFlaw, pem};
@@ -16,7 +16,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// Shows it.
+/// A client certificate resolver that checks its files before each handshake.
 pub(super) struct OwnCertificate {
     certificate: PathBuf,
     key: PathBuf,
@@ -24,17 +24,17 @@ pub(super) struct OwnCertificate {
     shown: Mutex<Shown>,
 }
 
-/// What was read last, and of which files.
+/// The certificate that was loaded last, and the state of its files at that time.
 struct Shown {
     files: [Option<FileState>; 2],
     certified: Arc<CertifiedKey>,
 }
 
-/// Each writing gives a file another of these.
+/// A file's inode and modification time, which change with each write.
 type FileState = (u64, i64, i64);
 
 impl OwnCertificate {
-    /// Reads both files; they may be one.
+    /// Loads the certificate and the key, which may be in the same file.
     pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, SettingsError> {
         let provider = default_provider();
         let files = states(certificate, key);
@@ -52,7 +52,7 @@ impl ResolvesClientCert for OwnCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         let files = states(&self.certificate, &self.key);
-        // Of two files one may be new and the other not yet: the old pair goes on until they fit.
+        // If only one of the two files has been replaced so far, keep the old pair until they match.
         if files != shown.files
             && let Ok(certified) = read(&self.certificate, &self.key, &self.provider)
         {
@@ -78,7 +78,7 @@ fn read(
     provider: &CryptoProvider,
 ) -> Result<Arc<CertifiedKey>, SettingsError> {
     let chain = pem::certificates(certificate)?;
-    // The nodes could only say that they do not know it.
+    // Explain this here, because a node could only report an unknown certificate.
     if let Some(flaw) = chain.first().and_then(|leaf| CertificateFlaw::of_version(leaf)) {
         return Err(SettingsError(format!("{}: {flaw}", certificate.display())));
     }

@@ -1,8 +1,9 @@
-//! Why there is no connection, if it is for a certificate: ours or the node's.
+//! Explains a connection failure that a certificate caused, either the client's or the node's.
 //!
-//! With TLS 1.3 a node looks at our certificate only after our side of the handshake is done. What it says of it may be
-//! lost with the connection, since the request is on its way by then. So a connection that was closed without a word
-//! is made once more, and nothing is sent on it.
+//! With TLS 1.3, a node verifies the client certificate only after the client has finished its handshake. The
+//! request is in flight by then, so the node's alert may be lost when the connection closes. After a
+//! connection closes without an alert, this module therefore connects again and sends nothing, to receive the
+//! alert.
 
 use conclave_outbound::{certificate_problem, format_time, tls_error};
 use conclave_pki::CertificateSubject;
@@ -14,18 +15,20 @@ use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 use tokio_rustls::TlsConnector;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Which certificate is not taken, and why, in words.
+/// Which certificate was rejected, and why.
 pub(super) enum Refusal {
-    /// Ours. Another node may trust another CA, while these are replaced.
+    /// The client's. During a CA rotation, another node may accept it.
     Ours(String),
-    /// The node's. Another node has another one.
+    /// The node's. Another node's certificate may be valid.
     Nodes(String),
 }
 
-/// How long a node may take to say what it has against us. One that has nothing speaks at once too: HTTP/2 begins so.
+/// How long to wait for an alert. A node that accepts the certificate also responds immediately, with its
+/// HTTP/2 preface.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What a failed request failed for, in words. `tls` has our certificate, if we have one.
+/// Returns the certificate problem behind a failed request, if any. `tls` is set if there is a client
+/// certificate.
 pub(super) async fn explain(
     address: &Url,
     error: &reqwest::Error,
@@ -47,7 +50,7 @@ pub(super) async fn explain(
     }
 }
 
-/// What the node says to a connection on which nothing is sent.
+/// Connects without sending a request, and returns the node's TLS alert.
 async fn listen(address: &Url, tls: Arc<ClientConfig>) -> Option<TlsError> {
     let host = address.host_str()?.trim_matches(['[', ']']);
     let port = address.port_or_known_default()?;
@@ -67,7 +70,7 @@ fn own_certificate(tls: &ClientConfig) -> Option<CertificateDer<'static>> {
     key.cert.first().cloned()
 }
 
-/// In words. `None`: it is about something else than certificates.
+/// Describes an alert. Returns `None` if it is not about the client certificate.
 fn what_node_says(alert: AlertDescription, own: Option<&CertificateDer<'static>>) -> Option<String> {
     let own = own.map(CertificateDer::as_ref);
     let parsed = own.and_then(|own| X509Certificate::from_der(own).ok());
@@ -79,7 +82,7 @@ fn what_node_says(alert: AlertDescription, own: Option<&CertificateDer<'static>>
                 .to_owned(),
         },
         AlertDescription::CertificateRevoked => "the client certificate was revoked".to_owned(),
-        // The second: of one with the same name and another key.
+        // `DecryptError` means that a trusted CA has the issuer's name but a different key.
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
             "the client certificate is of no CA that the node trusts (`tls.client_authority`)".to_owned()
         }

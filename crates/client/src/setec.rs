@@ -170,7 +170,7 @@ impl Client {
     }
 }
 
-/// The same kinds as of our own API: what the caller has to change is invalid.
+/// Converts an error status of the setec API, with the same classification as for the native API.
 fn refusal(status: StatusCode, message: &str) -> ClientError {
     let message = message.to_owned();
     match status {
@@ -208,8 +208,8 @@ fn encode_with_value(name: &str, version: Option<u32>, value: &[u8]) -> Bytes {
     end_with_value(&format!("{{\"Name\":{name},{version}\"Value\":\""), value)
 }
 
-/// Ends an object whose last field is a value, and that is written up to that field's first quotes. By hand, so that
-/// the only copies of the value are erased when dropped.
+/// Appends a base64 value and the closing `"}` to `frame`, a JSON object that is written up to the opening
+/// quote of its last field. This avoids serde, so that every copy of the value is zeroized on drop.
 pub(super) fn end_with_value(frame: &str, value: &[u8]) -> Bytes {
     let base64_length = value.len().div_ceil(3) * 4;
     let mut body = Zeroizing::new(Vec::with_capacity(frame.len() + base64_length + 2));

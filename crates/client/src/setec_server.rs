@@ -39,7 +39,7 @@ mod tests {
             authority.certificate_pem().trim_end().to_owned()
         };
         let client = || Client::of_setec_server("setec.example", Some(&path), Duration::from_secs(1));
-        // Saved with a byte-order mark, and joined without a line end between them.
+        // A byte-order mark, and two certificates without a newline between them.
         fs::write(&path, format!("\u{feff}{}{}", pem("a"), pem("b"))).expect("written");
         assert!(client().is_ok());
         fs::write(&path, "no certificate").expect("written");

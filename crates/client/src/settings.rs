@@ -64,7 +64,7 @@ pub(super) fn parse_address(address: &str) -> Result<reqwest::Url, SettingsError
     parse(address, &["https"])
 }
 
-/// The address of another server than ours. Without TLS that has to be on this machine, unless somebody asks for it.
+/// Parses the address of an import source. Plain HTTP requires a loopback address or `allow_http`.
 pub(super) fn parse_server(address: &str, allow_http: bool) -> Result<reqwest::Url, SettingsError> {
     let url = parse(address, &["https", "http"])?;
     if url.scheme() == "https" || is_loopback(&url) || allow_http {

@@ -34,9 +34,9 @@ pub struct Client {
     pub(super) addresses: Arc<[Url]>,
     /// Index of the node that served last, so that a dead one is not tried first every time.
     pub(super) preferred: Arc<AtomicUsize>,
-    /// With our certificate, to find out why a node hangs up; `None`: there is none.
+    /// The TLS configuration, for diagnosing closed connections. `None` without a client certificate.
     tls: Option<Arc<ClientConfig>>,
-    /// Whether a node answered since one last refused our certificate.
+    /// Whether any node has responded since the client certificate was last rejected.
     has_answer: Arc<AtomicBool>,
     timeout: Duration,
 }
@@ -51,7 +51,7 @@ pub enum Repetition {
     Harmful,
 }
 
-/// A request to whichever node serves it.
+/// A request that any node may serve.
 pub(super) struct Request {
     pub method: Method,
     /// Absolute path with query.
@@ -59,35 +59,35 @@ pub(super) struct Request {
     pub headers: HeaderMap,
     pub body: Bytes,
     pub repetition: Repetition,
-    /// Which answers end the search for a node.
+    /// Which responses are returned instead of causing failover.
     pub accept: Accept,
 }
 
-/// Which answers end the search for a node.
+/// Which responses are returned instead of causing failover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Accept {
-    /// Those that do not say that another node, or a later time, would do better.
+    /// All except those that ask the client to retry later or elsewhere.
     Served,
     /// Those, and a 429, which the caller retries itself.
     ServedOrRateLimited,
-    /// All: the question is about the node itself.
+    /// Every response, for requests about the node itself.
     Any,
 }
 
-/// A node's answer: one that says more than "ask another".
+/// A response that was accepted according to [`Accept`].
 pub(super) struct Response {
     pub status: StatusCode,
     pub body: Zeroizing<Vec<u8>>,
 }
 
-/// What one attempt at one node came to.
+/// The result of one attempt on one node.
 enum Attempt {
     Answered(Response),
-    /// Certainly not carried out.
+    /// The request was certainly not executed. Holds the reason and any `Retry-After`.
     NotDone(String, Option<Duration>),
-    /// Sent; perhaps carried out.
+    /// The request was sent, and may have been executed.
     Unknown(String),
-    /// It does not take our certificate. Not carried out.
+    /// The node rejected the client certificate, so the request was not executed.
     Refused(ClientError),
 }
 
@@ -151,17 +151,17 @@ impl Client {
         }
     }
 
-    /// Sends a request to the nodes in turn until one answers or the time is up.
+    /// Sends a request to the nodes in turn until one responds or the timeout passes.
     pub(super) async fn send(&self, request: Request) -> Result<Response, ClientError> {
         let deadline = Instant::now() + self.timeout;
         let first = self.preferred.load(Ordering::Relaxed);
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         let mut perhaps_done = false;
-        // Why each node did not serve, as it last said itself.
+        // The last reason for which each node did not serve the request.
         let mut reasons = BTreeMap::new();
         loop {
             let mut wait = jittered(backoff.pause());
-            // Those that do not take our certificate: only where no other is left is it hopeless.
+            // A rejected client certificate is fatal only if every node rejects it.
             let mut refusals = Vec::new();
             for offset in 0..self.addresses.len() {
                 let position = (first + offset) % self.addresses.len();
@@ -192,7 +192,7 @@ impl Client {
                             return Err(ClientError::OutcomeUnknown(reason));
                         }
                         perhaps_done = true;
-                        // The last try is mostly cut short by our own deadline, which explains nothing.
+                        // Keep an earlier reason: the last attempt usually just hits the client's deadline.
                         reasons.entry(position).or_insert(reason);
                     }
                 }
@@ -218,9 +218,9 @@ impl Client {
         }
     }
 
-    /// How long one node may take: all that is left when the request must not be repeated, else a
-    /// part of it, so that a node that hangs leaves time for the others. By default that is 6 s, and a node
-    /// says within 5 s why it cannot serve.
+    /// The timeout of one attempt: all remaining time if the request cannot be retried, and otherwise a
+    /// fraction, so that a node that hangs leaves time for the others. By default that is 6 s, and a node
+    /// reports within 5 s why it cannot serve.
     fn attempt_time(&self, left: Duration, repetition: Repetition) -> Duration {
         match repetition {
             Repetition::Harmful => left,
@@ -283,7 +283,7 @@ impl Client {
     async fn not_answered(&self, address: &Url, error: reqwest::Error) -> Attempt {
         let was_taken = self.has_answer.load(Ordering::Relaxed);
         match self.refusal(address, &error).await {
-            // The request may have been on its way before that.
+            // The request may have been sent on an open connection before the certificate was rejected.
             Some(Refusal::Ours(reason)) if was_taken && !error.is_connect() => {
                 self.has_answer.store(false, Ordering::Relaxed);
                 Attempt::Unknown(reason)
@@ -299,7 +299,7 @@ impl Client {
         }
     }
 
-    /// Why there is no connection, if it is for a certificate.
+    /// Returns the certificate problem behind a connection error, if any.
     pub(super) async fn refusal(&self, address: &Url, error: &reqwest::Error) -> Option<Refusal> {
         refused_certificate::explain(address, error, self.tls.as_ref()).await
     }
@@ -308,13 +308,13 @@ impl Client {
 const SHORTEST_ATTEMPT: Duration = Duration::from_secs(1);
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(50);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// A list of 100,000 secrets fits.
+/// Enough for a listing of 100,000 secrets.
 const LARGEST_RESPONSE_BYTES: usize = 256 << 20;
-/// The words by which setec's API says that a request may have been carried out.
+/// The text with which the setec API reports that a request may have been executed.
 const UNKNOWN_OUTCOME: &str = "outcome is unknown";
 
-/// setec's document leaves "cannot serve now" no status of its own but 500; ours carries
-/// `Retry-After` then.
+/// Whether a response asks for a retry. setec's API has no status but 500 for "temporarily unavailable", so
+/// Conclave marks that case with `Retry-After`.
 pub(super) fn asks_to_try_again(status: StatusCode, has_retry_after: bool) -> bool {
     match status {
         StatusCode::INTERNAL_SERVER_ERROR => has_retry_after,
