@@ -1,5 +1,5 @@
-//! What `conclave config check` finds beyond syntax: missing keys, contradictions, files that
-//! cannot be used, and habits that are unsafe. The server refuses to start on any error.
+//! Validates a configuration beyond its syntax: missing keys, contradictions, unusable files and unsafe
+//! settings. `conclave config check` runs these checks, and the server does not start if they find an error.
 //!
 //! May depend on `conclave-server` and the crates below it.
 
@@ -26,35 +26,34 @@ use std::{
 use toml::de::{DeTable, DeValue};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
-    /// The server starts, but a promise is weaker than it could be.
+    /// The server starts, but something is unsafe or will not work.
     Warning,
     /// The server does not start.
     Error,
 }
 
-/// Something that is wrong with a configuration.
+/// A problem in a configuration.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
 pub struct Finding {
     pub severity: Severity,
     /// The configuration file.
     pub path: PathBuf,
-    /// The 1-based line of the key, or of its section; `None` where neither is in the file, or its
-    /// value is not from there.
+    /// The 1-based line of the key, or of its section. `None` if neither is in the file, or if the value is
+    /// overridden.
     pub line: Option<usize>,
-    /// Where the value is from, if not from the file: `--set api.listen`, `environment variable
-    /// CONCLAVE_API__LISTEN`.
+    /// The override that set the value: `--set api.listen` or `environment variable CONCLAVE_API__LISTEN`.
     pub origin: Option<String>,
-    /// The key, as `seal.key_file` or `cluster.nodes[1].address`; empty for a whole file that cannot
-    /// be read.
+    /// The key, such as `seal.key_file` or `cluster.nodes[1].address`. Empty if the finding is about the
+    /// whole file.
     pub key: String,
     /// What is wrong and what to do.
     pub message: String,
-    /// Whether it is about a file that the configuration names, and not about the configuration: time or others may
-    /// mend that, as when a volume comes later, a certificate is renewed, or a clock is set.
+    /// Whether the problem is in a file that the configuration names. It may then be transient: a volume is
+    /// mounted late, a certificate is renewed, or a clock is corrected.
     #[serde(skip)]
     pub may_pass: bool,
 }
@@ -78,7 +77,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Loads a configuration and checks it. The configuration is `None` when it cannot be read.
+/// Loads and checks a configuration. The configuration is `None` if it cannot be loaded.
 pub fn check(path: &Path, overrides: &[Override]) -> (Option<Config>, Vec<Finding>) {
     check_with(path, overrides, false)
 }
@@ -103,7 +102,7 @@ fn check_with(path: &Path, overrides: &[Override], is_strict: bool) -> (Option<C
     }
 }
 
-/// What [`check`] finds of the files of `[tls]` alone, now.
+/// Runs only the checks of the files in `[tls]`, for a reload.
 pub fn check_tls(path: &Path, overrides: &[Override], config: &Config) -> Vec<Finding> {
     let text = text::read(path, FILE_LIMIT_BYTES).unwrap_or_default();
     let mut checker = Checker::new(path, &text, overrides);
@@ -313,7 +312,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Loads all certificates as the listeners will.
+    /// Loads all certificates in the same way as the listeners.
     fn check_certificates(&mut self, config: &Config) {
         let tls = &config.tls;
         let node_files = TlsFiles {
@@ -341,7 +340,7 @@ impl<'a> Checker<'a> {
         let [api, clients] = server::check_api_certificates(tls);
         let loaded = [api, clients, node.map(drop).map_err(|error| error.to_string())];
         for message in loaded.into_iter().filter_map(Result::err) {
-            // A message begins with the file that it is about.
+            // Each message begins with the file's path, which identifies the key.
             let files = [
                 ("tls.api_certificate", Some(&tls.api_certificate)),
                 ("tls.api_private_key", Some(&tls.api_private_key)),
@@ -384,7 +383,7 @@ impl<'a> Checker<'a> {
             }
         }
         self.check_left_out(config);
-        // An expired node certificate was refused above; this one the clients would refuse.
+        // An expired node certificate is an error above. An expired API certificate only fails in clients.
         if let Some(false) = is_valid_now(&tls.api_certificate) {
             let path = tls.api_certificate.display();
             self.warning(
@@ -394,7 +393,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Says what certificate and key files hold that is not used.
+    /// Warns about content of certificate and key files that is ignored.
     fn check_left_out(&mut self, config: &Config) {
         let tls = &config.tls;
         if let Some(Ok(read)) = tls.client_authority.as_deref().map(ClientAuthorities::read) {
@@ -426,7 +425,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Whether no error was found in `[tls]` so far.
+    /// Whether no error has been found in `[tls]` so far.
     fn tls_is_right(&self) -> bool {
         let mut errors = self
             .findings
@@ -463,9 +462,9 @@ impl<'a> Checker<'a> {
         }
         match KeyFile::load(key_file) {
             Ok(_) => {}
-            // The node may run as that user, when root looks at its configuration.
+            // Root may be checking the configuration of a node that runs as the file's owner.
             Err(KeyFileError::Foreign { .. }) if rustix::process::geteuid().is_root() => {}
-            // A warning only, for a sealed node still votes.
+            // Only a warning, because a sealed node still votes.
             Err(error) => self.warning("seal.key_file", format!("{error}; the node starts sealed")),
         }
         let Ok(metadata) = fs::metadata(key_file) else {
@@ -491,7 +490,7 @@ impl<'a> Checker<'a> {
             self.error(KEY, "is for development clusters: it needs dev = true");
         }
         if let Err(fault) = RootToken::read(path) {
-            // A warning only: the node serves whoever needs no token.
+            // Only a warning, because the node still serves callers that need no token.
             self.warning(
                 KEY,
                 format!("{fault}; nobody has the root token until the node starts again"),
@@ -512,7 +511,7 @@ impl<'a> Checker<'a> {
                     self.file_error("grants.file", message);
                     return;
                 }
-                // Only a warning, for a node that votes is worth more than one that does not start.
+                // Only a warning, because a node without grants still votes.
                 Err(message) => {
                     self.warning(
                         "grants.file",
@@ -538,7 +537,7 @@ impl<'a> Checker<'a> {
         for remark in config.grants.remarks() {
             self.warning(key, remark);
         }
-        // The tailnet and a cluster for development bring rights of their own.
+        // The tailnet and a development cluster provide permissions without grants.
         if config.tailscale.enabled || config.dev {
             return;
         }
@@ -552,7 +551,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Variables that were to set a key and do not.
+    /// Warns about environment variables that look like an override but set nothing.
     fn check_variables(&mut self, variables: impl Iterator<Item = String>) {
         for variable in variables {
             if let Some(meant) = meant_by(&variable) {
@@ -674,7 +673,7 @@ impl<'a> Checker<'a> {
         self.add(Severity::Error, key, message.into());
     }
 
-    /// An error in a file that the configuration names.
+    /// Adds an error about a file that the configuration names.
     fn file_error(&mut self, key: &str, message: String) {
         self.add(Severity::Error, key, message);
         if let Some(finding) = self.findings.last_mut() {
@@ -709,7 +708,7 @@ fn readable_by_group(path: &Path) -> String {
     format!("{} can be read by its group, as root wants it", path.display())
 }
 
-/// What laid a key, or the table or array that it lies in, over the file last.
+/// The last override that set this key, or a table or array that contains it.
 fn origin_of(overrides: &[Override], key: &str) -> Option<String> {
     let covers = |laid: &str| {
         let rest = key.strip_prefix(laid);
@@ -721,8 +720,8 @@ fn origin_of(overrides: &[Override], key: &str) -> Option<String> {
         .map(|laid| laid.origin.clone())
 }
 
-/// The line of a key such as `seal.key_file` or `cluster.nodes[1].address`, or of the nearest thing
-/// around it.
+/// The line of a key such as `seal.key_file` or `cluster.nodes[1].address`, or of its nearest parent in the
+/// file.
 fn line_of(text: &str, key: &str) -> Option<usize> {
     let document = DeTable::parse(text).ok()?;
     let mut table = document.get_ref();
@@ -752,7 +751,7 @@ fn line_of(text: &str, key: &str) -> Option<usize> {
     line
 }
 
-/// Whether a certificate's time has come and not passed; `None` where there is none to read.
+/// Whether a certificate is within its validity period. `None` if it cannot be read.
 fn is_valid_now(path: &Path) -> Option<bool> {
     let chain = pem::certificates(path).ok()?;
     let (_, leaf) = X509Certificate::from_der(chain.first()?).ok()?;
@@ -765,7 +764,7 @@ fn is_host_and_port(address: &str) -> bool {
     })
 }
 
-/// The device of the nearest existing folder above `path`.
+/// The device ID of `path`, or of its nearest existing ancestor.
 fn device_of(path: &Path) -> io::Result<u64> {
     let mut nearest = path;
     loop {
@@ -785,7 +784,8 @@ mod tests {
         time::{Duration, SystemTime},
     };
 
-    /// The findings about a file beside certificates of node `a` in cluster `conclave`.
+    /// The findings for a configuration in a directory with the certificates of node `a` in cluster
+    /// `conclave`.
     fn findings_of(text: &str) -> Vec<String> {
         findings_with(text, &[])
     }
@@ -911,7 +911,7 @@ key_file = "seal.key"
                 "api_private_key = \"garbage.pem",
                 "node.toml:11: error: tls.api_private_key: garbage.pem:",
             ),
-            // A key that does not fit.
+            // A key that does not match the certificate.
             (
                 "api_private_key = \"api",
                 "api_private_key = \"node",
@@ -1056,7 +1056,7 @@ key_file = "seal.key"
             findings[0].starts_with("node.toml:10: warning: tls.api_certificate: expired.pem has expired"),
             "{findings:?}"
         );
-        // And hides no error.
+        // The warning does not hide an error.
         let text = GOOD
             .replace("\"api.", "\"expired.")
             .replace("client-ca", "node-ca");
@@ -1087,7 +1087,7 @@ key_file = "seal.key"
         assert!(findings[0].contains("error"), "{findings:?}");
     }
 
-    /// Files that have always been taken.
+    /// Released versions accept these files, so they must not become errors.
     #[test]
     fn what_is_left_out_of_a_file_is_a_warning() {
         let folder = tempfile::tempdir().unwrap();
