@@ -1,4 +1,4 @@
-//! `DIR/dev.json`: what programs need to know of a running development cluster.
+//! `DIR/dev.json`: the addresses and credentials of a running development cluster, for tools and tests.
 
 use super::{DevError, Layout, ScalewayAccess, write_for_owner};
 use serde::{Deserialize, Serialize};
@@ -7,41 +7,41 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The file's content. Programs rely on these fields.
+/// The content of `dev.json`. Other programs depend on these fields.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {
     pub cluster_id: String,
     pub nodes: Vec<NodeAnnouncement>,
     /// PEM file of the CA that signs the nodes' API certificates.
     pub ca: PathBuf,
-    /// PEM files of a client certificate with all rights, and its key.
+    /// PEM files of a client certificate with all permissions, and of its key.
     pub client_cert: PathBuf,
     pub client_key: PathBuf,
-    /// By which callers of Vault's API have all rights. Empty where an earlier build runs the cluster.
+    /// The Vault root token. Empty if an older version wrote the file.
     #[serde(default)]
     pub root_token: String,
-    /// The shares of the seal key, three of which open a node, where no key file does: `conclave dev --seal shamir`.
+    /// The unseal keys of `conclave dev --seal shamir`. Any three unseal a node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unseal_keys: Vec<String>,
-    /// By which callers of Scaleway's API are known. Not there where an earlier build runs the cluster.
+    /// Keys for the Scaleway API. Absent if an older version wrote the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scaleway: Option<ScalewayAccess>,
-    /// A file with a key for Tailscale's API that may do everything there. Not there where an earlier build runs the cluster.
+    /// A file with a Tailscale API key that has the scope `all`. Absent if an older version wrote the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api_key_file: Option<PathBuf>,
 }
 
-/// What a cluster was opened with, and what its callers present.
+/// A cluster's unseal keys and API keys.
 pub struct Keys {
     pub unseal_keys: Vec<String>,
     pub scaleway: ScalewayAccess,
     pub api_key_file: PathBuf,
 }
 
-/// One node.
+/// One node's entry in `dev.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeAnnouncement {
-    /// Its Raft id.
+    /// Its Raft ID.
     pub id: u64,
     /// `https://127.0.0.1:…`
     pub api: String,
@@ -49,7 +49,7 @@ pub struct NodeAnnouncement {
     pub cluster: String,
     /// `http://127.0.0.1:…/metrics`
     pub metrics: String,
-    /// Its process when it was started.
+    /// Its process ID at startup.
     pub pid: u32,
     pub data_dir: PathBuf,
     /// Its configuration file.
@@ -57,7 +57,7 @@ pub struct NodeAnnouncement {
 }
 
 impl Announcement {
-    /// Puts together what is known once the cluster serves.
+    /// Builds the content for a cluster that is ready.
     pub fn new(
         layout: &Layout,
         cluster_id: String,
@@ -83,7 +83,7 @@ impl Announcement {
         write_for_owner(path, &self.to_json())
     }
 
-    /// Reads the file in a development cluster's folder.
+    /// Reads the file from a development cluster's directory.
     pub fn read(folder: &Path) -> Result<Self, DevError> {
         let path = folder.join("dev.json");
         let text = fs::read_to_string(&path)
@@ -91,12 +91,12 @@ impl Announcement {
         serde_json::from_str(&text).map_err(|error| DevError::at(&path, error))
     }
 
-    /// One line.
+    /// The content as one line of JSON.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("paths of ours are UTF-8 and everything else is text")
     }
 
-    /// The variables that client commands read, and after them Vault's own clients and Scaleway's.
+    /// The environment variables for the CLI, followed by those for Vault's and Scaleway's clients.
     pub fn environment(&self) -> Vec<(&'static str, String)> {
         let addresses: Vec<&str> = self.nodes.iter().map(|node| node.api.as_str()).collect();
         let path = |path: &Path| path.to_string_lossy().into_owned();
@@ -118,7 +118,7 @@ impl Announcement {
         first.map(|node| node.api.clone()).unwrap_or_default()
     }
 
-    /// The variables that Vault's own clients read. They know one node.
+    /// The environment variables for Vault's clients, which take only one address.
     pub fn vault_environment(&self) -> [(&'static str, String); 3] {
         [
             ("VAULT_ADDR", self.first_address()),
@@ -192,7 +192,7 @@ mod tests {
         for (name, value) in [("SCW_API_URL", "https://127.0.0.1:1"), ("SCW_SECRET_KEY", "s")] {
             assert!(environment.contains(&(name, value.to_owned())), "{name}");
         }
-        // As earlier builds write it.
+        // The file as older versions write it.
         let mut earlier = expected;
         for later in ["root_token", "unseal_keys", "scaleway", "api_key_file"] {
             earlier.as_object_mut().expect("an object").remove(later);

@@ -1,4 +1,5 @@
-//! The folder of a development cluster: ours by its mark, private, used by one process at a time.
+//! The directory of a development cluster. It is private, locked by one process, and identified by a marker
+//! file so that no other directory is ever emptied.
 
 use super::DevError;
 use std::{
@@ -8,14 +9,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A marked folder, locked for as long as this lives.
+/// A marked directory, locked until this is dropped.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
     _lock: File,
 }
 
-/// Where `conclave dev` keeps its cluster unless told otherwise.
+/// The default directory of `conclave dev`.
 pub fn default_folder() -> Option<PathBuf> {
     let absolute = |variable: &str| {
         std::env::var_os(variable)
@@ -27,7 +28,7 @@ pub fn default_folder() -> Option<PathBuf> {
 }
 
 impl Folder {
-    /// Opens a folder of ours, or makes one (mode 0700) where there is none or an empty one.
+    /// Opens a marked directory. One that is missing or empty is created (mode 0700) and marked.
     pub fn open(path: &Path) -> Result<Self, DevError> {
         DirBuilder::new()
             .recursive(true)
@@ -55,12 +56,12 @@ impl Folder {
         Ok(Self { path, _lock: lock })
     }
 
-    /// Deletes what is in it. Only a folder with our mark was ever opened.
+    /// Deletes everything but the marker. This is safe because only a marked directory can be opened.
     pub fn empty(&self) -> Result<(), DevError> {
         delete_all_but_mark(&self.path).map_err(|error| DevError::at(&self.path, error))
     }
 
-    /// The folder, absolute.
+    /// The absolute path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -73,7 +74,7 @@ fn is_marked(mark: &Path) -> Result<bool, DevError> {
     match fs::symlink_metadata(mark) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         Err(error) => Err(DevError::at(mark, error)),
-        // A link could point to a mark elsewhere.
+        // A symbolic link could point to a marker elsewhere.
         Ok(metadata) if !metadata.is_file() => Ok(false),
         Ok(_) => Ok(fs::read_to_string(mark).map_err(|error| DevError::at(mark, error))? == MARK_TEXT),
     }

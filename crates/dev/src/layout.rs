@@ -1,20 +1,20 @@
-//! What lies in the folder: CAs, certificates, the seal key, and a folder for each node.
+//! The files of a development cluster: CAs, certificates, keys and a directory for each node.
 //!
 //! ```text
-//! DIR/.conclave-dev          our mark
-//! DIR/dev.json               what programs read (see `Announcement`)
-//! DIR/ca.pem                 the node CA, which also signs the API's certificates
+//! DIR/.conclave-dev          the marker file
+//! DIR/dev.json               addresses and credentials (see `Announcement`)
+//! DIR/ca.pem                 the node CA, which also signs the API certificates
 //! DIR/client-ca.pem          the client CA
-//! DIR/client.pem, .key       a client with all rights
-//! DIR/grants.toml            who may do what; after a change, SIGHUP makes a node read it again
-//! DIR/seal.key               one seal key for all nodes, or
-//! DIR/unseal-keys.json       the shares of one that nobody has, once the cluster was initialised
-//! DIR/root-token             by which callers of Vault's API have all rights
-//! DIR/scaleway-keys.json     the keys of callers of Scaleway's API, once there are any
-//! DIR/api-key                the key of callers of Tailscale's API, likewise
-//! DIR/node-1/node.toml       its configuration
-//! DIR/node-1/data/           log and state
-//! DIR/node-1/node.log        what it said
+//! DIR/client.pem, .key       a client certificate with all permissions
+//! DIR/grants.toml            the grants; a node reloads them on SIGHUP
+//! DIR/seal.key               the seal key of all nodes, or
+//! DIR/unseal-keys.json       the Shamir unseal keys, once the cluster is initialized
+//! DIR/root-token             the Vault root token
+//! DIR/scaleway-keys.json     the Scaleway API keys, once they are created
+//! DIR/api-key                the Tailscale API key, once it is created
+//! DIR/node-1/node.toml       the node's configuration
+//! DIR/node-1/data/           its data directory
+//! DIR/node-1/node.log        its log output
 //! ```
 
 use super::{DevError, Folder, NodeAnnouncement, Ports, ports::NodePorts};
@@ -31,26 +31,26 @@ use std::{
 use toml::{Table, Value};
 use zeroize::Zeroizing;
 
-/// What a new cluster looks like.
+/// The options of a new cluster.
 #[derive(Clone, Debug)]
 pub struct LayoutOptions {
-    /// How many nodes, 1 to [`Self::MOST_NODES`].
+    /// The number of nodes, from 1 to [`Self::MOST_NODES`].
     pub nodes: usize,
-    /// Keys that are laid over every node's configuration: (`cluster.snapshot_log_bytes`, `65536`).
+    /// Keys to set in every node's configuration, such as (`cluster.snapshot_log_bytes`, `65536`).
     pub settings: Vec<(String, String)>,
-    /// Whether callers without a certificate have all rights, as developers like it.
+    /// Whether callers without a certificate have all permissions.
     pub dev: bool,
-    /// What opens the nodes.
+    /// How the nodes are unsealed.
     pub seal: Seal,
 }
 
-/// What opens the nodes of a cluster.
+/// How the nodes of a cluster are unsealed.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Seal {
-    /// A key file that all of them read.
+    /// A key file that all nodes read
     #[default]
     Keyfile,
-    /// Shares, as people enter them.
+    /// Shamir unseal keys
     Shamir,
 }
 
@@ -69,18 +69,18 @@ pub struct NodeLayout {
     /// The configuration file.
     pub config: PathBuf,
     pub data_dir: PathBuf,
-    /// Its standard output and standard error, appended to.
+    /// The file that its standard output and standard error are appended to.
     pub log: PathBuf,
     pub ports: NodePorts,
 }
 
 impl LayoutOptions {
-    /// More make no sense on one machine.
+    /// The maximum number of nodes; more are not useful on one host.
     pub const MOST_NODES: usize = 15;
 }
 
 impl Layout {
-    /// Makes a cluster's files in an empty folder.
+    /// Creates a cluster's files in an empty directory.
     pub fn make(folder: &Folder, ports: &Ports, options: &LayoutOptions) -> Result<Self, DevError> {
         if options.nodes == 0
             || options.nodes > LayoutOptions::MOST_NODES
@@ -103,7 +103,7 @@ impl Layout {
         Ok(layout)
     }
 
-    /// Finds the files of a cluster that was made before; `None` where there is none.
+    /// Finds the files of an existing cluster. Returns `None` if there is none.
     pub fn find(folder: &Folder) -> Result<Option<Self>, DevError> {
         let (mut ports, mut seal) = (Vec::new(), Seal::Keyfile);
         loop {
@@ -124,7 +124,7 @@ impl Layout {
         Ok((!ports.is_empty()).then(|| Self::describe(folder.path(), seal, &ports)))
     }
 
-    /// Gives the nodes other ports; none of them may run.
+    /// Changes the nodes' ports. All nodes must be stopped.
     pub fn move_to(&self, ports: &Ports) -> Result<Self, DevError> {
         let moved = Self::describe(&self.folder, self.seal, ports.nodes());
         assert_eq!(moved.nodes.len(), self.nodes.len(), "each node gets ports");
@@ -150,8 +150,8 @@ impl Layout {
         Ok(moved)
     }
 
-    /// Gives the cluster this root token; none of its nodes may run. `None`: it keeps the one that it has, or gets a new
-    /// one.
+    /// Sets the root token. With `None`, an existing token is kept or a new one is generated. All nodes must
+    /// be stopped.
     pub fn set_root_token(&self, chosen: Option<&str>) -> Result<(), DevError> {
         let path = self.root_token_file();
         let written = match chosen {
@@ -162,7 +162,7 @@ impl Layout {
         written.map_err(|error| DevError::at(&path, error))?;
         for node in &self.nodes {
             let mut config = read_config(&node.config)?;
-            // A cluster that was made by an earlier build knows of none.
+            // A cluster that an older version created does not have this key.
             if !config.contains_key(ROOT_TOKEN_FILE) {
                 config.insert(
                     ROOT_TOKEN_FILE.to_owned(),
@@ -174,22 +174,22 @@ impl Layout {
         Ok(())
     }
 
-    /// The root token. It is a secret like any other.
+    /// Reads the root token.
     pub fn root_token(&self) -> Result<Zeroizing<String>, DevError> {
         RootToken::text_in(&self.root_token_file()).map_err(|fault| DevError(fault.to_string()))
     }
 
-    /// Where the nodes find it.
+    /// The path of the root token.
     fn root_token_file(&self) -> PathBuf {
         self.folder.join("root-token")
     }
 
-    /// The keys by which callers of Scaleway's API are known.
+    /// The path of the Scaleway API keys.
     pub fn scaleway_keys(&self) -> PathBuf {
         self.folder.join("scaleway-keys.json")
     }
 
-    /// The key by which callers of Tailscale's API are known.
+    /// The path of the Tailscale API key.
     pub fn api_key(&self) -> PathBuf {
         self.folder.join("api-key")
     }
@@ -199,7 +199,7 @@ impl Layout {
         &self.nodes
     }
 
-    /// The folder that everything lies in.
+    /// The cluster's directory.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -209,12 +209,12 @@ impl Layout {
         self.folder.join("ca.pem")
     }
 
-    /// The certificate and key of a client with all rights.
+    /// The certificate and key of a client with all permissions.
     pub fn client(&self) -> (PathBuf, PathBuf) {
         (self.folder.join("client.pem"), self.folder.join("client.key"))
     }
 
-    /// The CA that signs clients, and its key, for further clients.
+    /// The client CA and its key, for issuing more client certificates.
     pub fn client_authority(&self) -> (PathBuf, PathBuf) {
         (
             self.folder.join("client-ca.pem"),
@@ -222,27 +222,27 @@ impl Layout {
         )
     }
 
-    /// What opens the nodes.
+    /// How the nodes are unsealed.
     pub fn seal(&self) -> Seal {
         self.seal
     }
 
-    /// The seal key that all nodes share, where they have one.
+    /// The path of the seal key, if the cluster uses a key file.
     pub fn seal_key(&self) -> PathBuf {
         self.folder.join("seal.key")
     }
 
-    /// The shares that open them else.
+    /// The path of the unseal keys, if the cluster uses a Shamir seal.
     pub fn unseal_keys(&self) -> PathBuf {
         self.folder.join("unseal-keys.json")
     }
 
-    /// Who may do what, beside callers without a certificate.
+    /// The path of the grants file.
     pub fn grants(&self) -> PathBuf {
         self.folder.join("grants.toml")
     }
 
-    /// What programs read.
+    /// The path of `dev.json`.
     pub fn announcement(&self) -> PathBuf {
         self.folder.join("dev.json")
     }
@@ -268,12 +268,12 @@ impl Layout {
 }
 
 impl NodeLayout {
-    /// `https://…` of its API.
+    /// The base URL of its API.
     pub fn api(&self) -> String {
         format!("https://127.0.0.1:{}", self.ports.api)
     }
 
-    /// What is announced of it, once it runs as process `pid` with Raft id `id`.
+    /// Its entry in `dev.json`, once it runs as process `pid` with Raft ID `id`.
     pub fn announce(&self, id: u64, pid: u32) -> NodeAnnouncement {
         NodeAnnouncement {
             id,
@@ -302,7 +302,7 @@ const GRANTS: &str = r#"# Principals with their grants, for all nodes. A node re
 "#;
 const VALID_DAYS: u32 = 3_650;
 
-/// 128 random bits.
+/// Generates a root token with 128 random bits.
 fn new_token() -> Zeroizing<String> {
     Zeroizing::new(format!("s.{:032x}", u128::from_be_bytes(random_bytes())))
 }
@@ -362,7 +362,7 @@ fn read_config(path: &Path) -> Result<Table, DevError> {
     text.parse().map_err(|error| DevError::at(path, error))
 }
 
-/// Replaces the file as a whole.
+/// Replaces a configuration file atomically.
 fn write_config(path: &Path, config: &Table) -> Result<(), DevError> {
     let text = format!(
         "# Made by `conclave dev`. Start this node with: conclave server --config {CONFIG}\n\n{config}"
@@ -377,7 +377,7 @@ fn listen(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
-/// A node in `cluster.nodes`.
+/// A node's entry in `cluster.nodes`.
 fn address(node: &NodeLayout) -> Table {
     table([
         ("name", node.name.clone().into()),
@@ -437,7 +437,7 @@ fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
         .collect()
 }
 
-/// Sets a key, as TOML where the text is TOML, else as a string.
+/// Sets a key: as TOML if the text is valid TOML, otherwise as a string.
 fn lay_over(config: &mut Table, key: &str, text: &str) -> Result<(), DevError> {
     let parsed = toml::from_str::<Table>(&format!("value = {text}"))
         .ok()
@@ -516,13 +516,13 @@ mod tests {
         let found = Layout::find(&folder).expect("a layout").expect("a layout");
         assert_eq!(found.nodes(), layout.nodes());
 
-        // Chosen, and kept.
+        // A chosen token is kept afterwards.
         for chosen in [Some("root"), None] {
             found.set_root_token(chosen).expect("the file is written");
             assert_eq!(*found.root_token().expect("a root token"), "root");
         }
 
-        // Elsewhere, and all else as it was.
+        // Moving to other ports changes nothing else.
         let elsewhere = Ports::choose(PortChoice::Free, 3).expect("free ports");
         let moved = found.move_to(&elsewhere).expect("the files are rewritten");
         let found = Layout::find(&folder).expect("a layout").expect("a layout");

@@ -1,11 +1,11 @@
-//! `conclave dev`: a whole cluster on one machine, for developers and for programs.
+//! The local cluster of `conclave dev` and of the black-box tests.
 //!
-//! Each node is a process of its own that runs from its own configuration file, exactly as in
-//! production; only the certificates, keys and ports were chosen here. Everything lies in one folder
-//! that bears our mark, and nothing outside of a marked folder is ever deleted.
+//! Each node is a separate process with its own configuration file, as in production. This crate only
+//! generates the certificates, keys and ports. All files are in one directory with a marker file, and nothing
+//! outside a marked directory is ever deleted.
 //!
-//! May depend on the client, `conclave-config` and the crates below them. It runs nodes as processes, so black-box
-//! tests that use it are not recompiled when the server changes.
+//! May depend on the client, `conclave-config` and the crates below them. It runs nodes as processes, so
+//! black-box tests that use it are not recompiled when the server changes.
 
 mod announcement;
 mod folder;
@@ -37,10 +37,10 @@ use std::{
     time::Duration,
 };
 
-/// Making keys waits for a leader, which may just have changed.
+/// The timeout for creating keys, which may have to wait for a leader election.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Replaces a file of which nobody but its owner reads anything, so that readers see the old content or the new one.
+/// Atomically replaces a file with mode 0600.
 fn write_for_owner(path: &Path, line: &str) -> Result<(), DevError> {
     let beside = path.with_extension("json.new");
     let named = |error: std::io::Error| DevError::at(path, error);
@@ -55,7 +55,7 @@ fn write_for_owner(path: &Path, line: &str) -> Result<(), DevError> {
     fs::rename(&beside, path).map_err(named)
 }
 
-/// Why a development cluster could not be made or started. The message names the file, port or node.
+/// A development cluster could not be created or started. The message names the file, port or node.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct DevError(pub String);

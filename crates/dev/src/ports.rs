@@ -1,10 +1,10 @@
-//! Which ports a development cluster listens on.
+//! Allocates the ports of a development cluster.
 //!
-//! Nodes have to know one another's ports before any of them listens, so "whatever is free" is not
-//! enough: between choosing and listening somebody else could take it. With base 0 we take blocks
-//! of ports outside of the range from which the kernel gives ports to others, and hold each block's
-//! first port for as long as we run, so that two clusters never share a block. All blocks have the
-//! same size: otherwise a small cluster could take the ports of a larger one's stopped node.
+//! Nodes must know each other's ports before any of them listens, so binding to port 0 is not enough: another
+//! process could take a port between choosing and listening. With base 0, this module picks blocks of ports
+//! outside the kernel's ephemeral range, and holds each block's first port as a lock, so that two clusters
+//! never share a block. All blocks have the same size; otherwise a small cluster could take the ports of a
+//! larger one's stopped node.
 
 use super::DevError;
 use std::{
@@ -13,16 +13,16 @@ use std::{
     ops::Range,
 };
 
-/// What the user chose.
+/// How ports are chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PortChoice {
     /// Node number n (from 0) listens on base + 10n and the two ports after that.
     From(u16),
-    /// Free ones.
+    /// Any free ports.
     Free,
 }
 
-/// Ports for some nodes. With [`PortChoice::Free`] they are ours while this lives.
+/// The ports of a cluster's nodes. With [`PortChoice::Free`] they are reserved until this is dropped.
 #[derive(Debug)]
 pub struct Ports {
     nodes: Vec<NodePorts>,
@@ -46,7 +46,7 @@ impl Ports {
         }
     }
 
-    /// Whether nobody listens on any of these now.
+    /// Whether all these ports are free now.
     pub fn are_free(ports: &[NodePorts]) -> bool {
         ports
             .iter()
@@ -91,7 +91,7 @@ impl Ports {
         if candidates.is_empty() {
             return Err(DevError(format!("there is no room for {} ports", needed * STEP)));
         }
-        // Somewhere at random, so that clusters that start at the same time rarely meet.
+        // Start at a random block, so that clusters that start concurrently rarely collide.
         let mut random = [0; 8];
         rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty())
             .map_err(|error| DevError(format!("randomness: {error}")))?;
@@ -118,13 +118,13 @@ impl Ports {
 }
 
 impl NodePorts {
-    /// All three.
+    /// The API, cluster and metrics ports.
     pub fn all(&self) -> [u16; 3] {
         [self.api, self.cluster, self.metrics]
     }
 }
 
-/// Refuses a port that somebody listens on.
+/// Fails if the port is in use.
 pub(super) fn check_free(port: u16) -> Result<(), DevError> {
     bind(port)
         .map(drop)
@@ -133,15 +133,15 @@ pub(super) fn check_free(port: u16) -> Result<(), DevError> {
 
 /// The distance between the nodes of [`PortChoice::From`], and the size of a block of [`PortChoice::Free`].
 const STEP: usize = 10;
-/// A block has the port that is held and three ports for each of its nodes.
+/// A block consists of the lock port and three ports for each of its nodes.
 const NODES_PER_BLOCK: usize = (STEP - 1) / 3;
 
 fn bind(port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
 }
 
-/// Unprivileged ports that the kernel gives to nobody by itself; where it leaves fewer than a
-/// thousand, all unprivileged ones.
+/// The ports from 10240 up to the kernel's ephemeral range. If that leaves fewer than a thousand, all ports
+/// from 10240.
 fn range_without_kernel() -> Range<u16> {
     const FIRST: u16 = 10_240;
     let kernel = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_base_gives_the_documented_ports() {
-        // The block is ours while `held` lives, so its ports are free as a base.
+        // The block is reserved while `held` exists, so its ports can serve as a base.
         let held = Ports::choose(PortChoice::Free, 12).expect("free ports");
         let base = held.nodes()[0].api;
         let ports = Ports::choose(PortChoice::From(base), 3).expect("the block is free");

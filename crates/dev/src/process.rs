@@ -1,4 +1,4 @@
-//! One node as a process of its own.
+//! Runs one node as a child process.
 
 use super::{DevError, NodeLayout};
 use rustix::process::{Pid, Signal, kill_process};
@@ -23,15 +23,15 @@ pub struct NodeProcess {
     child: Child,
 }
 
-/// How a node ended.
+/// A node's exit status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stopped(pub ExitStatus);
 
 impl NodeProcess {
-    /// Starts a node from its configuration file. It ends with this process, however that ends.
+    /// Starts a node from its configuration file. The node exits when this process does, for any reason.
     ///
-    /// Must be called on a thread that lives as long as the node should: Linux tells the child of
-    /// the thread's end, not of the process's.
+    /// Call it on a thread that lives as long as the node should, because Linux sends the parent-death signal
+    /// when the thread exits, not the process.
     pub fn start(
         program: &Path,
         node: &NodeLayout,
@@ -54,9 +54,10 @@ impl NodeProcess {
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(log_again)
-            // Ctrl-C at the terminal is for us; we stop the nodes in our own way.
+            // A separate process group keeps Ctrl-C from reaching the nodes, so that they can be stopped in
+            // order.
             .process_group(0);
-        // What the nodes are is in their files, not in the developer's environment.
+        // The developer's environment must not override the nodes' configuration files.
         for (variable, _) in std::env::vars_os() {
             if variable.to_string_lossy().starts_with("CONCLAVE_") {
                 command.env_remove(variable);
@@ -78,7 +79,7 @@ impl NodeProcess {
         })
     }
 
-    /// Waits until it ends by itself or by another's hand. May be dropped and called again.
+    /// Waits until the process exits. This is cancel safe.
     pub async fn wait(&mut self) -> Stopped {
         let status = self
             .child
@@ -88,23 +89,23 @@ impl NodeProcess {
         Stopped(status)
     }
 
-    /// How it ended, if it did.
+    /// The exit status, if the process has exited.
     pub fn ended(&mut self) -> Option<Stopped> {
         self.child.try_wait().ok().flatten().map(Stopped)
     }
 
-    /// Sends a signal. Does nothing once it has ended.
+    /// Sends a signal, unless the process has exited.
     pub fn signal(&mut self, signal: Signal) {
-        // The process id stays ours until the child was waited for, so nobody else can be hit.
+        // The process ID is not reused until the child is reaped, so the signal cannot reach another process.
         if self.ended().is_none()
             && let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw)
         {
-            // A child that has just ended is as good as one that got the signal.
+            // An error means that the child has just exited.
             let _ = kill_process(pid, signal);
         }
     }
 
-    /// Asks it to stop (SIGTERM), and kills it when it has not after `grace`.
+    /// Sends SIGTERM, and SIGKILL if the process has not exited after `grace`.
     pub async fn stop(&mut self, grace: Duration) -> Stopped {
         self.signal(Signal::TERM);
         match tokio::time::timeout(grace, self.wait()).await {
@@ -121,7 +122,7 @@ impl NodeProcess {
         &self.name
     }
 
-    /// The process's id.
+    /// The process ID.
     pub fn pid(&self) -> u32 {
         self.pid
     }
@@ -131,7 +132,7 @@ impl NodeProcess {
         &self.config
     }
 
-    /// The end of what it said, for people who ask why it ended.
+    /// The last 4 KiB of the node's log, to explain why it exited.
     pub fn last_words(&self) -> String {
         tail(&self.log, 4 << 10).unwrap_or_default()
     }

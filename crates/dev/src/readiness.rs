@@ -1,4 +1,4 @@
-//! When a cluster serves: every node knows the same cluster and a leader, and is not sealed.
+//! Waits until a cluster is ready: every node is unsealed and reports the same cluster and leader.
 
 use super::{DevError, Layout};
 use conclave_client::{Client, Settings};
@@ -9,25 +9,26 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A cluster that serves.
+/// The identity of a cluster that is ready.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Readiness {
     pub cluster_id: String,
-    /// Each node's Raft id, in the layout's order.
+    /// Each node's Raft ID, in the layout's order.
     pub node_ids: Vec<u64>,
     pub leader_id: u64,
 }
 
-/// Waits until all nodes serve.
+/// Waits until all nodes are ready.
 ///
 /// # Errors
-/// When they do not within `time`; the message says what each one lacks.
+/// They are not ready within `time`. The message gives each node's reason.
 pub async fn wait_until_serving(layout: &Layout, time: Duration) -> Result<Readiness, DevError> {
     let client = client(layout)?;
     let deadline = Instant::now() + time;
     loop {
         let is_late = Instant::now() >= deadline;
-        // Looking at a status is recorded: what a node that cannot record yet owed would hold up its stop.
+        // Check health first. A status request is audited, and an entry that a node cannot write yet would
+        // delay its shutdown.
         if is_late || all_may_serve(&client, layout).await {
             match look(&client, layout).await {
                 Ok(readiness) => return Ok(readiness),
@@ -44,7 +45,7 @@ pub async fn wait_until_serving(layout: &Layout, time: Duration) -> Result<Readi
     }
 }
 
-/// The position of the node that leads, if one does and says so soon.
+/// The leader's position in the layout, if a node promptly reports that it is the leader.
 pub async fn find_leader(layout: &Layout) -> Option<usize> {
     let client = client(layout).ok()?.with_timeout(FIND_TIMEOUT);
     let asked = (0..layout.nodes().len()).map(|position| {
@@ -77,7 +78,7 @@ const FIND_TIMEOUT: Duration = Duration::from_millis(300);
 const ASK_TIMEOUT: Duration = Duration::from_millis(1_000);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Whether no node says that it waits for keys or for the others.
+/// Whether every node responds, is unsealed and has a quorum.
 async fn all_may_serve(client: &Client, layout: &Layout) -> bool {
     let asked = (0..layout.nodes().len()).map(|position| async move { client.at(position).health().await });
     let answers = futures::future::join_all(asked).await;

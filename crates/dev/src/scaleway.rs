@@ -1,5 +1,5 @@
-//! Keys for Scaleway's API in a development cluster. They are made by its own API once it serves, and lie beside its other
-//! keys, so that they are the same when it is started again.
+//! The Scaleway API keys of a development cluster. They are created once the cluster is ready, and stored in
+//! its directory so that they survive restarts.
 
 use super::{DevError, Layout, PATIENCE, readiness, write_for_owner};
 use conclave_client::{Client, ClientError};
@@ -11,23 +11,23 @@ use conclave_proto::{
 use serde::{Deserialize, Serialize};
 use std::{fs, io::ErrorKind, path::Path};
 
-/// What clients of Scaleway's API need to know. Programs rely on these fields.
+/// The credentials for Scaleway's clients. Other programs depend on these fields.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScalewayAccess {
-    /// The id of a key that may do everything with secrets.
+    /// The access key of a key with full permissions.
     pub access_key: String,
-    /// What its holder presents.
+    /// Its secret key.
     pub secret_key: String,
-    /// The same of one that only reads.
+    /// The access key and secret key of a read-only key.
     pub read_only_access_key: String,
     pub read_only_secret_key: String,
-    /// The project that both are for.
+    /// The project of both keys.
     pub project_id: String,
     pub region: String,
 }
 
 impl ScalewayAccess {
-    /// The keys of a cluster that serves. Where there are none yet, or somebody deleted them, they are made.
+    /// Returns the keys of a running cluster. Creates them if they do not exist or were deleted.
     pub async fn of(layout: &Layout) -> Result<Self, DevError> {
         let client = readiness::client(layout)?.with_timeout(PATIENCE);
         let refused = |error| DevError(format!("no keys for Scaleway's API could be made: {error}"));
@@ -62,14 +62,14 @@ impl ScalewayAccess {
         }
     }
 
-    /// The variables that Scaleway's SDKs and command read. They know one node.
+    /// The environment variables for Scaleway's SDKs and CLI, which take only one address.
     pub fn environment(&self, address: String) -> [(&'static str, String); 6] {
         [
             ("SCW_API_URL", address),
             ("SCW_ACCESS_KEY", self.access_key.clone()),
             ("SCW_SECRET_KEY", self.secret_key.clone()),
             ("SCW_DEFAULT_PROJECT_ID", self.project_id.clone()),
-            // It is the default project's, as there.
+            // As at Scaleway, the organization has the ID of its default project.
             ("SCW_DEFAULT_ORGANIZATION_ID", self.project_id.clone()),
             ("SCW_DEFAULT_REGION", self.region.clone()),
         ]

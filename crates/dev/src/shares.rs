@@ -1,4 +1,5 @@
-//! A development cluster that shares open. They lie in its folder, so that it is opened with them whenever it is started.
+//! Initializes and unseals a development cluster with a Shamir seal. The unseal keys are stored in its
+//! directory, so that every start can unseal it.
 
 use super::{DevError, Layout, NodeLayout, Seal, readiness, write_for_owner};
 use conclave_outbound as outbound;
@@ -10,16 +11,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// As `vault operator init` has it.
+/// The defaults of `vault operator init`.
 const SHARES: u8 = 5;
 const THRESHOLD: u8 = 3;
 
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Initialises a new cluster, opens each node that is sealed, and answers the shares. None where a key file opens it.
+/// Initializes a new cluster, unseals each sealed node, and returns the unseal keys. Returns no keys for a
+/// cluster with a key file.
 ///
 /// # Errors
-/// When it is not open within `time`; the message says why.
+/// The cluster is not unsealed within `time`. The message says why.
 pub async fn open_with_shares(layout: &Layout, time: Duration) -> Result<Vec<String>, DevError> {
     if layout.seal() != Seal::Shamir {
         return Ok(Vec::new());
@@ -31,7 +33,7 @@ pub async fn open_with_shares(layout: &Layout, time: Duration) -> Result<Vec<Str
         None => {
             let first = &layout.nodes()[0];
             let made = until(deadline, async || operator.initialise(first).await).await;
-            // Whoever stopped it at that moment lost them.
+            // If an earlier run was stopped between initializing and storing the keys, they are lost.
             let hint =
                 |DevError(reason)| DevError(format!("{reason}; without its shares only --fresh helps"));
             let keys = made.map_err(hint)?;
@@ -53,7 +55,7 @@ fn kept(path: &Path) -> Result<Option<Vec<String>>, DevError> {
     }
 }
 
-/// Tries until it is done. Nodes that have just started do not know each other yet.
+/// Retries until the deadline, because nodes that have just started are not connected yet.
 async fn until<T>(
     deadline: Instant,
     mut attempt: impl AsyncFnMut() -> Result<T, String>,
@@ -67,7 +69,7 @@ async fn until<T>(
     }
 }
 
-/// Does what people do with `vault operator`.
+/// A client of the routes behind `vault operator init` and `vault operator unseal`.
 struct Operator(reqwest::Client);
 
 impl Operator {
@@ -85,7 +87,7 @@ impl Operator {
         Ok(keys.filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
-    /// Some may have been entered before: then the others are enough.
+    /// Submits keys until the node is unsealed. Some may have been submitted before.
     async fn open(&self, node: &NodeLayout, keys: &[String]) -> Result<(), String> {
         let mut reason = String::new();
         for key in keys {

@@ -1,6 +1,8 @@
-//! A node that somebody started again by hand, as our message tells them, is nobody's child of ours.
-//! It is found by the lock that a node holds on its log: the system tells which process has it,
-//! however that was started, and no other process can be hit.
+//! Finds and stops nodes of a development cluster that are not children of this process, because the user
+//! restarted them manually.
+//!
+//! A node is found by the lock on its Raft log. The kernel reports which process holds it, however that was
+//! started, so no unrelated process can be signaled.
 
 use rustix::process::{
     Flock, FlockType, Pid, PidfdFlags, Signal, fcntl_getlk, pidfd_open, pidfd_send_signal,
@@ -13,7 +15,7 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// A running `conclave server` that we did not start.
+/// A running `conclave server` that this process did not start.
 #[derive(Debug)]
 pub struct Stray {
     name: String,
@@ -22,7 +24,7 @@ pub struct Stray {
     process: OwnedFd,
 }
 
-/// The nodes of a folder that run now, whoever started them.
+/// Finds the running nodes of a cluster directory, regardless of who started them.
 pub fn find_strays(folder: &Path) -> Vec<Stray> {
     (0..)
         .map(super::layout::node_name)
@@ -35,7 +37,7 @@ fn find(folder: &Path, name: String) -> Option<Stray> {
     let lock = folder.join(&name).join(super::layout::DATA).join(LOCK);
     let pid = holder(&lock)?;
     let process = pidfd_open(pid, PidfdFlags::empty()).ok()?;
-    // Process ids are given out again: what was opened is the node only if it holds the lock still.
+    // Process IDs are reused, so the pidfd refers to the node only if that process still holds the lock.
     (holder(&lock) == Some(pid)).then_some(Stray {
         name,
         pid,
@@ -44,10 +46,10 @@ fn find(folder: &Path, name: String) -> Option<Stray> {
     })
 }
 
-/// The lock of the log, in a data directory.
+/// The Raft log's lock file, relative to a data directory.
 const LOCK: &str = "log/LOCK";
 
-/// The process that holds a lock, if one does.
+/// The process that holds a lock, if any.
 fn holder(lock: &Path) -> Option<Pid> {
     let lock = File::open(lock).ok()?;
     fcntl_getlk(&lock, &Flock::from(FlockType::WriteLock)).ok()??.pid
@@ -59,14 +61,14 @@ impl Stray {
         &self.name
     }
 
-    /// Its process id.
+    /// Its process ID.
     pub fn pid(&self) -> u32 {
         self.pid.as_raw_nonzero().get().unsigned_abs()
     }
 
-    /// Asks it to stop (SIGTERM), and kills it when it has not after `grace`.
+    /// Sends SIGTERM, and SIGKILL if the process has not exited after `grace`.
     pub async fn stop(self, grace: Duration) {
-        // One that has just ended is as good as one that got the signal.
+        // An error means that the process has just exited.
         let _ = pidfd_send_signal(&self.process, Signal::TERM);
         if !self.lets_go_within(grace).await {
             let _ = pidfd_send_signal(&self.process, Signal::KILL);
@@ -74,7 +76,7 @@ impl Stray {
         }
     }
 
-    /// The log is the last thing that a node closes, or the system for it.
+    /// Waits for the lock to be released, which is the last step of a node's shutdown.
     async fn lets_go_within(&self, time: Duration) -> bool {
         let deadline = Instant::now() + time;
         while holder(&self.lock) == Some(self.pid) {
@@ -100,7 +102,7 @@ mod tests {
         process::{Child, Command, Stdio},
     };
 
-    /// The variable that makes a process of the test below hold a log.
+    /// The variable that makes a child process of the test hold a Raft log open.
     const DATA: &str = "CONCLAVE_TEST_STRAY_DATA";
     const HELD: &str = "THE LOG IS OPEN";
 
