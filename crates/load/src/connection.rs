@@ -1,5 +1,5 @@
-//! One HTTP/1.1 connection over TLS that is used again and again. It does as little as can be, so
-//! that what is measured is the server; a request is not sent anywhere else, nor again.
+//! A reusable HTTP/1.1 connection over TLS. It has no retries, no failover and little overhead, so that a
+//! benchmark measures the server.
 
 use bytes::Bytes;
 use conclave_client::{Settings, SettingsError};
@@ -16,13 +16,13 @@ use std::{sync::Arc, time::Duration};
 use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-/// For connecting, and for one answer.
+/// The timeout for one request, including connecting.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// After a connection failed.
+/// The delay after a connection failure.
 const PAUSE: Duration = Duration::from_millis(50);
 const ANSWER_LIMIT_BYTES: usize = 64 << 20;
 
-/// A server, and how it is reached.
+/// A server's address and TLS configuration.
 #[derive(Clone)]
 pub struct Target {
     authority: String,
@@ -31,14 +31,14 @@ pub struct Target {
 }
 
 impl Target {
-    /// HTTP/1.1, as ALPN names it.
+    /// The ALPN name of HTTP/1.1.
     pub const HTTP_1: &str = "http/1.1";
 
-    /// The targets that the settings name, in their order. `protocol` is what is spoken within TLS, by its
-    /// name in ALPN: [`Self::HTTP_1`] for a [`Connection`].
+    /// The targets for the addresses in `settings`, in order. `protocol` is an ALPN name: [`Self::HTTP_1`]
+    /// for a [`Connection`].
     ///
     /// # Errors
-    /// An address, or a PEM file, that cannot be used.
+    /// An address or a PEM file cannot be used.
     pub fn all(settings: &Settings, protocol: &str) -> Result<Vec<Self>, SettingsError> {
         let mut tls = settings.tls()?;
         tls.alpn_protocols = vec![protocol.as_bytes().to_vec()];
@@ -63,10 +63,10 @@ impl Target {
         &self.authority
     }
 
-    /// A new connection, on which nothing was said yet.
+    /// Opens a TLS connection.
     ///
     /// # Errors
-    /// In words, when there is no server, or not the one that was expected.
+    /// The server is unreachable, or its certificate is not trusted.
     pub async fn connect(&self) -> Result<TlsStream<TcpStream>, String> {
         let tcp = TcpStream::connect(&self.authority).await.map_err(said)?;
         tcp.set_nodelay(true).map_err(said)?;
@@ -77,28 +77,28 @@ impl Target {
     async fn speak_http(&self) -> Result<SendRequest<Full<Bytes>>, String> {
         let tls = self.connect().await?;
         let (sender, connection) = http1::handshake(TokioIo::new(tls)).await.map_err(said)?;
-        // It ends with its sender; how is seen by the request that it failed.
+        // The task ends when the sender is dropped. Its errors surface in the failed request.
         tokio::spawn(async move { drop(connection.await) });
         Ok(sender)
     }
 }
 
-/// A connection, made when it is first used, and made again after it failed.
+/// A connection that opens on first use, and reopens after a failure.
 pub struct Connection {
     target: Target,
     sender: Option<SendRequest<Full<Bytes>>>,
 }
 
 impl Connection {
-    /// Connects to nothing yet.
+    /// Creates a connection without opening it.
     pub fn new(target: Target) -> Self {
         Self { target, sender: None }
     }
 
-    /// Posts a JSON body to a path, as setec's clients do, and returns the answer.
+    /// Posts a JSON body with the headers of setec's clients, and returns the response.
     ///
     /// # Errors
-    /// When there was no whole answer. The next request is on a new connection.
+    /// No complete response arrived. The next request uses a new connection.
     pub async fn post(&mut self, path: &str, body: Bytes) -> Result<(StatusCode, Bytes), String> {
         let request = Request::post(path)
             .header("content-type", "application/json")
@@ -106,10 +106,10 @@ impl Connection {
         self.ask(request, body).await
     }
 
-    /// Asks anything of a path, and returns the answer.
+    /// Sends a request, and returns the response.
     ///
     /// # Errors
-    /// When there was no whole answer. The next request is on a new connection.
+    /// No complete response arrived. The next request uses a new connection.
     pub async fn ask(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
         let answered = timeout(PATIENCE, self.try_ask(request, body)).await;
         let answer = answered.unwrap_or_else(|_| Err("no answer for 60 s".into()));

@@ -1,18 +1,18 @@
-//! Which secret an operation is about: one that is drawn, so that the nodes' caches hold no more of them than in real use.
+//! Picks each operation's secret at random, so that the nodes' cache hit rates are realistic.
 
 use super::Driver;
 use std::hash::{DefaultHasher, Hasher};
 
-/// Numbers a driver's operations anew, so that each draws its secret: all are as likely, whatever was drawn before, in this
-/// run or in an earlier one. By numbers that follow one another each run would begin with the same secrets, and a
-/// million of them would never be in use.
+/// Wraps a driver and hashes its operation numbers, so that every secret is equally likely, independently of
+/// earlier operations and runs. With consecutive numbers, each run would start with the same secrets and
+/// never reach most of a large set.
 pub struct Drawing<D> {
     driver: D,
     run: u64,
 }
 
 impl<D> Drawing<D> {
-    /// `run` is the same for all drivers of a run, and another for the next.
+    /// `run` is the seed. All drivers of a run share it, and each run has a different one.
     pub fn new(driver: D, run: u64) -> Self {
         Self { driver, run }
     }
@@ -49,7 +49,7 @@ mod tests {
     async fn each_run_draws_anew() {
         let secrets = Secrets::new("bench/", 10_000, 256);
         let reached = Arc::new(Mutex::new(BTreeSet::new()));
-        // Of evenly drawn ones a share of 1 - 1/e is new, then of what is left.
+        // With uniform sampling, each run reaches 1 - 1/e of the secrets that were not reached before.
         for (number, expected) in [(1, 6_321), (2, 8_647), (3, 9_502)] {
             let driver = Noted(secrets.clone(), reached.clone());
             let drivers = vec![Drawing::new(driver, number)];

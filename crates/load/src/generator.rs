@@ -1,5 +1,5 @@
-//! Keeps drivers busy for a while, and counts what they do. Any server can be driven: a driver is
-//! one client with one connection.
+//! The load generator: runs drivers for a set time and measures their operations. A driver is one client with
+//! one connection, to any kind of server.
 
 use super::Measured;
 use std::{
@@ -11,43 +11,43 @@ use std::{
 };
 use tokio::{task::JoinSet, time::Instant};
 
-/// One client, which does one thing at a time.
+/// One client, which performs one operation at a time.
 pub trait Driver: Send + 'static {
-    /// Does the operation with this number. Numbers are unique within a run.
+    /// Performs the operation with this number. Numbers are unique within a run.
     ///
     /// # Errors
-    /// In words, when the server did not do what was asked.
+    /// A description of why the operation failed.
     fn perform(&mut self, number: u64) -> impl Future<Output = Result<(), String>> + Send;
 }
 
 /// When operations start.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Pace {
-    /// Each client starts the next when its last one has ended.
+    /// Closed loop: each client starts its next operation when the previous one finishes.
     Closed,
-    /// So many a second over all clients, evenly, whether or not earlier ones have ended. One that finds
-    /// no free client waits for it, and its wait counts.
+    /// Open loop: operations start at a fixed total rate, whether or not earlier ones have finished. If no
+    /// client is free, the wait counts as latency.
     Open {
-        /// Operations a second; above 0.
+        /// Operations per second; greater than 0.
         per_second: f64,
     },
 }
 
-/// How long, and how fast.
+/// The duration and pace of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// When operations start.
     pub pace: Pace,
-    /// Operations that were to start in this time are done, and not counted.
+    /// Operations that are scheduled in this initial period are performed but not measured.
     pub warm_up: Duration,
-    /// The time that is counted, after the warm-up.
+    /// The measured period, after the warm-up.
     pub duration: Duration,
-    /// The run ends earlier, when so many operations have been started.
+    /// If set, the run also ends once this many operations have started.
     pub operations: Option<u64>,
 }
 
 impl Plan {
-    /// So many operations, as fast as they go.
+    /// A closed-loop run of this many operations.
     pub fn of_operations(operations: u64) -> Self {
         Self {
             pace: Pace::Closed,
@@ -58,18 +58,18 @@ impl Plan {
     }
 }
 
-/// How far a run is, to be looked at while it goes on. Clones share it.
+/// A live counter of a run's operations. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Progress(Arc<AtomicU64>);
 
 impl Progress {
-    /// Operations that have ended, the warm-up's included.
+    /// The number of finished operations, including the warm-up.
     pub fn operations(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Runs the plan over these drivers to its end.
+/// Runs the plan with these drivers, and returns the combined measurements.
 pub async fn run<D: Driver>(plan: Plan, drivers: Vec<D>, progress: Progress) -> Measured {
     let next = Arc::new(AtomicU64::new(0));
     let started = Instant::now();
@@ -114,7 +114,7 @@ async fn keep_busy<D: Driver>(
         let outcome = driver.perform(number).await;
         let ended = Instant::now();
         progress.0.fetch_add(1, Ordering::Relaxed);
-        // In a closed loop what ends late was cut off by nothing, and would make the rate too high.
+        // In a closed loop, counting an operation that finishes after the period would overstate the rate.
         let counts = start >= counted_from && (plan.pace != Pace::Closed || ended <= until);
         match outcome {
             Ok(()) if counts => measured.succeeded(ended - start),
@@ -159,8 +159,8 @@ mod tests {
         let measured = run(plan, one(20), Progress::default()).await;
         assert_eq!(measured.operations(), 99);
         assert_eq!(measured.errors(), 1);
-        // Half of the second was stalled: the one that stalled, and those behind it. More where this
-        // machine stalls as well.
+        // The stall lasts half of the second, and delays the operations queued behind it. A busy host adds
+        // more.
         let slow = measured.count_slower_than(Duration::from_millis(5));
         assert!(slow >= 45, "{slow}");
     }

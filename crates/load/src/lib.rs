@@ -1,16 +1,15 @@
-//! Load on a cluster, and how it bore it: what `conclave bench` measures.
+//! The load generator of `conclave bench`, which measures throughput and latency.
 //!
-//! The invariant of an open-loop run: latency counts from the moment at which an operation was to
-//! start, not from when a connection was free for it. A server that stalls is not excused from what
-//! would have been asked meanwhile.
+//! Invariant: in an open-loop run, latency is measured from an operation's scheduled start, not from when a
+//! connection became free. This avoids coordinated omission when the server stalls.
 //!
-//! | file         | idea                                                              |
-//! |--------------|-------------------------------------------------------------------|
-//! | `generator`  | drivers kept busy, closed-loop or at a rate; when what is counted |
-//! | `measured`   | the figures: counts, latencies, errors                            |
-//! | `connection` | one connection over TLS, reused, with little work of its own      |
-//! | `drawing`    | each operation draws its secret anew                              |
-//! | `workload`   | put, get, poll, mixed: which requests, over which secrets         |
+//! | module | purpose |
+//! |---|---|
+//! | `generator` | runs drivers in a closed or open loop |
+//! | `measurement` | counts, latencies and errors |
+//! | `connection` | a reusable TLS connection with little overhead |
+//! | `sampling` | picks each operation's secret at random |
+//! | `workload` | the put, get, poll and mixed workloads |
 //!
 //! May depend on the client and the crates below it.
 

@@ -1,16 +1,16 @@
-//! What a run came to. Latencies are kept in a high dynamic range histogram (three digits), so that
-//! percentiles are those of all operations, not of a sample or of averages.
+//! The results of a benchmark run. Latencies are recorded in an HDR histogram with three significant digits,
+//! so percentiles cover every operation instead of a sample.
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Kinds of errors that are told apart; further ones are only counted.
+/// The number of distinct error messages that are kept. Further errors are only counted.
 const ERROR_KINDS: usize = 8;
-/// The longest latency that is told from longer ones.
+/// The histogram's upper bound.
 const LONGEST: Duration = Duration::from_secs(600);
 
-/// A run's figures.
+/// The counts, latencies and errors of a run.
 #[derive(Clone, Debug)]
 pub struct Measured {
     duration: Duration,
@@ -20,7 +20,7 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// Nothing yet, of a run that counts for so long.
+    /// Creates an empty result for a measured period of this length.
     pub fn new(duration: Duration) -> Self {
         let latencies_us = Histogram::new_with_bounds(1, LONGEST.as_micros() as u64, 3)
             .expect("three digits of 1 to 600 s are possible");
@@ -32,18 +32,18 @@ impl Measured {
         }
     }
 
-    /// One operation that succeeded.
+    /// Records a successful operation.
     pub fn succeeded(&mut self, latency: Duration) {
         self.latencies_us.saturating_record(latency.as_micros() as u64);
     }
 
-    /// One that did not.
+    /// Records a failed operation.
     pub fn failed(&mut self, reason: String) {
         self.errors += 1;
         self.count(reason, 1);
     }
 
-    /// What another client saw of the same run.
+    /// Merges another client's results from the same run.
     pub fn add(&mut self, other: &Self) {
         self.latencies_us
             .add(&other.latencies_us)
@@ -64,29 +64,29 @@ impl Measured {
         self.errors
     }
 
-    /// Operations a second that succeeded.
+    /// Successful operations per second.
     pub fn per_second(&self) -> f64 {
         self.operations() as f64 / self.duration.as_secs_f64()
     }
 
-    /// The latency that this share (0 to 1) of operations did not exceed, in milliseconds.
+    /// The latency at a quantile (0 to 1), in milliseconds.
     pub fn latency_ms(&self, share: f64) -> f64 {
         self.latencies_us.value_at_quantile(share) as f64 / 1000.0
     }
 
-    /// How many took longer, to three digits.
+    /// The number of operations that took longer, within the histogram's precision.
     pub fn count_slower_than(&self, latency: Duration) -> u64 {
         let slower_us = latency.as_micros() as u64 + 1;
         self.latencies_us
             .count_between(slower_us, LONGEST.as_micros() as u64)
     }
 
-    /// Why operations failed, and how often; the first kinds only.
+    /// The first distinct error messages, with their counts.
     pub fn reasons(&self) -> &BTreeMap<String, u64> {
         &self.reasons
     }
 
-    /// The figures for programs.
+    /// The results as JSON.
     pub fn json(&self) -> Value {
         json!({
             "seconds": self.duration.as_secs_f64(),

@@ -1,5 +1,5 @@
-//! What is asked: puts, gets, polls, and a mixture, over a number of secrets of one size, through
-//! setec's API.
+//! The benchmark workloads: puts, gets, polls or a mix, on a set of equally sized secrets, through the setec
+//! API.
 
 use super::{Connection, Driver, Target};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -13,25 +13,25 @@ use std::sync::{
     atomic::{AtomicU32, Ordering},
 };
 
-/// What is asked.
+/// A workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Kind {
-    /// Puts of new values.
+    /// Write new values
     Put,
-    /// Gets of active values: each is recorded by a majority before it is answered.
+    /// Read active values. A quorum logs each read before it returns
     Get,
-    /// Conditional gets of what did not change: answered 304, by any node.
+    /// Poll unchanged secrets. Any node answers with 304
     Poll,
-    /// Of ten operations one put, two gets, seven polls, on average.
+    /// 10% puts, 20% gets and 70% polls
     Mixed,
 }
 
-/// The secrets that are worked on. Clones share what is known of them.
+/// The secrets of a benchmark. Clones share the known active versions.
 #[derive(Clone)]
 pub struct Secrets {
     prefix: Arc<str>,
     value_bytes: usize,
-    /// The active version of each, where an answer told; 1 until then.
+    /// Each secret's active version as last reported, initially 1.
     active: Arc<[AtomicU32]>,
 }
 
@@ -45,17 +45,17 @@ impl Secrets {
         }
     }
 
-    /// How many.
+    /// The number of secrets.
     pub fn count(&self) -> usize {
         self.active.len()
     }
 
-    /// Bytes of a value.
+    /// The size of each value.
     pub fn value_bytes(&self) -> usize {
         self.value_bytes
     }
 
-    /// Which secret the operation with this number is about: consecutive numbers are spread over all.
+    /// The index of the secret for an operation. Consecutive numbers are spread over all secrets.
     pub fn scattered(&self, number: u64) -> usize {
         scattered(number, self.count() as u64) as usize
     }
@@ -65,8 +65,8 @@ impl Secrets {
         format!("{}{index:07}", self.prefix)
     }
 
-    /// Different for each number. The first of a secret is always the same, so that filling up what
-    /// is full makes no versions.
+    /// A value that differs for each number. The initial value (`None`) is constant, so that filling again
+    /// creates no versions.
     pub fn value(&self, number: Option<u64>) -> String {
         let mut value = number.map_or_else(|| "first ".to_owned(), |number| format!("{number} "));
         while value.len() < self.value_bytes {
@@ -77,10 +77,10 @@ impl Secrets {
     }
 }
 
-/// What a caller does with the numbers that it is given.
+/// What a client does for each operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Task {
-    /// Puts the first value of each secret, in order.
+    /// Puts each secret's initial value, in order.
     Fill,
     Work(Kind),
 }
@@ -90,12 +90,12 @@ pub struct Caller {
     connection: Connection,
     secrets: Secrets,
     task: Task,
-    /// So that two runs put different values.
+    /// Makes each run's values different.
     run: u64,
 }
 
 impl Caller {
-    /// Makes each secret once; the number of an operation is the secret's.
+    /// A client that creates the secrets. The operation number is the secret's index.
     pub fn filling(target: Target, secrets: Secrets) -> Self {
         Self {
             connection: Connection::new(target),
@@ -105,7 +105,7 @@ impl Caller {
         }
     }
 
-    /// Works on secrets that are there. `run` tells this run's values from another's.
+    /// A client that runs a workload on existing secrets. `run` makes its values differ from another run's.
     pub fn working(target: Target, secrets: Secrets, kind: Kind, run: u64) -> Self {
         Self {
             connection: Connection::new(target),
