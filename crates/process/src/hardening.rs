@@ -1,13 +1,13 @@
-//! What the process asks of the operating system so that plaintext stays in its memory: no core
-//! dumps, not traceable by other processes of the same user, and memory locked where that is allowed.
+//! Keeps plaintext from leaving the process's memory: disables core dumps and ptrace, and locks memory if
+//! that is permitted.
 
 use rustix::{
     mm::{MlockAllFlags, mlockall},
     process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit},
 };
 
-/// Hardens a node's process. Returns what could not be done, to be logged as warnings: a node goes on
-/// without, since containers often forbid some of it.
+/// Hardens a node's process. Returns a warning for each measure that failed. Failures are not fatal, because
+/// containers often forbid some of these calls.
 pub fn harden() -> Vec<String> {
     let mut warnings = hide_memory();
     if let Err(reason) = lock_memory() {
@@ -16,8 +16,8 @@ pub fn harden() -> Vec<String> {
     warnings
 }
 
-/// Keeps this process's memory from core dumps and from other processes of the same user: for every
-/// command, since each may hold keys and values. Returns what could not be done.
+/// Disables core dumps, and access by other processes of the same user. Every command calls it, because each
+/// may hold keys or values. Returns a warning for each measure that failed.
 pub fn hide_memory() -> Vec<String> {
     let dumpable = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     let attempts = [
@@ -44,8 +44,8 @@ fn forbid_core_dumps() -> Result<(), String> {
     .map_err(|error| error.to_string())
 }
 
-/// Locks present and future memory, each page when it is first used. Under a finite limit a later
-/// allocation would fail and abort the process, so that nothing is locked then.
+/// Locks current and future memory, each page on first use. Under a finite limit it locks nothing, because a
+/// later allocation would fail and abort the process.
 fn lock_memory() -> Result<(), String> {
     if getrlimit(Resource::Memlock).current.is_some() && !may_exceed_memory_lock_limit() {
         return Err("the limit of locked memory (ulimit -l) is finite".to_owned());

@@ -1,14 +1,14 @@
-//! Why a process ends that ends at once, such as when a disk fails. What is logged is written by another thread, which
-//! would end with it.
+//! Logs the reason for a fatal exit, such as a disk failure, and flushes the log. Otherwise the process would
+//! exit before the logging thread wrote the line.
 
 use super::{finish, say};
 use tracing::Level;
 
 const LOG_TARGET: &str = "conclave::telemetry::last_words";
 
-/// Returns once it is written, or after two seconds: whoever reads may stall.
+/// Logs the reason. Returns once it is written, or after two seconds if the log's reader has stalled.
 pub(super) fn say_last(reason: &str) {
-    // Lines that nobody has read yet may leave no room for it.
+    // Flush first, because a full queue would drop the line.
     finish();
     if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
         tracing::error!(target: LOG_TARGET, "{reason}");
@@ -30,7 +30,7 @@ mod tests {
         process::{Command, Stdio},
     };
 
-    /// The variable that makes a process of the tests below lose its disk.
+    /// The variable that makes a child process of the tests simulate a disk failure.
     const LEVEL: &str = "CONCLAVE_TEST_DISK_FAILS_AT_LEVEL";
     const REASON: &str = "the log could not be synced";
 
@@ -43,7 +43,7 @@ mod tests {
             ..LogSection::default()
         };
         telemetry::install(&log).unwrap();
-        // More than a pipe takes.
+        // More than a pipe's buffer holds.
         for _ in 0..300 {
             tracing::info!("{}", "before ".repeat(100));
         }

@@ -1,11 +1,11 @@
-//! What is logged waits here for a thread of its own, so that whoever logs never waits for whoever reads: a
-//! journal or a container's log driver that stalls holds up no request, no heartbeat and no stop.
+//! A bounded queue between log calls and the thread that writes the log. Logging never blocks, so a stalled
+//! journal or container log driver delays no request, heartbeat or shutdown.
 //!
-//! Invariant: at most so many bytes wait, and as many are being written. A line that finds no room is dropped
-//! and counted, and that is told once lines flow again.
+//! Invariant: at most `limit_bytes` are queued, and at most as many are being written. A line that does not
+//! fit is dropped and counted, and the count is logged once writing resumes.
 //!
-//! tracing-appender's writer bounds lines and not bytes, does not count what failed to be written, and at the end
-//! prints to standard output, which may be what nobody reads.
+//! tracing-appender is not used because it limits lines instead of bytes, does not count failed writes, and
+//! prints to standard output at exit, which may block.
 
 use std::{
     io::Write,
@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-/// Lines on their way to whoever reads them.
+/// Log lines that wait to be written.
 pub(super) struct LineQueue {
     limit_bytes: usize,
     lines: Mutex<Lines>,
@@ -22,16 +22,16 @@ pub(super) struct LineQueue {
 }
 
 struct Lines {
-    /// Whole lines.
+    /// Complete lines.
     waiting: Vec<u8>,
     waiting_count: u64,
-    /// Whether some were taken and are not written yet.
+    /// Whether the writer has taken lines that it has not written yet.
     is_writing: bool,
-    /// Whether the last could be written.
+    /// Whether the last write succeeded.
     flow: bool,
-    /// Since the start.
+    /// The number of lines dropped since startup.
     dropped: u64,
-    /// How many of them were told of.
+    /// How many of the dropped lines have been reported.
     told: u64,
 }
 
@@ -51,7 +51,7 @@ impl LineQueue {
         }
     }
 
-    /// Queues a line, or drops it where there is no room.
+    /// Queues a line, or drops it if the queue is full.
     pub(super) fn push(&self, line: &[u8]) {
         let mut lines = self.lines();
         if lines.waiting.len() + line.len() > self.limit_bytes {
@@ -63,16 +63,16 @@ impl LineQueue {
         self.changed.notify_all();
     }
 
-    /// How many lines were dropped since the start.
+    /// The number of lines dropped since startup.
     pub(super) fn dropped(&self) -> u64 {
         self.lines().dropped
     }
 
-    /// Writes lines for as long as the process lives. `tell` logs how many were dropped since the start.
+    /// Writes lines until the process exits. `tell` logs the number of lines dropped since startup.
     pub(super) fn write_to(&self, mut output: impl Write, tell: impl Fn(u64)) {
         loop {
             let (lines, count, to_tell) = self.next();
-            // Before anything that is logged from here on: where the gap is.
+            // Report before anything else is logged, so that the report marks the gap.
             if let Some(dropped) = to_tell {
                 tell(dropped);
             }
@@ -87,7 +87,7 @@ impl LineQueue {
         }
     }
 
-    /// Waits until everything is written, though not longer than this.
+    /// Waits until all lines are written, or until the timeout.
     pub(super) fn wait_until_written(&self, patience: Duration) {
         let is_unwritten = |lines: &mut Lines| lines.is_writing || lines.has_next();
         let waited = self
@@ -115,7 +115,7 @@ impl Lines {
         !self.waiting.is_empty() || self.has_to_tell()
     }
 
-    /// While nothing can be written, telling so would only make another line to drop.
+    /// Whether drops need to be reported. While writes fail, a report would only be dropped too.
     fn has_to_tell(&self) -> bool {
         self.flow && self.dropped > self.told
     }
@@ -135,7 +135,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(60);
 
-    /// Written to, it waits until somebody reads, or fails where that is what it is told.
+    /// A writer that blocks until the test reads, or fails on request.
     struct Pipe(SyncSender<Vec<u8>>, Receiver<io::Result<()>>);
 
     impl Write for Pipe {
@@ -153,7 +153,7 @@ mod tests {
     struct Reader(Receiver<Vec<u8>>, SyncSender<io::Result<()>>);
 
     impl Reader {
-        /// What is being written, until it is read.
+        /// The content of the write in progress, which blocks until `read`.
         fn next(&self) -> String {
             let bytes = self.0.recv_timeout(PATIENCE).expect("something is written");
             String::from_utf8(bytes).expect("text")
@@ -191,7 +191,7 @@ mod tests {
             queue.push(line);
         }
         assert_eq!(queue.dropped(), 2);
-        // Nobody reads: that is given up.
+        // The reader is stalled, so this times out.
         queue.wait_until_written(Duration::from_millis(10));
         reader.read();
         assert_eq!(reader.next(), "two\nthree\nfive\n");

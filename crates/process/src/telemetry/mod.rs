@@ -1,12 +1,13 @@
-//! Logging: for people on a terminal, JSON lines otherwise. Nobody who logs waits for whoever reads.
+//! Logging setup: human-readable lines on a terminal, and JSON lines otherwise. Log calls never block on the
+//! log's reader.
 //!
-//! | file             | idea                                                   |
-//! |------------------|--------------------------------------------------------|
-//! | `line_queue`     | lines wait for a thread of their own that writes them  |
-//! | `standard_error` | where that writes them                                 |
-//! | `request_span`   | the span that adds a request's ID to its lines         |
-//! | `panics`         | are logged as all else is                              |
-//! | `last_words`     | why a process ends that ends at once                   |
+//! | module | purpose |
+//! |---|---|
+//! | `line_queue` | the bounded queue in front of the writer thread |
+//! | `standard_error` | writes to standard error without its global lock |
+//! | `request_span` | the span that adds a request's ID to its lines |
+//! | `panics` | sends panics to the log |
+//! | `last_words` | logs and flushes the reason for a fatal exit |
 
 mod last_words;
 mod line_queue;
@@ -37,16 +38,16 @@ use tracing_subscriber::{
 
 const LOG_TARGET: &str = "conclave::telemetry";
 
-/// What this process logs.
+/// This process's log queue.
 static LINES: LineQueue = LineQueue::new(WAITING_BYTES);
 static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
 
-/// A second or so of the most talkative level.
+/// The queue's size: about one second of output at the most verbose level.
 const WAITING_BYTES: usize = 4 << 20;
-/// How long the last lines of a process are waited for.
+/// How long an exiting process waits for the log to be flushed.
 const LAST_LINES: Duration = Duration::from_secs(1);
 
-/// Installs the log for this process, on standard error.
+/// Installs the global logger, which writes to standard error.
 pub fn install(log: &LogSection) -> Result<(), String> {
     let subscriber = subscriber(log, stderr().is_terminal(), || Queued)?;
     let output = StandardError::open().map_err(|error| format!("standard error: {error}"))?;
@@ -77,7 +78,7 @@ where
     })
 }
 
-/// Says a line on standard error: behind what was logged, where this process logs.
+/// Writes a line to standard error, through the log queue if the logger is installed.
 pub fn say(line: &str) {
     if IS_INSTALLED.load(Ordering::Acquire) {
         LINES.push(format!("{line}\n").as_bytes());
@@ -86,12 +87,12 @@ pub fn say(line: &str) {
     }
 }
 
-/// Waits for the last lines to be written before the process ends, though not long: nobody may read them.
+/// Flushes the log before the process exits. The wait is short, because the reader may have stalled.
 pub fn finish() {
     LINES.wait_until_written(LAST_LINES);
 }
 
-/// How many lines were dropped since the start, for nobody took them.
+/// The number of lines dropped since startup because standard error was not read.
 pub fn dropped_lines() -> u64 {
     LINES.dropped()
 }
@@ -104,7 +105,7 @@ fn tell_of_dropped(dropped_lines: u64) {
     );
 }
 
-/// Each event comes in one piece.
+/// A writer into the log queue. The `fmt` layer writes each event in one call.
 struct Queued;
 
 impl Write for Queued {
@@ -118,12 +119,12 @@ impl Write for Queued {
     }
 }
 
-/// What is logged. openraft tells each step of Raft at `info`, and each failed try at `warn`, which is
-/// dozens of lines a second while a node is down; our own lines say once what is wrong and when it is
-/// over. Whoever wants openraft's names it in `log.level`.
+/// Builds the log filter. openraft is limited to `error` unless `log.level` names it: it logs every Raft step
+/// at `info` and every failed attempt at `warn`, which is dozens of lines per second while a node is down.
+/// Conclave logs such a problem once when it starts and once when it ends.
 ///
 /// # Errors
-/// When `log.level` is no filter.
+/// `log.level` is not a valid filter.
 pub fn filter(log: &LogSection) -> Result<EnvFilter, String> {
     let directives = format!("openraft=error,{}", log.level);
     let filter = EnvFilter::try_new(directives).map_err(|error| error.to_string())?;

@@ -1,4 +1,5 @@
-//! Panics are logged as all else is, instead of being written by whoever panics: nobody may read.
+//! Sends panic messages through the log queue. The default hook writes to standard error directly, and would
+//! block if that is not being read.
 
 use super::{finish, say};
 use std::{
@@ -9,7 +10,7 @@ use tracing::{Level, field::display};
 
 const LOG_TARGET: &str = "conclave::telemetry::panics";
 
-/// From now on. The process may end with one, so its line is waited for.
+/// Installs the panic hook. It flushes the log, because a panic may end the process.
 pub(super) fn log_them() {
     panic::set_hook(Box::new(|panicked| {
         let what = panicked.to_string().replace('\n', " ");
@@ -31,7 +32,7 @@ mod tests {
     use conclave_config::LogSection;
     use std::{env, process::Command, thread};
 
-    /// The variable that makes a process of the test below panic.
+    /// The variable that makes a child process of the test panic.
     const LEVEL: &str = "CONCLAVE_TEST_PANIC_AT_LEVEL";
 
     #[test]

@@ -1,5 +1,5 @@
-//! Standard error without the standard library's lock: whoever holds that while nobody reads would hold up
-//! everybody else who has something to say.
+//! Writes to standard error without the standard library's lock. A thread that blocked while holding that
+//! lock would block every other thread that prints.
 
 use std::{
     fs::File,
@@ -9,10 +9,10 @@ use std::{
     time::Duration,
 };
 
-/// Written to by one thread.
+/// A duplicate of the standard error descriptor, used by one thread.
 pub(super) struct StandardError(File);
 
-/// Until it is tried again where whoever shares it made it refuse to wait.
+/// The retry delay if another process has made the shared descriptor non-blocking.
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl StandardError {
