@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Whether a device may do what is granted to it.
+/// Whether a device's grants are in effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Approval {
-    /// It may.
+    /// The device is approved.
     Given,
-    /// Nobody has said so yet. By this state time in milliseconds it is too late.
+    /// The device is waiting for approval, which must come before this state time in milliseconds.
     Awaited { until_ms: u64 },
-    /// Not any more.
+    /// The approval was withdrawn.
     Withdrawn,
 }

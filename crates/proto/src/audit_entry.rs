@@ -4,11 +4,11 @@ use conclave_types::name::StorePath;
 use serde::{Deserialize, Serialize};
 use std::ops::Deref;
 
-/// One audit record. What is sealed is `None` where it does not apply, and where this node cannot
-/// open it (then `error` says why). Where `error` stands beside it, it is not to be believed.
+/// One audit entry. A field from the encrypted part is `None` if it does not apply, or if this node cannot
+/// decrypt it; `error` then says why. If `error` is set and such fields are present, they are forged.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuditEntry {
-    /// `index-position-step` of its command in the log; unique, and ordered as things happened.
+    /// The `index-position-step` of its command in the Raft log. IDs are unique and in chronological order.
     pub id: String,
     pub time_ms: u64,
     /// `get`, `info`, `list`, `put`, `create-version`, `activate`, `delete-version`, `delete`,
@@ -18,81 +18,80 @@ pub struct AuditEntry {
     pub outcome: String,
     /// The secret's name.
     pub secret: Option<String>,
-    /// The store that it is about, where that is not setec's.
+    /// The mount, unless it is the default mount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
     pub version: Option<u32>,
     pub principal: Option<String>,
-    /// The tailnet node that the caller called from.
+    /// The caller's tailnet node.
     pub device: Option<String>,
     /// The caller's address.
     pub remote: Option<String>,
-    /// By which API.
+    /// The API that was called.
     pub api: Option<String>,
-    /// What was asked for in the words of Vault's API, where it was that one.
+    /// The request in Vault's terms, if it came through the Vault API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked: Option<AskedPath>,
     pub request_id: Option<String>,
-    /// The name of the node that took the call.
+    /// The name of the node that received the request.
     pub node: Option<String>,
-    /// The Raft id of the node that took the call.
+    /// The Raft ID of the node that received the request.
     pub node_id: u64,
-    /// What was done, where the action alone does not say it.
+    /// Details that the action alone does not convey.
     pub detail: Option<String>,
-    /// The same in the words of policies.
+    /// The access in the terms of a policy decision.
     #[serde(flatten)]
     pub access: ToldAccess,
-    /// For how many attempts it stands.
+    /// The number of requests that this entry aggregates.
     pub attempts: u32,
-    /// Why the sealed part could not be opened; or why what it says is another record's, which somebody took who has a
-    /// node's certificate and no keys.
+    /// Why the encrypted part could not be decrypted, or why it is forged: an attacker with a node's
+    /// certificate but no keys can copy it from another entry.
     pub error: Option<String>,
 }
 
-/// Who wanted what, and who decided about it. Nothing of it stands where nobody was asked to decide, unless
-/// [that is wanted](AuditEntry::with_access).
+/// The authorization decision behind an entry. The fields are empty if no decision was requested, unless the
+/// entry came from [`AuditEntry::with_access`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ToldAccess {
-    /// Who asked, as whoever identified them says it: what stands behind the kind of `principal`, unless an identity
-    /// provider said it.
+    /// The subject from the identity provider, or otherwise `principal` without its prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// What it was for, as policies call that: `read`, `write`, `rotate`, `delete`, `destroy_versions`, `undelete`,
+    /// The purpose as policies name it: `read`, `write`, `rotate`, `delete`, `destroy_versions`, `undelete`,
     /// `read_metadata`, `owner_update` or `operate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purpose: Option<String>,
-    /// `permit`, `deny`, or `indeterminate` where nobody could decide.
+    /// `permit`, `deny`, or `indeterminate` if no decision was available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<String>,
-    /// What it was about, as a canonical URI.
+    /// The resource, as a canonical URI.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource_ref: Option<String>,
-    /// By which whoever decided finds the decision again.
+    /// The ID that the decision point gave the decision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decision_id: Option<String>,
-    /// Who decided, where somebody was asked: `grants`, `scope`, or a policy decision point.
+    /// What made the decision: `grants`, `scope`, or a policy decision point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decided_by: Option<String>,
-    /// To what the decision was bound.
+    /// The obligations attached to the decision.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub obligations: Vec<String>,
 }
 
-/// What a call of Vault's API asked for, in the words of that API. Its fields stand in the order of their names, as records have
-/// them.
+/// A Vault API request, as an audit entry records it. The fields are in alphabetical order, as in stored
+/// entries.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AskedPath {
-    /// In which namespace; `None`: the root.
+    /// The namespace. `None` is the root namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// `read`, `list`, `update` and the like.
+    /// Vault's operation, such as `read`, `list` or `update`.
     pub operation: String,
-    /// The path there, without what names a token.
+    /// The path in the namespace, without any token in it.
     pub path: String,
-    /// The policies of the token that was presented, or the first of them.
+    /// The policies of the caller's token, or the first of them if there are many.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<String>,
-    /// The id of the lease that is the token which was presented.
+    /// The lease ID of the caller's token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
 }

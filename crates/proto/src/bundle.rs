@@ -1,7 +1,8 @@
-//! A bundle: audit records in plain, with the proofs that they are in the tree of a checkpoint, and all of them.
+//! The format of an audit bundle: decrypted entries, with proofs that they are in a checkpoint's Merkle tree
+//! and that none is missing.
 //!
-//! JSON lines, so that it can be made and read without holding all of it: a [`Beginning`], the records in order,
-//! an [`End`]. Bytes are base64. `docs/audit-formats.md` describes it for whoever writes a verifier of their own.
+//! A bundle is JSON lines, so that it can be streamed: a [`Beginning`], the entries in order, and an [`End`].
+//! Bytes are base64. `docs/reference/audit-formats.md` specifies it for authors of other verifiers.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
@@ -10,90 +11,92 @@ use std::ops::Range;
 /// The format that this version writes and reads.
 pub const FORMAT: u32 = 1;
 
-/// The first line.
+/// The header line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Beginning {
     /// [`FORMAT`].
     pub conclave_audit_bundle: u32,
-    /// The signed checkpoint that everything below is proven against.
+    /// The signed checkpoint that all proofs refer to.
     pub checkpoint: String,
-    /// All records about this secret, if it is about one; else all records.
+    /// The secret whose entries the bundle holds. Absent: all entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
-    /// From this time on, in milliseconds since 1970; absent: from the first.
+    /// The start, in Unix milliseconds. Absent: from the first entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_ms: Option<u64>,
-    /// Before this time; absent: to the checkpoint.
+    /// The exclusive end. Absent: up to the checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
-    /// Only the records with these numbers in the tree, the end excluded: a part of an archive. Then it is about
-    /// neither a secret nor a time.
+    /// The range of leaf indexes, if the bundle is part of an archive. It then has no secret and no time
+    /// range.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaves: Option<Range<u64>>,
-    /// That the last record about the secret is its last: the siblings in the map of places, from the root down.
+    /// Proves which entry is the secret's last: the sibling hashes in the map of name keys, from the root
+    /// down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub place_proof: Vec<Hash>,
-    /// The last record about the secret that was pruned, if one was: the next one names its leaf.
+    /// The secret's last pruned entry, if any. The following entry refers to its leaf.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pruned: Option<Preimage>,
-    /// That the checkpoint's tree begins with that of an earlier one.
+    /// Proves that the checkpoint's tree extends an earlier one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continues: Option<Continues>,
 }
 
-/// That a tree begins with an earlier one.
+/// A proof that a tree extends an earlier one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Continues {
-    /// How many records the earlier one has.
+    /// The size of the earlier tree.
     pub size: u64,
     /// The consistency proof of RFC 9162.
     pub proof: Vec<Hash>,
 }
 
-/// A record's line.
+/// One entry with its inclusion proof.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProvenRecord {
-    /// Its number in the tree.
+    /// Its leaf index.
     pub leaf: u64,
-    /// In milliseconds since 1970. Like the next two it stands in `preimage` too, and here to be read.
+    /// Unix milliseconds. This field and the next two are readable copies of values in `preimage`.
     pub time_ms: u64,
-    /// What was asked for.
+    /// The action.
     pub action: String,
-    /// How it ended.
+    /// The outcome.
     pub outcome: String,
-    /// What its leaf is the hash of; `docs/audit-formats.md` has the layout.
+    /// The bytes that hash to its leaf. `docs/reference/audit-formats.md` has the layout.
     #[serde(with = "base64_text")]
     pub preimage: Vec<u8>,
     /// The audit path of RFC 9162, from the leaf up.
     pub proof: Vec<Hash>,
-    /// Who, from where, about what. Absent where the cluster wrote it itself; and, unless the bundle is about a
-    /// secret, of the neighbours of what was asked for, which show that nothing is missing between.
+    /// The decrypted part: caller, address and secret. Absent for entries that the cluster wrote itself.
+    /// Unless the bundle is for one secret, it is also absent for the two neighboring entries that prove the
+    /// range complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opening: Option<Opening>,
 }
 
-/// What the leaf of a record is the hash of, alone.
+/// The bytes that hash to an entry's leaf, without a proof.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Preimage(#[serde(with = "base64_text")] pub Vec<u8>);
 
-/// The sealed part of a record, opened.
+/// The decrypted part of an entry, which opens its commitment.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Opening {
     /// The key of the commitment: HMAC-SHA-256 over `plain`.
     pub salt: Hash,
-    /// The plain record, as canonical JSON (RFC 8785).
+    /// The plaintext, as canonical JSON (RFC 8785).
     pub plain: String,
 }
 
-/// The last line.
+/// The trailer line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct End {
-    /// How many records stand before it.
+    /// The number of entries in the bundle.
     pub records: u64,
 }
 

@@ -1,10 +1,10 @@
-//! What the streams take and send, shared by server and client: a request is a query, an event is a
-//! CloudEvent (1.0) in JSON. The schemas are in `docs/schemas`.
+//! The wire types of the audit and change streams. A request is a query string, and an event is a CloudEvent
+//! 1.0 in JSON. The schemas are in `docs/schemas`.
 //!
 //! | `type` | `data` |
 //! |---|---|
-//! | `dev.conclave.audit.` and the action | [`AuditEvent`], or what Vault's audit devices write |
-//! | `dev.conclave.secret.` and what became of it | [`ChangeEvent`] |
+//! | `dev.conclave.audit.` and the action | [`AuditEvent`], or lines in Vault's audit format |
+//! | `dev.conclave.secret.` and the kind of change | [`ChangeEvent`] |
 //! | `dev.conclave.stream.pruned` | [`PrunedEvent`] |
 //! | `dev.conclave.stream.closing` | [`ClosingEvent`] |
 
@@ -13,18 +13,18 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// One event, in CloudEvents' envelope.
+/// One event in a CloudEvents envelope.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CloudEvent<Data> {
     /// `1.0`
     pub specversion: String,
-    /// Unique for its source: of a record, its number.
+    /// Unique within its source. For an audit entry or a change, it is the audit sequence number.
     pub id: String,
     /// The stream and its cluster.
     pub source: String,
     #[serde(rename = "type")]
     pub kind: String,
-    /// The secret's name, where it is about one.
+    /// The secret's name, if the event is about one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
     /// RFC 3339.
@@ -32,37 +32,38 @@ pub struct CloudEvent<Data> {
     pub data: Data,
 }
 
-/// An audit record.
+/// An audit entry in a stream.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuditEvent {
-    /// Its leaf in the audit's tree. Before any restore that is the event's number less one.
+    /// Its leaf index in the audit log's Merkle tree. Unless the cluster was restored, that is the event's ID
+    /// minus one.
     pub leaf: u64,
     #[serde(flatten)]
     pub record: AuditEntry,
 }
 
-/// A secret was changed. Who did it is not told, nor any value.
+/// A change to a secret. It includes neither the caller nor a value.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ChangeEvent {
-    /// Its name.
+    /// The secret's name.
     pub secret: String,
-    /// The store that it lies in, where that is not setec's.
+    /// The mount, unless it is the default mount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
-    /// The version that was made, activated or deleted; `None`: it was about the whole secret.
+    /// The version that was created, activated or deleted. `None` if the change affects the whole secret.
     pub version: Option<u32>,
 }
 
-/// Events that would have followed were pruned with the audit.
+/// A range of events is missing because their audit entries were pruned.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PrunedEvent {
-    /// The number of the first that is gone.
+    /// The ID of the first missing event.
     pub first: u64,
-    /// The number of the last.
+    /// The ID of the last missing event.
     pub last: u64,
 }
 
-/// The stream ends.
+/// The last event of a stream.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClosingEvent {
     pub reason: ClosingReason,
@@ -72,49 +73,49 @@ pub struct ClosingEvent {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClosingReason {
-    /// The node is stopping: go on at another.
+    /// The node is shutting down. Resume on another one.
     Stopping,
-    /// The node has no keys any more: go on at another.
+    /// The node was sealed. Resume on another one.
     Sealed,
-    /// The node cannot read the records now: go on at another.
+    /// The node cannot read the audit log now. Resume on another one.
     Unavailable,
-    /// The caller is not known any more, or has no right to this any more.
+    /// The caller is no longer authenticated, or has lost the permission.
     Denied,
-    /// Everything before `until_ms` was told.
+    /// All events before `until_ms` were sent.
     Finished,
 }
 
-/// Which events are wanted. What is left out is left open.
+/// The start and the filters of a stream. An unset filter matches everything.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StreamRequest {
-    /// After the event with this number; 0: from the beginning. Default: from now on. The header
-    /// `Last-Event-ID` outranks it.
+    /// Start after the event with this ID; 0 starts at the beginning. Default: new events only. The
+    /// `Last-Event-ID` header overrides it.
     pub after: Option<u64>,
-    /// From this time on.
+    /// Start at this time.
     pub since_ms: Option<u64>,
-    /// Before this time: the stream ends there.
+    /// End the stream before this time.
     pub until_ms: Option<u64>,
-    /// About secrets whose names match this pattern, in which `*` stands for anything.
+    /// Only secrets whose names match this pattern, in which `*` matches anything.
     pub secret: Option<String>,
-    /// Of this action, in the words of [`AuditEntry::action`].
+    /// Only this [`AuditEntry::action`].
     pub action: Option<String>,
-    /// With this outcome, in the words of [`AuditEntry::outcome`]. Only of the audit, as the next two.
+    /// Only this [`AuditEntry::outcome`]. This filter and the following ones apply only to the audit stream.
     pub outcome: Option<String>,
-    /// By this principal.
+    /// Only this principal.
     pub principal: Option<String>,
-    /// By this API.
+    /// Only this API.
     pub api: Option<String>,
-    /// By this subject, as whoever identified it says that.
+    /// Only this subject, as named by the identity provider or the certificate.
     pub subject: Option<String>,
-    /// For this purpose, in the words of [`AuditEntry::purpose`].
+    /// Only this [purpose](crate::audit_entry::ToldAccess::purpose).
     pub purpose: Option<String>,
-    /// With this effect: `permit`, `deny` or `indeterminate`.
+    /// Only this effect: `permit`, `deny` or `indeterminate`.
     pub effect: Option<String>,
-    /// `vault`: `data` is a list of what Vault's audit devices write of the record.
+    /// With `vault`, each event's `data` is a list of lines in the format of Vault's audit devices.
     pub format: Option<String>,
 }
 
-/// Why a query is none for a stream.
+/// A stream's query string is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{parameter}: {reason}")]
 pub struct QueryError {
@@ -123,7 +124,7 @@ pub struct QueryError {
 }
 
 impl<Data> CloudEvent<Data> {
-    /// An event of this time.
+    /// Creates an event without a subject.
     pub fn new(id: String, source: String, kind: String, time: Timestamp, data: Data) -> Self {
         Self {
             specversion: "1.0".to_owned(),
@@ -138,12 +139,12 @@ impl<Data> CloudEvent<Data> {
 }
 
 impl PrunedEvent {
-    /// Its `type`.
+    /// The event's `type`.
     pub const KIND: &str = "dev.conclave.stream.pruned";
 }
 
 impl ClosingEvent {
-    /// Its `type`.
+    /// The event's `type`.
     pub const KIND: &str = "dev.conclave.stream.closing";
 }
 
@@ -160,12 +161,12 @@ impl fmt::Display for ClosingReason {
 }
 
 impl StreamRequest {
-    /// Reads a query strictly.
+    /// Parses a query string. Unknown and repeated parameters are errors.
     pub fn from_query(query: &str) -> Result<Self, QueryError> {
         let mut request = Self::default();
         for (parameter, value) in form_urlencoded::parse(query.as_bytes()) {
             let refused = |reason| QueryError {
-                // Whoever sends a long one knows how it begins.
+                // Truncate a long name; its start is enough to recognize it.
                 parameter: parameter.chars().take(30).collect(),
                 reason,
             };
@@ -193,7 +194,7 @@ impl StreamRequest {
         Ok(request)
     }
 
-    /// The inverse.
+    /// The inverse of [`Self::from_query`].
     pub fn to_query(&self) -> String {
         let number = |number: Option<u64>| number.map(|number| number.to_string());
         let parameters = [

@@ -1,6 +1,6 @@
-//! The messages of Conclave's own API, shared by server and client. JSON; field names as here.
+//! The JSON requests and responses of the native API, shared by the server and the client.
 //!
-//! | route | request | answer | right |
+//! | route | request | response | permission |
 //! |---|---|---|---|
 //! | `GET /conclave/v1/health` | – | [`Health`] | none |
 //! | `GET /conclave/v1/status` | – | [`Status`] | `operate` |
@@ -10,10 +10,10 @@
 //! | `GET /conclave/v1/audit/key` | – | [`AuditKey`] | `audit` |
 //! | `POST /conclave/v1/audit/checkpoint` | [`AuditCheckpointRequest`] | [`AuditCheckpoint`] | `audit` |
 //! | `GET /conclave/v1/audit/checkpoint` | – | a signed note, in plain text | `audit` |
-//! | `GET /conclave/v1/audit/tile/<L>/<N>[.p/<W>]` | – | hashes, as C2SP's tlog-tiles has them | `audit` |
+//! | `GET /conclave/v1/audit/tile/<L>/<N>[.p/<W>]` | – | hashes, in the C2SP tlog-tiles format | `audit` |
 //! | `POST /conclave/v1/audit/export` | [`AuditExportRequest`] | [`AuditExport`] | `audit` |
 //! | `GET /conclave/v1/audit/stream` | a query, [`StreamRequest`] | events ([`events`]) | `audit` |
-//! | `GET /conclave/v1/events/stream` | the same | events | any; `info` for each secret |
+//! | `GET /conclave/v1/events/stream` | a query, [`StreamRequest`] | events | any; `info` for each secret |
 //! | `POST /conclave/v1/secrets/create-version` | [`CreateVersion`] | [`VersionCreated`] | `create-version`, and `activate` to activate |
 //! | `POST /conclave/v1/secrets/delete` | [`DeleteSecret`] | [`SecretDeleted`] | `delete` |
 //! | `POST /conclave/v1/secrets/import` | [`ImportSecret`] | [`SecretImported`] | `put`, `create-version`, `activate` and `delete` |
@@ -22,11 +22,11 @@
 //! | `POST /conclave/v1/cluster/add` | [`AddMember`] | [`MemberChanged`] | `operate` |
 //! | `POST /conclave/v1/cluster/promote` | [`MemberId`] | [`MemberChanged`] | `operate` |
 //! | `POST /conclave/v1/cluster/remove` | [`MemberId`] | [`MemberChanged`] | `operate` |
-//! | `POST /conclave/v1/cluster/replace` | [`MemberId`] (the predecessor) | [`MemberChanged`] | `operate` |
+//! | `POST /conclave/v1/cluster/replace` | [`MemberId`] (the old member) | [`MemberChanged`] | `operate` |
 //! | `POST /conclave/v1/cluster/transfer` | [`TransferLeadership`] | [`MemberChanged`] (the new leader) | `operate` |
 //! | `POST /conclave/v1/cluster/verify` | [`Verify`] | [`Verification`] | `operate` |
 //! | `GET /conclave/v1/seal` | – | [`SealStatus`] | `operate` |
-//! | `POST /conclave/v1/seal/retry` | – | [`SealStatus`], also of a node that stays sealed | `operate` |
+//! | `POST /conclave/v1/seal/retry` | – | [`SealStatus`], even if the node stays sealed | `operate` |
 //! | `POST /conclave/v1/seal/rotate` | – | [`SealStatus`] | `operate` |
 //! | `POST /conclave/v1/seal/rotate-after-leak` | – | [`SealStatus`] | `operate` |
 //! | `POST /conclave/v1/seal/rekey` | [`Rekey`] | [`SealStatus`] | `operate` |
@@ -35,7 +35,7 @@
 //! | `POST /conclave/v1/certificates/rotate` | [`RotateAuthority`] | [`AuthorityRotated`] | `operate` |
 //! | `GET /conclave/v1/mounts/removed` | – | [`RemovedMounts`] | `operate` |
 //! | `POST /conclave/v1/mounts/restore` | [`RestoreMount`] | [`RemovedMount`] | `operate` |
-//! | `POST /conclave/v1/vault/root-token` | – | [`RootToken`] | `operate`, and all others on all secrets |
+//! | `POST /conclave/v1/vault/root-token` | – | [`RootToken`] | an administrator |
 //! | `GET /conclave/v1/keys` | – | [`ApiKeyList`] | `operate` |
 //! | `POST /conclave/v1/keys/create-scaleway` | [`CreateScalewayKey`] | [`ScalewayKey`] | `operate`, and the key's permissions in its mounts |
 //! | `POST /conclave/v1/keys/create` | [`CreateAuthKey`] | [`MadeKey`] | `operate` |
@@ -45,12 +45,12 @@
 //! | `POST /conclave/v1/devices/approve` | [`ApproveDevice`] | [`DeviceEntry`] | `operate` |
 //! | `POST /conclave/v1/devices/delete` | [`DeleteDevice`] | [`DeviceEntry`] | `operate` |
 //! | `GET /conclave/v1/join` | – | [`Authorities`] | none |
-//! | `POST /conclave/v1/join` | [`Join`] | [`JoinAnswer`] | a key that enrols machines |
-//! | `POST /conclave/v1/renew` | [`Renew`] | [`MachineCertificate`] | a machine's own certificate |
-//! | `GET /conclave/v1/device` | – | [`OwnDevice`] | the same |
+//! | `POST /conclave/v1/join` | [`Join`] | [`JoinAnswer`] | an auth key |
+//! | `POST /conclave/v1/renew` | [`Renew`] | [`MachineCertificate`] | a device certificate |
+//! | `GET /conclave/v1/device` | – | [`OwnDevice`] | a device certificate |
 //!
-//! Any other answer is an [`ErrorBody`]. Times are milliseconds since 1970-01-01T00:00:00Z; ids are
-//! decimal (Raft ids) or lower-case hexadecimal (everything else).
+//! Any other response is an [`ErrorBody`]. Times are Unix milliseconds; IDs are
+//! decimal (Raft IDs) or lower-case hexadecimal (everything else).
 //!
 //! [`StreamRequest`]: super::events::StreamRequest
 //! [`events`]: super::events
@@ -77,17 +77,17 @@ use zeroize::Zeroizing;
 
 pub use crate::audit_entry::AuditEntry;
 
-/// Adds exactly this version. It holds a value, so it cannot be printed.
+/// Creates exactly this version. It holds a value, so it cannot be printed.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateVersion<'a> {
-    /// The secret's name. One that is not there is made.
+    /// The secret's name. The secret is created if it does not exist.
     pub secret: String,
     /// From 1 to 4,294,967,295. It must never have had a value.
     pub version: u32,
-    /// Whether it becomes the active version. Else that stays which is, if any.
+    /// Whether it becomes the active version. Otherwise the active version does not change.
     pub activate: bool,
-    /// A string in standard base64, as it stands in the body.
+    /// A JSON string in standard base64, borrowed from the body.
     #[serde(borrow)]
     pub value: &'a RawValue,
 }
@@ -100,14 +100,14 @@ pub struct DeleteSecret {
     pub secret: String,
 }
 
-/// The secret does not exist any more.
+/// The response to [`DeleteSecret`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SecretDeleted {
-    /// False if it did not exist before either.
+    /// False if the secret did not exist.
     pub deleted: bool,
 }
 
-/// A version was added.
+/// The response to [`CreateVersion`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VersionCreated {
     /// Its number.
@@ -116,257 +116,258 @@ pub struct VersionCreated {
     pub active: bool,
 }
 
-/// An answer that is no success.
+/// The body of an error response.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ErrorBody {
     pub error: ErrorDetail,
 }
 
-/// What went wrong.
+/// An error's code and message.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ErrorDetail {
-    /// What went wrong, for programs.
+    /// The machine-readable code.
     pub code: ErrorCode,
-    /// What went wrong, for people.
+    /// The human-readable message.
     pub message: String,
 }
 
-/// What went wrong, for programs. Each has one HTTP status.
+/// A machine-readable error code. Each has one HTTP status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorCode {
-    /// 400: the request is not one that can be understood.
+    /// 400: the request is malformed.
     InvalidRequest,
-    /// 401: the key that was presented is not known, or lives no longer.
+    /// 401: the key is unknown, expired or deleted.
     UnknownKey,
-    /// 403: the caller is unknown or has no right to this.
+    /// 403: the caller is not authenticated, or lacks the permission.
     Denied,
-    /// 404: there is nothing there.
+    /// 404: the object or route does not exist.
     NotFound,
-    /// 405: the route takes another method.
+    /// 405: the route does not support this method.
     MethodNotAllowed,
     /// 408: the request body was sent too slowly.
     TooSlow,
-    /// 409: the present state of the cluster refuses this; the message says what to do.
+    /// 409: the request conflicts with the cluster's state. The message says what to do.
     Conflict,
-    /// 413: too large.
+    /// 413: the request is too large.
     TooLarge,
-    /// 421: this host is not served here.
+    /// 421: the `Host` header is not allowed.
     UnknownHost,
-    /// 429: over a rate.
+    /// 429: a rate limit was exceeded.
     RateLimited,
     /// 503: this node is sealed.
     Sealed,
-    /// 503: no majority answered in time; the outcome is unknown.
+    /// 503: no quorum responded in time, so the outcome is unknown.
     OutcomeUnknown,
-    /// 503: no leader, too much waiting, or no space; nothing was done.
+    /// 503: there is no leader, the node is overloaded, or its disk is full. Nothing was changed.
     Unavailable,
-    /// 500: this node is damaged or has a defect.
+    /// 500: data corruption or a bug on this node.
     Internal,
 }
 
-/// Revokes one certificate, for good. Exactly one of `certificate` and `fingerprint` is given.
+/// Revokes one certificate permanently. Set exactly one of `certificate` and `fingerprint`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RevokeCertificate {
-    /// The certificate by PEM; of a chain the first.
+    /// The certificate as PEM. Of a chain, the first is revoked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
     /// Its SHA-256 fingerprint in hexadecimal, with or without colons.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
-    /// Also if the caller calls by it, or a node uses it now.
+    /// Revoke it even if the caller or a node is using it.
     #[serde(default)]
     pub although_in_use: bool,
 }
 
-/// A certificate is revoked.
+/// The response to [`RevokeCertificate`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CertificateRevoked {
     /// Its SHA-256 fingerprint.
     pub fingerprint: String,
-    /// Whom it names, where that is known.
+    /// The principal or node that it names, if known.
     pub name: Option<String>,
-    /// Whether it was revoked before.
+    /// Whether it was already revoked.
     pub was_revoked: bool,
 }
 
-/// Has another certificate authority sign for machines that join.
+/// Rotates the CA that signs device certificates.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RotateAuthority {
-    /// Whether the earlier ones may be somebody else's: no certificate of theirs counts from then on.
+    /// Stop trusting the earlier CAs immediately, because their keys may have leaked.
     #[serde(default)]
     pub after_leak: bool,
 }
 
-/// Another authority signs for machines.
+/// The response to [`RotateAuthority`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuthorityRotated {
-    /// Until when certificates of the earlier ones count. `null`: they do not.
+    /// Until when certificates of the earlier CAs are accepted. `None` if they are not.
     pub earlier_until_ms: Option<u64>,
 }
 
-/// Mounts of Vault's API that were taken away and can be brought back, the latest first.
+/// The disabled Vault mounts that can be restored, newest first.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RemovedMounts {
     pub mounts: Vec<RemovedMount>,
 }
 
-/// One of them.
+/// A disabled mount.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RemovedMount {
-    /// By which it is told from others that lay there.
+    /// Distinguishes it from other mounts that had the same path.
     pub accessor: String,
-    /// What answers there: `kv`, `approle`.
+    /// The mount's type, such as `kv` or `approle`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Its path from the root namespace, which ends in a slash.
+    /// Its path from the root namespace, with a trailing slash.
     pub path: String,
-    /// When it was taken away.
+    /// When it was disabled.
     pub removed_ms: u64,
-    /// Until when it can be brought back. `None`: for ever.
+    /// Until when it can be restored. `None` if there is no limit.
     pub until_ms: Option<u64>,
 }
 
-/// Brings a mount back.
+/// Restores a disabled mount.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreMount {
-    /// Its path from the root namespace, or its accessor. Of several that lay at a path the latest is meant.
+    /// Its path from the root namespace, or its accessor. A path selects the most recently disabled mount
+    /// there.
     pub mount: String,
 }
 
-/// A token that may do everything in Vault's API, until it is revoked. It cannot be printed.
+/// A Vault root token, valid until it is revoked. It cannot be printed.
 #[derive(Serialize, Deserialize)]
 pub struct RootToken {
-    /// What its holder presents. It is kept nowhere.
+    /// The token. The cluster does not store it.
     #[serde(with = "wiped_text")]
     pub token: Zeroizing<String>,
-    /// By which it is found and revoked without that.
+    /// Its accessor, for looking it up and revoking it.
     pub accessor: String,
 }
 
-/// Makes a key for Scaleway's API.
+/// Creates a Scaleway API key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateScalewayKey {
-    /// The project that it is for, a UUID. `None`: the default one.
+    /// The project's UUID. `None` is the default project.
     #[serde(default)]
     pub project_id: Option<String>,
-    /// What may be done: each includes the ones before it.
+    /// The key's permission level.
     pub permission: Permission,
-    /// With the secrets in this folder and below it. `None`: with all of the project.
+    /// Restricts the key to this folder and below. `None` is the whole project.
     #[serde(default)]
     pub path: Option<String>,
-    /// How long it lives. `None`: until it is deleted.
+    /// The key's TTL. `None` means that it does not expire.
     #[serde(default)]
     pub ttl_ms: Option<u64>,
 }
 
-/// A key for Scaleway's API. It cannot be printed.
+/// A new Scaleway API key. It cannot be printed.
 #[derive(Serialize, Deserialize)]
 pub struct ScalewayKey {
-    /// By which it is found and deleted.
+    /// The key's public ID.
     pub access_key: String,
-    /// What its holder presents. It is kept nowhere.
+    /// The secret key. The cluster does not store it.
     #[serde(with = "wiped_text")]
     pub secret_key: Zeroizing<String>,
-    /// The project that it is for.
+    /// The key's project.
     pub project_id: String,
-    /// When it ends, if it does.
+    /// When it expires, if it does.
     pub expires_ms: Option<u64>,
 }
 
-/// The keys that live.
+/// The valid API keys and auth keys.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ApiKeyList {
-    /// The oldest first.
+    /// The keys, oldest first.
     pub keys: Vec<ApiKeyEntry>,
-    /// Whether there are more than are listed.
+    /// Whether the list is truncated.
     pub has_more: bool,
 }
 
-/// A key, without what its holder presents.
+/// A key's metadata, without its secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ApiKeyEntry {
-    /// By which it is deleted; for Scaleway's API the access key.
+    /// The key's ID. For a Scaleway key, it is the access key.
     pub id: String,
-    /// What it allows.
+    /// The key's kind and capabilities.
     #[serde(flatten)]
     pub allows: KeyAllows,
-    /// What people say of it.
+    /// The key's description.
     pub description: String,
-    /// To whom it belongs. `None`: to nobody, as what OAuth clients make.
+    /// The key's owner. `None` if it has none, like keys that OAuth clients create.
     pub owner: Option<String>,
-    /// When it was made.
+    /// When it was created.
     pub created_ms: u64,
-    /// When it ends, if it does.
+    /// When it expires, if it does.
     pub expires_ms: Option<u64>,
 }
 
-/// What a key allows, by its kind.
+/// A key's kind and capabilities.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum KeyAllows {
-    /// Something on a project's secrets, in Scaleway's API.
+    /// A Scaleway API key.
     Scaleway {
-        /// The project that it is for.
+        /// The key's project.
         project_id: String,
-        /// What may be done.
+        /// The key's permission level.
         permission: Permission,
-        /// With the secrets in this folder and below it.
+        /// The folder that the key is restricted to.
         path: String,
     },
-    /// To enrol machines.
+    /// An auth key, which enrolls devices.
     Auth(EnrolsMachines),
-    /// To call Tailscale's API, and the others with the scope `secrets`.
+    /// A Tailscale API key. With the scope `secrets`, it also works in the other APIs.
     Api(TailnetRights),
-    /// To get tokens that do so for an hour.
+    /// An OAuth client, which obtains one-hour tokens with these permissions.
     Client(TailnetRights),
 }
 
-/// Makes a key that enrols machines.
+/// Creates an auth key, which enrolls devices.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CreateAuthKey {
-    /// More than one machine.
+    /// Whether more than one device can join with it.
     pub reusable: bool,
-    /// Each is removed once it has been away for 30 minutes.
+    /// Whether its devices are removed after 30 minutes offline.
     pub ephemeral: bool,
-    /// None waits for approval.
+    /// Whether its devices skip approval.
     pub preauthorized: bool,
-    /// What they are tagged with.
+    /// The tags of its devices.
     pub tags: Tags,
-    /// What people say of the key.
+    /// The key's description.
     pub description: String,
-    /// How long it lives. `None`: 90 days, which is the longest.
+    /// The key's TTL. The default and maximum is 90 days.
     pub ttl_ms: Option<u64>,
 }
 
-/// Makes a key to call APIs with.
+/// Creates a Tailscale API key.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CreateApiKey {
-    /// What it opens. One at least.
+    /// The key's scopes; at least one.
     pub scopes: Scopes,
-    /// What its holder is tagged with: grants name it, and it can give no other tags away.
+    /// The key's tags. Grants can name them, and the key can assign no other tags.
     pub tags: Tags,
-    /// What people say of the key.
+    /// The key's description.
     pub description: String,
-    /// How long it lives. `None`: 90 days, which is the longest.
+    /// The key's TTL. The default and maximum is 90 days.
     pub ttl_ms: Option<u64>,
 }
 
-/// A key of Tailscale's API that was made. It cannot be printed.
+/// A new auth key or Tailscale API key. It cannot be printed.
 #[derive(Serialize, Deserialize)]
 pub struct MadeKey {
-    /// By which it is found and deleted.
+    /// The key's public ID.
     pub id: String,
-    /// What its holder presents. It is kept nowhere.
+    /// The key itself. The cluster does not store it.
     #[serde(with = "wiped_text")]
     pub key: Zeroizing<String>,
-    /// When it ends.
+    /// When it expires.
     pub expires_ms: Option<u64>,
 }
 
@@ -376,17 +377,17 @@ pub struct MadeKey {
 pub struct DeleteApiKey {
     /// [`ApiKeyEntry::id`]
     pub id: String,
-    /// Whether the machines go as well that joined with it.
+    /// Also delete the devices that joined with it.
     #[serde(default)]
     pub with_devices: bool,
 }
 
-/// What was deleted.
+/// The response to [`DeleteApiKey`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DeletedApiKey {
-    /// The key's id.
+    /// The key's ID.
     pub id: String,
-    /// How many machines went with it.
+    /// The number of devices that were deleted with it.
     pub devices: usize,
 }
 
@@ -403,89 +404,91 @@ mod wiped_text {
     }
 }
 
-/// The certificates that are revoked, and those that were shown to this node since it started.
+/// The revoked certificates, and those presented to this node since it started.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CertificateList {
-    /// In the order of their fingerprints.
+    /// Sorted by fingerprint.
     pub certificates: Vec<KnownCertificate>,
 }
 
-/// A certificate that a node knows.
+/// A certificate that is revoked, or that a node has seen.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KnownCertificate {
-    /// Its SHA-256 fingerprint; of a revoked one only the first half, where somebody deleted the rest.
+    /// Its SHA-256 fingerprint. For a revoked certificate whose details were deleted, only the first half.
     pub fingerprint: String,
     /// Whether it is revoked.
     pub revoked: bool,
     /// When it was revoked.
     pub revoked_ms: Option<u64>,
-    /// Whom it names: a client as `type:name`, a node as `conclave://CLUSTER/NODE`.
+    /// Its subject: `type:name` for a client, `conclave://CLUSTER/NODE` for a node.
     pub name: Option<String>,
-    /// When it ends.
+    /// When it expires.
     pub expires_ms: Option<u64>,
-    /// When it was last shown to this node.
+    /// When it was last presented to this node.
     pub last_shown_ms: Option<u64>,
-    /// The address that it was last shown from; none of this node's own.
+    /// The address that last presented it. `None` for this node's own certificates.
     pub shown_from: Option<String>,
-    /// Connections with this node that are open by it.
+    /// The number of open connections to this node that use it.
     pub open_connections: usize,
 }
 
-/// How a node stands, for load balancers. The HTTP status tells the states apart.
+/// A node's health, for load balancers. The HTTP status also reflects the state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Health {
-    /// The state that the HTTP status stands for.
+    /// The node's state.
     pub state: HealthState,
 }
 
-/// A node's state, worst first where several hold: `halted`, `removed`, `sealed`, `no_quorum`,
-/// `no_space`, `clock`, then its role. Every 2xx serves, so a load balancer that takes 200 to 299 as healthy
-/// sends clients to all nodes that serve, and one that takes 200 alone to the leader.
+/// A node's state. If several apply, the first of these is reported: `halted`, `removed`, `sealed`,
+/// `no_quorum`, `no_space`, `clock`, then its role.
+///
+/// Every node with a 2xx status is ready. A load balancer that accepts 200 to 299 uses all ready nodes, and
+/// one that accepts only 200 uses the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HealthState {
-    /// 200: leads and serves.
+    /// 200: the leader.
     Leader,
-    /// 202: follows, and serves through the leader.
+    /// 202: a follower, which forwards to the leader.
     Follower,
-    /// 203: receives the log, does not vote yet, and serves through the leader.
+    /// 203: a learner, which does not vote yet and forwards to the leader.
     Learner,
-    /// 203: serves, but may not lead because its clock is wrong.
+    /// 203: ready, but cannot become the leader because its clock is wrong.
     Clock,
-    /// 410: was a member and is none any more; it takes part in nothing.
+    /// 410: removed from the cluster.
     Removed,
-    /// 500: halted; the log says why.
+    /// 500: halted. The log says why.
     Halted,
-    /// 503: has no seal key.
+    /// 503: sealed.
     Sealed,
-    /// 504: knows of no leader that a majority follows, or has not received yet what the others store.
+    /// 504: has no leader with a quorum, or has not caught up with the cluster yet.
     NoQuorum,
-    /// 507: its disk is below its reserve.
+    /// 507: free disk space is below the reserve.
     NoSpace,
 }
 
-/// Everything about a node.
+/// A node's Raft, seal, audit log and disk status.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Status {
-    /// The cluster's id; `None` before it is formed or joined.
+    /// The cluster's ID. `None` until the node has bootstrapped or joined a cluster.
     pub cluster_id: Option<String>,
     /// The configured cluster name.
     pub cluster_name: String,
-    /// The Raft id of this node's data directory; `None` while it is empty.
+    /// The Raft ID of this node's data directory. `None` while it is empty.
     pub node_id: Option<u64>,
     /// The configured node name.
     pub node_name: String,
-    /// This node's part.
+    /// This node's Raft role.
     pub role: NodeRole,
-    /// Whether it was a member and is none any more; it takes part in nothing then.
+    /// Whether this node was removed from the cluster.
     #[serde(default)]
     pub removed: bool,
-    /// Whether no majority has confirmed anything to this node of late; it serves nothing then.
+    /// Whether this node has had no recent confirmation from a quorum. It then serves no requests.
     #[serde(default)]
     pub quorum_lost: bool,
-    /// The Raft id of the leader, as far as this node knows.
+    /// The leader's Raft ID, as far as this node knows.
     pub leader_id: Option<u64>,
-    /// The present term.
+    /// The current Raft term.
     pub term: u64,
     /// Index of the last entry in the log.
     pub last_log_index: Option<u64>,
@@ -497,81 +500,81 @@ pub struct Status {
     pub snapshot_index: Option<u64>,
     /// Index of the last entry purged from the log.
     pub purged_index: Option<u64>,
-    /// Whether this node has no keys open, also while it only waits for them.
+    /// Whether this node has no decrypted keyring, including while it waits for one.
     pub sealed: bool,
-    /// What is wrong with its seal key; `None` also while it only waits.
+    /// What is wrong with its seal key. `None` if it is unsealed or only waiting.
     pub sealed_reason: Option<String>,
-    /// What it waits for before it can serve, though nothing is wrong with its seal key: to be let into the cluster, or for
-    /// what is stored there.
+    /// What it is waiting for if its seal key is fine: to be added to the cluster, or to receive the
+    /// cluster's data.
     #[serde(default)]
     pub waits_for: Option<String>,
-    /// Why it will start sealed, though it has its keys now.
+    /// Why it will be sealed after a restart, although it is unsealed now.
     #[serde(default)]
     pub seal_warning: Option<String>,
     /// The state's digest at `state_digest_index`.
     pub state_digest: Option<String>,
-    /// The last index at which the digest was kept.
+    /// The last index at which the digest was saved.
     pub state_digest_index: Option<u64>,
-    /// Age of this node's last quorum confirmation; `None`: it had none yet.
+    /// The age of this node's last quorum confirmation. `None` if it has had none.
     pub staleness_ms: Option<u64>,
     /// Conclave's version.
     pub version: String,
-    /// The version of apply's rules in force.
+    /// The state machine version in effect.
     pub rules_version: u32,
-    /// Whether the cluster was made for development.
+    /// Whether this is a development cluster.
     pub dev: bool,
     /// State time.
     pub state_time_ms: u64,
-    /// Distance of this node's wall clock from the voters' median, once compared.
+    /// The offset of this node's clock from the median of the voters' clocks, once measured.
     pub clock_skew_ms: Option<i64>,
-    /// Whether its clock keeps this node from leading.
+    /// Whether clock skew prevents this node from becoming the leader.
     pub clock_refuses_lead: bool,
-    /// How far this node is with a verification; `None`: none runs.
+    /// The progress of a running verification.
     #[serde(default)]
     pub verification: Option<VerificationProgress>,
-    /// Whether a change of the membership is between its two steps: old and new voters both decide.
+    /// Whether the cluster is in joint consensus, where both the old and the new voters must agree.
     #[serde(default)]
     pub joint: bool,
-    /// Digest of the grants in force on this node.
+    /// The digest of the grants in effect on this node.
     pub grants_digest: String,
-    /// Why the grants could not be read the last time they should have been.
+    /// Why the last attempt to load the grants failed.
     pub grants_error: Option<String>,
-    /// Which rights over the cluster the grants give nobody any more, if somebody had them before a reload.
+    /// Set if a reload removed `operate` or `audit` from the last principal that had it.
     #[serde(default)]
     pub grants_warning: Option<String>,
-    /// What else the last reload (SIGHUP) left as it was, and why: certificates, lists of revoked ones, the
-    /// configuration itself. Of the seal key `seal_warning` tells.
+    /// What else the last reload (SIGHUP) could not load, and why: certificates, CRLs or the configuration.
+    /// Seal key problems are in `seal_warning`.
     #[serde(default)]
     pub reload_errors: Vec<String>,
-    /// Bytes of audit records kept.
+    /// The size of the retained audit log.
     pub audit_bytes: u64,
-    /// The limit of those.
+    /// The audit log's size limit.
     pub audit_limit_bytes: u64,
-    /// What happens there.
+    /// What happens at that limit.
     #[serde(default)]
     pub audit_at_limit: AtAuditLimit,
-    /// Days after which records are pruned; 0: none is for its age.
+    /// The age in days at which entries are pruned. 0 means no age limit.
     #[serde(default)]
     pub audit_keep_days: u32,
-    /// How many audit records were made, pruned ones included.
+    /// The number of audit entries ever written, including pruned ones.
     #[serde(default)]
     pub audit_records: u64,
-    /// So many of them, from the first on, are archived.
+    /// The number of entries, counted from the first, that are archived.
     #[serde(default)]
     pub audit_archived_records: u64,
-    /// In how many milliseconds values are refused because the audit is full, if records go on to come as they did
-    /// and none is archived any more; `None`: never.
+    /// The estimated time until the audit log is full and secret reads are rejected, at the current rate and
+    /// without further archiving. `None` means never.
     #[serde(default)]
     pub audit_full_in_ms: Option<u64>,
     /// Free bytes on the data directory's file system.
     pub free_bytes: u64,
-    /// Whether those are below the reserve.
+    /// Whether free space is below the reserve.
     pub out_of_space: bool,
     /// Why the node halted.
     pub halted: Option<String>,
 }
 
-/// A node's part in the cluster.
+/// A node's Raft role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeRole {
@@ -583,94 +586,94 @@ pub enum NodeRole {
     Leader,
 }
 
-/// How much audit is kept. In a request, what is left out stays as it is; an answer holds all.
+/// Audit log retention. In a request, omitted fields are unchanged. A response has all fields.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuditLimit {
-    /// Bytes of records and their keys, at least 16 KiB.
+    /// The size limit, including database keys; at least 16 KiB.
     pub limit_bytes: Option<u64>,
-    /// What happens there.
+    /// What happens at the limit.
     pub at_limit: Option<AtAuditLimit>,
-    /// Days after which records are pruned, at most an hour later; 0: none is for its age.
+    /// The age in days at which entries are pruned, at most an hour late. 0 means no age limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_days: Option<u32>,
 }
 
-/// How many audit records, from the first on, are archived.
+/// The number of audit entries, counted from the first, that are archived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditArchived {
     pub records: u64,
 }
 
-/// Which audit records are wanted. What is left out is left open.
+/// An audit log query. An unset filter matches everything.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuditListRequest {
-    /// From this time on.
+    /// Only entries at or after this time.
     pub since_ms: Option<u64>,
-    /// Before this time.
+    /// Only entries before this time.
     pub until_ms: Option<u64>,
-    /// About the secret with this name.
+    /// Only entries for this secret.
     pub secret: Option<String>,
-    /// In this store, as [`AuditEntry::store`] names it; `None`: in setec's. Goes with `secret`.
+    /// The mount of `secret`, as in [`AuditEntry::store`]. `None` is the default mount.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
-    /// By this principal, as `uri:…`, `email:…`, `dns:…`, `cn:…`, `tailscale:…` or `dev`.
+    /// Only this principal, such as `cn:operator`.
     pub principal: Option<String>,
-    /// Of this action, in the words of [`AuditEntry::action`].
+    /// Only this [`AuditEntry::action`].
     pub action: Option<String>,
-    /// With this outcome, in the words of [`AuditEntry::outcome`].
+    /// Only this [`AuditEntry::outcome`].
     pub outcome: Option<String>,
-    /// By this subject, as whoever identified it says that.
+    /// Only this subject, as named by the identity provider or the certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// For this purpose, in the words of [`AuditEntry::purpose`].
+    /// Only this [purpose](crate::audit_entry::ToldAccess::purpose).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub purpose: Option<String>,
-    /// With this effect: `permit`, `deny` or `indeterminate`.
+    /// Only this effect: `permit`, `deny` or `indeterminate`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub effect: Option<String>,
-    /// Records in one page: 1 to 1000, default 100.
+    /// The page size: 1 to 1000, default 100.
     pub limit: Option<usize>,
-    /// Where the page starts: [`AuditList::next`] of the one before.
+    /// The [`AuditList::next`] of the previous page.
     pub cursor: Option<String>,
     /// Newest first. Default false.
     pub newest_first: bool,
 }
 
-/// One page of audit records.
+/// One page of audit entries.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuditList {
     pub records: Vec<AuditEntry>,
-    /// Where the next page starts; `None` at the end.
+    /// The cursor of the next page. `None` on the last page.
     pub next: Option<String>,
 }
 
-/// The keys that sign checkpoints: verifier keys of C2SP's signed notes.
+/// The public keys that verify checkpoints, in the format of C2SP signed notes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuditKey {
-    /// The log's, which every unsealed node has.
+    /// The log's key, whose private half every unsealed node has.
     pub key: String,
-    /// Each node's own, of which a majority has to sign.
+    /// Each node's own key. A quorum of these must sign.
     #[serde(default)]
     pub nodes: Vec<String>,
-    /// The log's former ones, the oldest first, which were replaced because they leaked: they vouch for nothing that was
-    /// signed since.
+    /// The log's earlier keys, oldest first. They were replaced after a leak, so do not trust anything that
+    /// they signed later.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<String>,
-    /// Those of the logs that this one goes on from, after a restore.
+    /// After a restore, the keys of the logs that this one continues.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_logs: Vec<String>,
 }
 
-/// What a new checkpoint is to prove.
+/// Requests a new checkpoint, optionally with proofs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuditCheckpointRequest {
-    /// Which record is the last one about the secret with this name.
+    /// Also prove which entry is the last one for this secret.
     pub secret: Option<String>,
-    /// That the log continues one of so many records.
+    /// Also prove that the log extends its earlier state of this size.
     pub previous_size: Option<u64>,
 }
 
@@ -679,44 +682,44 @@ pub struct AuditCheckpointRequest {
 pub struct AuditCheckpoint {
     /// A signed note, in the format of C2SP's tlog-checkpoint.
     pub checkpoint: String,
-    /// The nodes that have not signed it in time.
+    /// The nodes that did not sign in time.
     #[serde(default)]
     pub unsigned_by: Vec<String>,
-    /// How many records the log has there.
+    /// The number of entries at the checkpoint.
     pub size: u64,
-    /// The siblings of the secret in the map of places, from the root down.
+    /// The sibling hashes of the secret in the map of name keys, from the root down.
     pub place_proof: Option<Vec<Hash>>,
     /// The consistency proof of RFC 9162.
     pub consistency_proof: Option<Vec<Hash>>,
 }
 
-/// Which records are wanted with their proofs.
+/// Requests audit entries with inclusion proofs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuditExportRequest {
-    /// Proven to be in the log when it had so many records: [`AuditCheckpoint::size`].
+    /// The tree size that the proofs refer to: [`AuditCheckpoint::size`].
     pub size: u64,
-    /// About the secret with this name.
+    /// Only entries for this secret.
     pub secret: Option<String>,
-    /// From this time on.
+    /// Only entries at or after this time.
     pub since_ms: Option<u64>,
-    /// Before this time.
+    /// Only entries before this time.
     pub until_ms: Option<u64>,
-    /// From the record with this number on; there is none if that was pruned.
+    /// Start at this leaf index. The page is empty if that entry was pruned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first: Option<u64>,
-    /// Where the page starts: [`AuditExport::next`] of the one before.
+    /// The [`AuditExport::next`] of the previous page.
     pub cursor: Option<String>,
 }
 
-/// One page of records with their proofs.
+/// One page of audit entries with their proofs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuditExport {
-    /// In order, with the unopened neighbours of what was asked for.
+    /// The entries in order, plus the undecrypted neighbors of the requested range.
     pub records: Vec<ProvenRecord>,
-    /// Where the next page starts; `None` at the end.
+    /// The cursor of the next page. `None` on the last page.
     pub next: Option<String>,
-    /// Of the records about the secret that was asked for, the last that was pruned.
+    /// The requested secret's last pruned entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pruned: Option<Preimage>,
 }
@@ -727,11 +730,10 @@ pub struct ClusterMembers {
     pub cluster_id: Option<String>,
     pub leader_id: Option<u64>,
     pub term: u64,
-    /// Whether a change of the membership is between its two steps: old and new voters both decide.
+    /// Whether the cluster is in joint consensus, where both the old and the new voters must agree.
     #[serde(default)]
     pub joint: bool,
-    /// Whether no majority answered within a second: then this is what the node knew before, and the newest change may
-    /// be missing.
+    /// Whether no quorum confirmed this list within a second. It may then lack the latest change.
     #[serde(default)]
     pub unconfirmed: bool,
     pub members: Vec<MemberEntry>,
@@ -740,71 +742,71 @@ pub struct ClusterMembers {
 /// One member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MemberEntry {
-    /// The Raft id.
+    /// The Raft ID.
     pub id: u64,
     pub name: String,
     /// `host:port` of its cluster listener.
     pub address: String,
     pub voter: bool,
-    /// Known on the leader only: the last index that is durable there.
+    /// The last index that is durable on this member. Only the leader reports it.
     pub matched_index: Option<u64>,
-    /// Known on the leader only: milliseconds since it last acknowledged anything.
+    /// Milliseconds since its last acknowledgement. Only the leader reports it.
     pub last_acknowledged_ms: Option<u64>,
-    /// Known on the leader only: bytes of its log that are not durable there. What would be sent as a
-    /// snapshot is not counted.
+    /// Bytes of the leader's log that are not durable on this member, excluding what a snapshot would cover.
+    /// Only the leader reports it.
     #[serde(default)]
     pub behind_bytes: Option<u64>,
-    /// Known on the leader only: whether its disk is below its reserve.
+    /// Whether its free disk space is below the reserve. Only the leader reports it.
     #[serde(default)]
     pub disk_below_reserve: Option<bool>,
-    /// While the node that is asked sends it a snapshot: bytes of it that arrived.
+    /// While the responding node sends it a snapshot: the bytes received so far.
     #[serde(default)]
     pub snapshot_sent_bytes: Option<u64>,
-    /// While the node that is asked sends it a snapshot: bytes that it has.
+    /// While the responding node sends it a snapshot: the total size.
     #[serde(default)]
     pub snapshot_total_bytes: Option<u64>,
 }
 
-/// Adds a node.
+/// Adds a node as a learner.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AddMember {
-    /// The configured name of a node that waits with an empty directory.
+    /// The name of a node that is running with an empty data directory.
     pub name: String,
     /// How long to wait, in milliseconds. Default 60000, at most 3600000.
     #[serde(default)]
     pub timeout_ms: Option<u64>,
 }
 
-/// Names a member.
+/// Identifies the member to promote, remove or replace.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberId {
-    /// Its Raft id.
+    /// Its Raft ID.
     pub id: u64,
     /// How long to wait, in milliseconds. Default 60000, at most 3600000.
     #[serde(default)]
     pub timeout_ms: Option<u64>,
 }
 
-/// Hands leadership over.
+/// Transfers leadership.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TransferLeadership {
-    /// To this member; default: to the voter that is furthest.
+    /// The new leader's Raft ID. Default: the most up-to-date voter.
     pub to: Option<u64>,
     /// How long to wait, in milliseconds. Default 60000, at most 3600000.
     pub timeout_ms: Option<u64>,
 }
 
-/// A change of membership or leadership was done.
+/// The response to a membership change or a leadership transfer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MemberChanged {
-    /// The member that it was about; of a replacement the successor.
+    /// The affected member's Raft ID. For a replacement, it is the new member's.
     pub id: u64,
 }
 
-/// Lets every node rescan its stored state.
+/// Makes every node scan its stored state.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Verify {
@@ -812,16 +814,16 @@ pub struct Verify {
     pub timeout_ms: Option<u64>,
 }
 
-/// How far a node is with a verification.
+/// A node's progress in a verification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VerificationProgress {
     /// Bytes of its state read so far.
     pub scanned_bytes: u64,
-    /// About how many there are.
+    /// The estimated total.
     pub total_bytes: u64,
 }
 
-/// What a verification found.
+/// The result of a verification.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Verification {
     /// Whether every node was scanned and all digests agree.
@@ -829,117 +831,117 @@ pub struct Verification {
     pub nodes: Vec<NodeVerification>,
 }
 
-/// One node's part of it.
+/// One node's result in a verification.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeVerification {
     pub id: u64,
     pub name: String,
     /// The index of the state that was scanned.
     pub index: Option<u64>,
-    /// The digest by scanning every stored pair.
+    /// The digest computed by scanning every stored pair.
     pub scanned: Option<String>,
-    /// The digest updated with each write.
+    /// The digest that each write updates.
     pub running: Option<String>,
     /// Why the node could not verify.
     pub error: Option<String>,
 }
 
-/// How this node's seal stands.
+/// A node's seal status.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SealStatus {
-    /// Whether it has no keys open, as in [`Status::sealed`].
+    /// Whether it has no decrypted keyring, as in [`Status::sealed`].
     pub sealed: bool,
     /// What is wrong with its seal key, as in [`Status::sealed_reason`].
     pub reason: Option<String>,
-    /// What it waits for before it has the keyring, as in [`Status::waits_for`]. Another try of the seal key does not help.
+    /// What it is waiting for, as in [`Status::waits_for`]. Retrying the seal key does not help.
     #[serde(default)]
     pub waits_for: Option<String>,
-    /// The configured seal key's id, once read.
+    /// The ID of the configured seal key, once it has been read.
     pub seal_key_id: Option<String>,
-    /// The keyring's id.
+    /// The keyring's ID.
     pub keyring_id: Option<String>,
-    /// The newest data-key term.
+    /// The term of the newest data key.
     pub key_term: Option<u32>,
-    /// Sealing again after a rotation, as this node knows it.
+    /// This node's progress in re-encrypting after a rotation.
     pub reseal: Option<ResealProgress>,
-    /// What will keep this node from unsealing at its next start, or that the stored keyring is gone.
+    /// Why this node will stay sealed after a restart, or that the stored keyring is missing.
     pub warning: Option<String>,
 }
 
-/// Progress of sealing again.
+/// The progress of re-encryption after a key rotation.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ResealProgress {
-    /// The term that everything is sealed under afterwards.
+    /// The term of the key that data is re-encrypted with.
     pub key_term: u32,
-    /// Secrets looked at in this pass.
+    /// The number of secrets examined in this pass.
     pub secrets_seen: u64,
-    /// Sealed parts replaced since this node began.
+    /// The number of ciphertexts that this node has replaced so far.
     pub parts_resealed: u64,
-    /// Whether a pass found nothing under an older term.
+    /// Whether a complete pass found nothing encrypted with an older key.
     pub finished: bool,
 }
 
-/// Wraps the keyring under another key file.
+/// Re-encrypts the keyring with a new seal key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rekey {
-    /// The new key file, by its path on the node that is asked.
+    /// The path of the new key file on the node that receives the request.
     pub key_file: String,
 }
 
-/// By what clients know the nodes.
+/// The CAs that sign the nodes' API certificates.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Authorities {
-    /// Certificates by PEM. `None`: the API's certificate is of another authority, which the node does not have.
+    /// The certificates as PEM. `None` if the node does not have the CA that signed its API certificate.
     pub authorities: Option<String>,
 }
 
-/// A machine asks to be let in, or whether it is by now. It cannot be printed.
+/// A device's request to enroll, repeated while it waits for approval. It cannot be printed.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Join {
-    /// The key that was made for it.
+    /// The auth key.
     #[serde(with = "wiped_text")]
     pub key: Zeroizing<String>,
-    /// A certificate request by PEM (PKCS #10). Only its public key counts. Whoever comes again with the same one gets the
-    /// same answer.
+    /// A PKCS #10 certificate request as PEM. Only its public key is used. Repeating the same request returns
+    /// the same response.
     pub csr: String,
-    /// What the machine is to be called.
+    /// The device's name.
     pub name: String,
-    /// What it is: `linux`.
+    /// Its operating system, such as `linux`.
     #[serde(default)]
     pub kind: String,
 }
 
-/// How it stands with a machine that joins.
+/// The response to [`Join`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum JoinAnswer {
-    /// It has joined.
+    /// The device is enrolled.
     Joined(MachineCertificate),
-    /// 202: somebody has to approve it; it is to ask again, in the same words.
+    /// 202: the device needs approval. It should repeat the same request.
     Waiting {
-        /// Its id.
+        /// The device's ID.
         device: String,
     },
 }
 
-/// What a machine is known by from now on.
+/// A device's new certificate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MachineCertificate {
-    /// The machine's id.
+    /// The device's ID.
     pub device: String,
-    /// Its name.
+    /// The device's name.
     pub name: String,
-    /// By PEM: its own, then those that belong to it.
+    /// The certificate chain as PEM, leaf first.
     pub certificate: String,
     /// When it expires.
     pub expires_ms: u64,
-    /// As in [`Authorities`]: what the machine is to know the nodes by.
+    /// The CAs that the device should trust, as in [`Authorities`].
     pub authorities: Option<String>,
 }
 
-/// A machine that joined asks for its next certificate.
+/// An enrolled device's request for a new certificate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Renew {
@@ -947,14 +949,14 @@ pub struct Renew {
     pub csr: String,
 }
 
-/// A machine, as it is told itself.
+/// A device's own record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OwnDevice {
-    /// Its id.
+    /// The device's ID.
     pub device: String,
-    /// Its name.
+    /// The device's name.
     pub name: String,
-    /// `tag:…`, each of which may bring it rights.
+    /// Its tags (`tag:…`), each of which may have grants.
     pub tags: Vec<String>,
     /// As in [`Authorities`].
     #[serde(default)]
@@ -962,7 +964,7 @@ pub struct OwnDevice {
 }
 
 impl ErrorCode {
-    /// Its HTTP status.
+    /// The HTTP status for this code.
     pub fn http_status(self) -> u16 {
         match self {
             Self::InvalidRequest => 400,
@@ -982,7 +984,7 @@ impl ErrorCode {
 }
 
 impl HealthState {
-    /// Its HTTP status.
+    /// The HTTP status for this state.
     pub fn http_status(self) -> u16 {
         match self {
             Self::Leader => 200,
@@ -996,7 +998,7 @@ impl HealthState {
         }
     }
 
-    /// Whether clients may be sent to such a node.
+    /// Whether a node in this state is ready for clients.
     pub fn serves(self) -> bool {
         (200..300).contains(&self.http_status())
     }

@@ -3,20 +3,20 @@
 use conclave_types::grants::Action;
 use serde::{Deserialize, Serialize};
 
-/// What may be done with secrets. Each includes the ones before it.
+/// What a key may do with secrets. Each level includes the previous ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Permission {
-    /// See them, and read their values.
+    /// List secrets, and read their metadata and values.
     Read,
-    /// Make them, change what is said of them, add versions, and switch these off and on.
+    /// Create secrets, change their metadata, and add, disable and enable versions.
     Write,
     /// Delete, protect and rename them, and delete their versions.
     Full,
 }
 
 impl Permission {
-    /// As it is written.
+    /// The level's name in JSON and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -25,7 +25,7 @@ impl Permission {
         }
     }
 
-    /// What it is in terms of grants.
+    /// The equivalent grant actions.
     pub fn actions(self) -> &'static [Action] {
         const ALL: [Action; 6] = [
             Action::Get,

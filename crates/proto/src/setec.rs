@@ -2,7 +2,7 @@
 
 use http::HeaderName;
 
-/// A header that no browser sends to another site unasked.
+/// A header that web pages cannot set, which prevents cross-site requests.
 pub const NO_BROWSERS: HeaderName = HeaderName::from_static("sec-x-tailscale-no-browsers");
-/// What it must say.
+/// Its required value.
 pub const NO_BROWSERS_VALUE: &str = "setec";

@@ -1,61 +1,61 @@
-//! What keys of Tailscale's API allow: to enrol machines, or to call APIs within scopes.
+//! The capabilities of Tailscale API keys: enrolling devices, or calling APIs within scopes.
 
 use conclave_types::name::Tags;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
-/// To enrol machines, and what these are then.
+/// The capabilities of an auth key, which enrolls devices.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EnrolsMachines {
-    /// More than one.
+    /// Whether more than one device can join with it.
     pub reusable: bool,
-    /// Each is removed once it has been away for a while.
+    /// Whether its devices are removed after being offline for a while.
     pub ephemeral: bool,
-    /// None waits for somebody who approves it, where that is asked for.
+    /// Whether its devices skip approval.
     pub preauthorized: bool,
-    /// What they are tagged with.
+    /// The tags of its devices.
     pub tags: Tags,
 }
 
-/// To call APIs.
+/// The permissions of an API key or OAuth client.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TailnetRights {
-    /// Which, and for what.
+    /// Its scopes.
     pub scopes: Scopes,
-    /// What its holder is tagged with, and may tag keys and machines with.
+    /// Its own tags, which are also the tags that it may assign to keys and devices.
     pub tags: Tags,
 }
 
-/// Scopes, each once.
+/// A set of scopes, each with an access level.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(into = "Vec<String>", try_from = "Vec<String>")]
 pub struct Scopes(BTreeSet<Granted>);
 
-/// What a scope is about.
+/// The kind of resource that a scope covers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Scope {
-    /// Keys that enrol machines.
+    /// Auth keys, which enroll devices.
     AuthKeys,
     /// OAuth clients.
     OauthKeys,
-    /// The machines.
+    /// Devices.
     Devices,
-    /// Keys that are made for people to call with.
+    /// API keys.
     ApiAccessTokens,
-    /// Everything that Tailscale's API has.
+    /// Everything in the Tailscale API.
     All,
-    /// The other APIs, where grants decide. It is a scope of ours, and none of those that `all` stands for.
+    /// The other APIs, subject to grants. This scope is specific to Conclave, and `all` does not include it.
     Secrets,
 }
 
-/// What one may do within a scope. To write includes to read.
+/// The access level within a scope. Write includes read.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Access {
     Read,
     Write,
 }
 
-/// A text is no scope.
+/// A string is not a valid scope.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "a scope is auth_keys, oauth_keys, devices:core, api_access_tokens or all, each also with `:read` behind it, or \
@@ -66,25 +66,25 @@ pub struct NoScope;
 type Granted = (Scope, Access);
 
 impl TailnetRights {
-    /// Whether the others have all that these have: whoever has the others may give these away.
+    /// Whether `others` includes all these permissions, so that its holder may delegate them.
     pub fn are_within(&self, others: &Self) -> bool {
         self.scopes.are_within(&others.scopes) && self.tags.is_within(&others.tags)
     }
 }
 
 impl Scopes {
-    /// These scopes.
+    /// Creates a set from scopes and access levels.
     pub fn new(scopes: impl IntoIterator<Item = (Scope, Access)>) -> Self {
         Self(scopes.into_iter().collect())
     }
 
-    /// Reads each of these texts.
+    /// Parses one scope from each string.
     pub fn read<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> Result<Self, NoScope> {
         let read = texts.into_iter().map(|text| read(text.as_ref()));
         read.collect::<Result<_, _>>().map(Self)
     }
 
-    /// Whether they allow this.
+    /// Whether the set allows this access to this scope.
     pub fn allow(&self, scope: Scope, access: Access) -> bool {
         self.0.iter().any(|(granted, up_to)| {
             let includes = *granted == scope || *granted == Scope::All && scope != Scope::Secrets;
@@ -92,17 +92,18 @@ impl Scopes {
         })
     }
 
-    /// Whether the others allow all that these do.
+    /// Whether `others` allows everything that this set does.
     pub fn are_within(&self, others: &Self) -> bool {
         self.0.iter().all(|(scope, access)| others.allow(*scope, *access))
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether a client with these has to have tags: what it makes belongs to nobody else.
+    /// Whether an OAuth client with these scopes needs tags, because the keys and devices that it creates
+    /// have no other owner.
     pub fn need_tags(&self) -> bool {
         let needing = [Scope::AuthKeys, Scope::Devices];
         needing
@@ -110,7 +111,7 @@ impl Scopes {
             .any(|scope| self.0.contains(&(*scope, Access::Write)))
     }
 
-    /// As they are written.
+    /// The scopes as strings.
     pub fn texts(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|granted| written(*granted))
     }
@@ -126,7 +127,7 @@ impl Scope {
         Self::Secrets,
     ];
 
-    /// As it is written.
+    /// The scope's name.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::AuthKeys => "auth_keys",
@@ -147,7 +148,7 @@ fn read(text: &str) -> Result<Granted, NoScope> {
         return Ok((scope, Access::Write));
     }
     let read_only = text.strip_suffix(READ_ONLY).and_then(named);
-    // What may be read of secrets, grants say.
+    // There is no `secrets:read`, because grants determine access to secrets.
     let read_only = read_only.filter(|scope| *scope != Scope::Secrets);
     read_only.map(|scope| (scope, Access::Read)).ok_or(NoScope)
 }
@@ -166,7 +167,7 @@ impl fmt::Display for Scopes {
     }
 }
 
-/// Several stand in one text, with spaces between them.
+/// Parses a space-separated list of scopes.
 impl FromStr for Scopes {
     type Err = NoScope;
 

@@ -1,69 +1,69 @@
-//! Machines that joined, for those who operate the cluster.
+//! The messages that list, approve and delete devices.
 
 use crate::Approval;
 use conclave_types::name::Tags;
 use serde::{Deserialize, Serialize};
 
-/// Some of the machines.
+/// Requests one page of devices.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListDevices {
-    /// Those after the one of this name, as the last answer ended. `None`: from the beginning.
+    /// The name of the previous page's last device. `None` starts at the beginning.
     pub after: Option<String>,
-    /// At most so many. `None`, and at most: 1,000.
+    /// The page size. The default and maximum is 1,000.
     pub limit: Option<usize>,
 }
 
-/// Machines that joined.
+/// One page of devices.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DeviceList {
-    /// In an order that says nothing.
+    /// The order is unspecified.
     pub devices: Vec<DeviceEntry>,
-    /// Whether there are more after the last of them.
+    /// Whether another page follows.
     pub has_more: bool,
 }
 
-/// A machine that joined.
+/// An enrolled device.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DeviceEntry {
-    /// Random, for good.
+    /// A random, permanent ID.
     pub id: String,
-    /// What it calls itself. No other has the same.
+    /// The unique name that the device chose.
     pub name: String,
-    /// What it says that it is: `linux`.
+    /// The operating system that it reported, such as `linux`.
     pub kind: String,
-    /// By which grants name it with others.
+    /// Its tags, which grants can name.
     pub tags: Tags,
-    /// Whether somebody lets it do anything.
+    /// Its approval state.
     pub approval: Approval,
-    /// Whether it is removed once it has been away for 30 minutes.
+    /// Whether it is removed after 30 minutes offline.
     pub ephemeral: bool,
-    /// The id of the key that let it in.
+    /// The ID of the auth key that it joined with.
     pub key: String,
-    /// Whose key that was, if anybody's.
+    /// The owner of that key, if any.
     pub owner: Option<String>,
     /// When it joined.
     pub joined_ms: u64,
-    /// When its newest certificate expires. `None`: it has had none yet.
+    /// When its newest certificate expires. `None` if it has not received one.
     pub expires_ms: Option<u64>,
 }
 
-/// Lets a machine do what is granted to it.
+/// Approves a device, or withdraws its approval.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApproveDevice {
-    /// Its id or its name.
+    /// The device's ID or name.
     pub device: String,
-    /// False: it may do nothing any more.
+    /// False withdraws the approval.
     #[serde(default = "yes")]
     pub approved: bool,
 }
 
-/// Deletes a machine.
+/// Deletes a device.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeleteDevice {
-    /// Its id or its name.
+    /// The device's ID or name.
     pub device: String,
 }
 

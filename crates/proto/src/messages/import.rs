@@ -1,4 +1,5 @@
-//! Copying a secret from another server. `V` is a value: the text that came, or one that is sent.
+//! The messages that import a secret from another server. `V` is the type of a value: raw JSON on the server,
+//! and [`InBase64`] in the client.
 
 use base64::{display::Base64Display, engine::general_purpose::STANDARD};
 use conclave_audit_retention::OnEnd;
@@ -6,126 +7,132 @@ use conclave_types::plaintext::Plaintext;
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
 
-/// A secret as another server has it. It holds values, so it cannot be printed.
+/// A secret as the source server has it. It holds values, so it cannot be printed.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct ImportSecret<V> {
-    /// The key/value store that it is to lie in, by its path in Vault's API from the root namespace on.
+    /// The destination KV mount, by its Vault API path from the root namespace.
     #[serde(default = "setecs_store")]
     pub mount: String,
-    /// Its name there.
+    /// The secret's name in that mount.
     pub secret: String,
-    /// What tells its store on the other server from every other. What was copied from one is never replaced from another.
+    /// Identifies the source mount. A secret that was imported from one source is never overwritten from
+    /// another.
     #[serde(default)]
     pub source: String,
-    /// The version that its readers get, if any.
+    /// The active version at the source, if any.
     #[serde(default)]
     pub active: Option<u32>,
-    /// What is said of it.
+    /// Its metadata.
     #[serde(default)]
     pub about: AboutSecret,
-    /// All that it has.
+    /// All its versions.
     pub versions: Vec<ImportVersion<V>>,
-    /// Only compare.
+    /// Compare without changing anything.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// One of its versions. A secret may have thousands, so what is not said is left out.
+/// One version of an imported secret. A secret may have thousands, so default fields are omitted.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct ImportVersion<V> {
-    /// From 1 to 4,294,967,295. Without one, of a server that counts none, it is the only version, and its value comes with it.
+    /// From 1 to 4,294,967,295. `None` for an unversioned source: this is then the only version, and its
+    /// value must be included.
     #[serde(default, skip_serializing_if = "is_default")]
     pub version: Option<u32>,
-    /// When it was written there, in that server's words. Who sends the same once more need not send the value.
+    /// The source's write time, in any format. If it matches an earlier import's, the value need not be sent
+    /// again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub written: String,
-    /// Whether it can be read there.
+    /// Its state at the source.
     #[serde(default, skip_serializing_if = "is_default")]
     pub state: StateThere,
-    /// A string in standard base64. It may be left out until the answer asks for it.
+    /// A string in standard base64. It may be omitted until a response asks for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<V>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub description: String,
-    /// When it ends.
+    /// When it expires.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expires_ms: Option<u64>,
-    /// What that does to it.
+    /// What happens when it expires.
     #[serde(default, skip_serializing_if = "is_default")]
     pub on_end: OnEnd,
 }
 
-/// What is said of a secret, and the rules for its versions.
+/// A secret's metadata and version settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AboutSecret {
     pub description: String,
     pub tags: Vec<String>,
-    /// What Scaleway's API calls its type.
+    /// The secret's type in the Scaleway API.
     pub kind: String,
     /// Vault's `custom_metadata`.
     pub custom: BTreeMap<String, String>,
-    /// How often all this was changed there.
+    /// The metadata's version number at the source.
     pub changes: u64,
-    /// Whether whoever changes it has to say that.
+    /// Whether metadata updates require check-and-set.
     pub metadata_check_and_set_required: bool,
-    /// How many versions it keeps, where somebody said it.
+    /// The secret's own limit on the number of versions, if set.
     pub keep_versions: Option<u32>,
-    /// How many it does keep, which its store may decide as well. `None`: all, or nobody knows.
+    /// The effective limit, which the mount may also determine. `None` if unlimited or unknown.
     pub keep_versions_in_force: Option<u32>,
-    /// Whether a write has to name the version that it follows.
+    /// Whether writes require check-and-set.
     pub check_and_set_required: bool,
-    /// How long its versions live.
+    /// The TTL of its versions.
     pub lifetime_ms: Option<u64>,
-    /// How often each can be read.
+    /// How many times each version can be read.
     pub disclosures: Option<u32>,
-    /// What the end of either does.
+    /// What happens when a version expires or its reads are used up.
     pub on_end: OnEnd,
-    /// Whether it cannot be deleted.
+    /// Whether it is protected from deletion.
     pub protected: bool,
 }
 
-/// What a version is able to do on the other server.
+/// A version's state at the source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StateThere {
-    /// It can be read.
+    /// Readable.
     #[default]
     Enabled,
-    /// It cannot until somebody enables it. Of this, a deleted and a destroyed one only the number is copied.
+    /// Unreadable until it is enabled. For this state, `Deleted` and `Destroyed`, only the version number is
+    /// copied.
     Disabled,
-    /// It cannot until somebody undeletes it.
+    /// Unreadable until it is undeleted.
     Deleted,
-    /// The same, and its value comes all the same. It is made with that, and is deleted here too.
+    /// Deleted, but the importer supplies its value. It is created with that value and then deleted.
     Recoverable,
-    /// Its value is gone.
+    /// Its value no longer exists.
     Destroyed,
 }
 
-/// What came of it. The secret is whole once nothing is missing or unsure.
+/// The result of an import request. The secret is complete once `missing` and `unsure` are empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 pub struct SecretImported {
-    /// The versions that were made now.
+    /// The versions that this request created.
     pub made: Vec<u32>,
     /// Whether anything else was changed.
     pub changed: bool,
-    /// Versions that are not here yet, in the order in which their values are wanted.
+    /// The versions that the cluster lacks, in the order in which it needs their values.
     pub missing: Vec<u32>,
-    /// Versions that are here and were not compared to the end. The values of those that can be read there are wanted.
+    /// Existing versions that could not be fully compared. Send the values of those that are readable at the
+    /// source.
     pub unsure: Vec<u32>,
-    /// Versions of which the number alone could be copied, for nobody can read them there now.
+    /// The versions that were copied without a value, because they are unreadable at the source.
     pub only_numbers: Vec<u32>,
-    /// What is not the same here. Where there is any nothing was done.
+    /// How the cluster's secret conflicts with the source's. If there are any differences, nothing was
+    /// changed.
     pub differences: Vec<String>,
 }
 
-/// A value, to be sent.
+/// A value that is serialized as base64.
 pub struct InBase64(pub Plaintext);
 
 impl Serialize for InBase64 {
-    /// Without a copy in between.
+    /// Encodes directly into the output, so that no unwiped copy is made.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&Base64Display::new(self.0.as_bytes(), &STANDARD))
     }
