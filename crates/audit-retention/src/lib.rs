@@ -7,17 +7,16 @@
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// What happens at the audit's limit.
+/// What happens when the audit log reaches its size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AtAuditLimit {
-    /// The oldest records are pruned, with a record of the gap.
+    /// The oldest entries are pruned, and the gap is logged.
     #[default]
     PruneOldest,
-    /// Disclosures are refused until the limit is raised.
+    /// Secret reads are rejected until the limit is raised.
     RefuseDisclosures,
-    /// The oldest records are pruned that are archived, and no others; where that leaves no room, disclosures are
-    /// refused.
+    /// Only archived entries are pruned, oldest first. If that frees too little, secret reads are rejected.
     PruneArchived,
 }
 
