@@ -6,11 +6,11 @@ use conclave_cli::{Definitions, Failure, output::Format};
 use conclave_process::{hardening::hide_memory, telemetry};
 use std::{ffi::OsString, process::ExitCode};
 
-/// A replicated secrets cluster: server, client and tools in one.
+/// Conclave, a replicated secrets cluster: server, client and tools
 #[derive(Parser, Debug)]
 #[command(name = "conclave", version, max_term_width = 100)]
 pub struct CommandLine {
-    /// Print JSON, one value a line; errors as {"error":{"code","message"}} on standard error.
+    /// Print JSON, one value per line. Errors go to standard error as {"error":{"code","message"}}
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
@@ -29,7 +29,7 @@ const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 
                           6 unavailable (or still sealed) or outcome unknown.";
 
 impl CommandLine {
-    /// Reads this process's command line and runs it to its end.
+    /// Parses this process's arguments and runs the command.
     pub fn run_process() -> ExitCode {
         let arguments: Vec<OsString> = std::env::args_os().collect();
         match Self::read(&arguments) {
@@ -37,7 +37,7 @@ impl CommandLine {
             Err(refused) if wants_json(&arguments) && is_complaint(&refused) => {
                 report(&Failure::Usage(sentence(&refused)), Format::Json)
             }
-            // Help and version go to standard output, complaints to standard error.
+            // clap prints help and version to standard output, and errors to standard error.
             Err(answered) => answered.exit(),
         }
     }
@@ -49,7 +49,7 @@ impl CommandLine {
 
     fn run(self) -> ExitCode {
         let format = if self.json { Format::Json } else { Format::Text };
-        // A node does it once more, and says what it could not do.
+        // A node repeats this and logs any failure.
         let _ = hide_memory();
         let definitions = Definitions {
             plain: Self::command,
@@ -62,7 +62,7 @@ impl CommandLine {
         let code = match result {
             Ok(()) => ExitCode::SUCCESS,
             Err(failure) => {
-                // Lines that nobody has read yet may leave no room for the reason.
+                // Flush first, because a full log queue would drop the error message.
                 telemetry::finish();
                 report(&failure, format)
             }
@@ -72,7 +72,7 @@ impl CommandLine {
     }
 }
 
-/// Says on standard error why the command failed.
+/// Prints the error to standard error, and returns its exit code.
 fn report(failure: &Failure, format: Format) -> ExitCode {
     match format {
         Format::Text => format.say(&format!("conclave: {failure}")),
@@ -84,12 +84,12 @@ fn report(failure: &Failure, format: Format) -> ExitCode {
     failure.exit_code()
 }
 
-/// The exit codes are the same for all commands, so each one's help has them.
+/// Adds the exit codes to the help of a command and all its subcommands.
 fn with_exit_codes(command: clap::Command) -> clap::Command {
     command.after_help(EXIT_CODES).mut_subcommands(with_exit_codes)
 }
 
-/// Looked for by hand, because a line that cannot be read is what it is about.
+/// Looks for `--json` without clap, because it is needed when clap rejects the arguments.
 fn wants_json(arguments: &[OsString]) -> bool {
     let mut options = arguments.iter().skip(1).take_while(|argument| *argument != "--");
     options.any(|argument| argument == "--json")
@@ -99,7 +99,7 @@ fn is_complaint(error: &clap::Error) -> bool {
     !matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion)
 }
 
-/// clap's first lines, without its advice on usage.
+/// clap's error message on one line, without the usage text.
 fn sentence(error: &clap::Error) -> String {
     let without_command = [
         ErrorKind::MissingSubcommand,
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// clap checks itself only in debug builds, and we have none.
+    /// clap checks this only with debug assertions, which no profile enables.
     #[test]
     fn no_two_arguments_of_a_command_share_a_name() {
         let mut open = vec![CommandLine::command()];

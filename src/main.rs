@@ -1,10 +1,10 @@
-//! The one binary: see [`CommandLine`].
+//! The entry point of the `conclave` binary. See [`CommandLine`].
 
 use conclave::command::CommandLine;
 use mimalloc::MiMalloc;
 use std::process::ExitCode;
 
-/// An eighth less processor time for a put or a get than with glibc's; RocksDB takes its memory from it too.
+/// mimalloc uses about 12% less CPU per put or get than glibc's allocator. RocksDB allocates through it too.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

@@ -77,7 +77,7 @@ fn entering(api: &'static str, counted: Option<&'static str>, refuse: Refuse) ->
     }
 }
 
-/// Load balancers check it unless they are told a path.
+/// Serves `/`, which load balancers check by default.
 async fn at_root(State(edge): State<Arc<Edge>>, method: Method) -> Answer {
     native::answer_at_root(&edge, &method).unwrap_or_else(nothing_here)
 }

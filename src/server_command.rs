@@ -1,4 +1,4 @@
-//! `conclave server`: one node.
+//! `conclave server`: sets up the runtimes and runs one node.
 
 use crate::{
     allocator,
@@ -16,17 +16,18 @@ const LOG_TARGET: &str = "conclave::command::server";
 /// Unoptimized handlers, as in `make dev`, have large stack frames. Only the pages that are used take memory.
 const STACK_BYTES: usize = 8 << 20;
 
-/// Runs a node until it is told to stop (SIGTERM, SIGINT). SIGHUP reads certificates, grants and the
-/// seal key again.
+/// Run a node
+///
+/// SIGTERM or SIGINT shuts it down gracefully. SIGHUP reloads certificates, grants and the seal key.
 #[derive(Args, Debug)]
 pub struct Server {
     #[command(flatten)]
     source: Source,
-    /// Before starting, look through all stored data, and start only if it is as it was written; also on
-    /// a directory that an earlier run marked as damaged.
+    /// Scan all stored data first, and start only if it is intact. Also works on a data directory that was
+    /// marked as corrupt
     #[arg(long)]
     rescan: bool,
-    /// Stop when this process, which must be the parent, ends.
+    /// Exit when the parent process, which must have this ID, exits
     #[arg(long, value_name = "PID", hide = true)]
     exit_with_parent: Option<i32>,
 }
@@ -49,12 +50,12 @@ impl Server {
         )?;
         let requests = runtime(&mut Builder::new_multi_thread(), "request-worker")?;
         let result = requests.block_on(node::run_with_raft_on(raft.handle().clone(), source, self.rescan));
-        // Whatever still blocks a thread must not keep a stopped node's process alive.
+        // A blocked thread must not keep the process alive after the node has stopped.
         requests.shutdown_timeout(Duration::from_secs(1));
         raft.shutdown_timeout(Duration::from_secs(1));
         result.map_err(|error| match error {
             RunError::Configuration { .. } => Failure::Invalid(error.to_string()),
-            // The disk is known to be old; what follows from that needs no operator.
+            // The disk is known to be outdated, so the node can rejoin without an operator.
             RunError::Reverted(reason) => start_over(&reason),
             _ => Failure::Other(error.to_string()),
         })
@@ -70,8 +71,7 @@ fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, 
     built.map_err(|error| Failure::Other(format!("cannot start the {thread_name} threads: {error}")))
 }
 
-/// Runs this program again in place of itself, with the same arguments. Returns only what kept it
-/// from doing so.
+/// Re-executes this binary with the same arguments. Returns only if that fails.
 fn start_over(reason: &str) -> Failure {
     tracing::warn!(target: LOG_TARGET, reason, "starting over as a new incarnation");
     telemetry::finish();
@@ -88,7 +88,7 @@ fn start_over(reason: &str) -> Failure {
 fn exit_with_parent(parent: i32) -> Result<(), Failure> {
     set_parent_process_death_signal(Some(Signal::TERM))
         .map_err(|error| Failure::Other(format!("cannot watch the parent process: {error}")))?;
-    // It may have ended before the line above.
+    // The parent may have exited before the signal was set up.
     if getppid() != Pid::from_raw(parent) {
         return Err(Failure::Other("the parent process has ended".into()));
     }

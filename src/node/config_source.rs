@@ -3,11 +3,11 @@
 use conclave_config::Override;
 use std::path::PathBuf;
 
-/// Where a node's configuration comes from. Read again on SIGHUP.
+/// Where a node's configuration comes from. It is reloaded on SIGHUP.
 #[derive(Clone, Debug)]
 pub struct ConfigSource {
-    /// The file.
+    /// The configuration file.
     pub path: PathBuf,
-    /// What environment and flags lay over it.
+    /// The overrides from the environment and flags.
     pub overrides: Vec<Override>,
 }

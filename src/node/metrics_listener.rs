@@ -1,4 +1,4 @@
-//! Prometheus reads `GET /metrics` here, in plain HTTP, on loopback unless configured otherwise.
+//! The plain HTTP listener that serves `GET /metrics` to Prometheus, on loopback by default.
 
 use bytes::Bytes;
 use conclave_api::Edge;
@@ -16,11 +16,11 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Open connections; more wait in the kernel's queue.
+/// The maximum number of open connections. Further ones wait in the kernel's accept queue.
 const CONNECTIONS: usize = 16;
-/// How long a connection may stay.
+/// The maximum lifetime of a connection.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(60);
-/// How long a request's headers may take.
+/// The timeout for reading a request's headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves until `stop` is cancelled.
@@ -49,7 +49,7 @@ pub(super) async fn serve(socket: TcpListener, edge: Arc<Edge>, entrance: Entran
         tokio::spawn(async move {
             let service = service_fn(move |request: Request<Incoming>| {
                 let (edge, entrance) = (edge.clone(), entrance.clone());
-                // Nobody sends a body with a scrape.
+                // A scrape has no body.
                 let (request, _) = request.into_parts();
                 async move { Ok::<_, Infallible>(answer(&request, &edge, &entrance, local.ip()).await) }
             });

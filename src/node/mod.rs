@@ -1,15 +1,15 @@
-//! Assembles a node from its configuration, runs it until it is told to stop, and stops it in order:
-//! what was accepted is finished first, then leadership is handed over.
+//! Assembles a node from its configuration, runs it, and shuts it down gracefully: it finishes accepted
+//! requests first, then transfers leadership.
 //!
-//! | file               | idea                                                              |
-//! |--------------------|-------------------------------------------------------------------|
-//! | `config_source`    | the configuration file and its overrides                           |
-//! | `signals`          | SIGHUP reloads, SIGTERM and SIGINT stop                            |
-//! | `reload`           | reads certificates, grants and the seal key's place again          |
-//! | `open_files`       | raises the limit of open files, for anybody can open connections   |
-//! | `own_records`      | what the node records in its own name                              |
-//! | `runtime_file`     | tells which addresses and process a running node has               |
-//! | `metrics_listener` | Prometheus, in plain HTTP                                          |
+//! | module | purpose |
+//! |---|---|
+//! | `config_source` | the configuration file and its overrides |
+//! | `signals` | SIGHUP reloads; SIGTERM and SIGINT stop |
+//! | `reload` | reloads certificates, grants and the seal key's path |
+//! | `open_files` | raises and checks the file descriptor limit |
+//! | `audit_events` | audit entries for the node's own actions |
+//! | `runtime_file` | `runtime.json`, with the process ID and addresses |
+//! | `metrics_listener` | serves Prometheus metrics over plain HTTP |
 
 #[cfg(test)]
 mod backend_tests;
@@ -66,39 +66,39 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How long a stopping node goes on trying to record what it still counts once no majority answers: most often the
-/// others stop too.
+/// How long a stopping node keeps trying to write its aggregated audit entries once it has no quorum. Usually
+/// the other nodes are stopping too.
 const LAST_TRY: Duration = Duration::from_secs(1);
 
-/// Filters of the log know these lines by this name.
+/// Log filters refer to this target, so it must not change.
 const LOG_TARGET: &str = "conclave::server::node";
 
-/// Why a node did not start, or ended by itself.
+/// Why a node failed to start, or stopped by itself.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The configuration has errors, all of which are here.
+    /// The configuration is invalid. Holds all its errors.
     #[error("{}", findings.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Configuration { findings: Vec<Finding> },
-    /// Files that the configuration names cannot be used now. Time or others may mend that, so whoever started the
-    /// node should start it again.
+    /// Files that the configuration names are unusable. This may be transient, so a supervisor should restart
+    /// the node.
     #[error("{}", findings.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Files { findings: Vec<Finding> },
-    /// Something that it needs cannot be used.
+    /// A resource that the node needs is unusable.
     #[error("{0}")]
     Start(String),
-    /// The core did not start.
+    /// The replication layer failed to start.
     #[error("{0}")]
     Core(#[from] StartError),
-    /// The node halted, because going on could have harmed the cluster.
+    /// The node halted, because continuing could have harmed the cluster.
     #[error("the node halted: {0}")]
     Halted(String),
-    /// The node halted because its disk is older than what it acknowledged. Started again, it sets
-    /// its data aside and joins as a new incarnation.
+    /// The node halted because its disk is older than what it acknowledged. After a restart, it moves its
+    /// data aside and joins as a new incarnation.
     #[error("the node halted: {0}")]
     Reverted(String),
 }
 
-/// Runs a node until SIGTERM or SIGINT; where it is to `rescan`, only on data that is as it was written.
+/// Runs a node until SIGTERM or SIGINT. With `rescan`, it first checks the stored data for corruption.
 ///
 /// Raft shares the caller's runtime with the requests. [`run_with_raft_on`] separates them.
 pub async fn run(source: ConfigSource, rescan: bool) -> Result<(), RunError> {
@@ -148,7 +148,7 @@ struct Node {
     config: Config,
     edge: Arc<Edge>,
     reloader: Arc<Reloader>,
-    /// Ends the listeners and the streams.
+    /// Stops the listeners and the streams.
     stop: CancellationToken,
     listeners: tokio_util::task::TaskTracker,
 }
@@ -326,7 +326,7 @@ impl Node {
         listeners.spawn(own_records::record_unsealing(edge.clone(), stop.clone()));
         listeners.spawn(reloader.clone().follow_grants(stop.clone()));
         listeners.close();
-        // While the node stops, it may lead on.
+        // Not cancelled by `stop`, because the node may remain the leader during shutdown.
         tokio::spawn(own_records::record_membership(edge.clone()));
         tokio::spawn(metrics::follow_elections(edge.cluster.clone()));
 
@@ -376,8 +376,8 @@ impl Node {
         }
     }
 
-    /// Drains the listeners, writes what is still owed, then hands leadership over and ends: what other
-    /// nodes' clients ask goes on here until another leads.
+    /// Drains the listeners, writes pending audit entries, then transfers leadership and stops. Requests that
+    /// other nodes forward are served until there is a new leader.
     async fn stop(self) {
         let grace = Duration::from_millis(self.config.limits.shutdown_grace_ms);
         tracing::info!(target: LOG_TARGET, "stopping");
@@ -389,7 +389,7 @@ impl Node {
         tracing::info!(target: LOG_TARGET, "stopped");
     }
 
-    /// Writes what is still owed.
+    /// Writes the pending aggregated audit entries, unless there is no quorum.
     async fn record_last(&self, patience: Duration) {
         let mut status = self.edge.cluster.status();
         let in_vain = async {
@@ -407,7 +407,8 @@ impl Node {
     }
 }
 
-/// Says loudly at every start that everybody is `dev`, once the cluster is known to bear the mark.
+/// Enables the `dev` principal and logs a warning, once the state confirms that this is a development
+/// cluster.
 async fn watch_development_mark(cluster: Cluster, mark: Arc<AtomicBool>) {
     let mut status = cluster.status();
     let marked = status

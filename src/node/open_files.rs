@@ -1,27 +1,28 @@
-//! How many files this process may have open (RLIMIT_NOFILE). Each connection is one, and anybody can
-//! make connections: if they took all, RocksDB could not make its next file, and the node would halt.
+//! Raises and checks the file descriptor limit (`RLIMIT_NOFILE`).
 //!
-//! Invariant: as many connections as the configuration allows leave the node the files of its own. So
-//! the limit is raised as far as the system lets it, and a node that it does not suffice does not start.
+//! Unauthenticated clients can open connections, and each uses a descriptor. If they used them all, RocksDB
+//! could not create its next file and the node would halt.
+//!
+//! Invariant: even at `limits.connections`, enough descriptors remain for the node itself. A node whose hard
+//! limit is too low for that does not start.
 
 use conclave_config::Config;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The most files that a node has open without its clients: three states (the one in use, one that a
-/// reader still holds, a snapshot that is looked through) of 512 table files each, 256 connections that
-/// other nodes may have, and as many again, three times, for all else.
+/// The most descriptors that a node uses apart from client connections: 512 table files for each of three
+/// databases (the current state, one that a reader still holds, and a snapshot being scanned), 256
+/// connections to other nodes, and 768 for everything else.
 const OF_THE_NODE: u64 = 3 * 512 + 256 + 768;
 
-/// Raises the limit, and refuses a configuration that does not fit into it.
+/// Raises the limit, and fails if it is too low for the configuration.
 pub(super) fn provide(config: &Config) -> Result<(), String> {
     let connections = u64::try_from(config.limits.connections).unwrap_or(u64::MAX);
-    // The daemon may be asked about each of them at once.
+    // Each connection may also need one to tailscaled.
     let files_each = if config.tailscale.enabled { 2 } else { 1 };
     check(raise(), connections, files_each)
 }
 
-/// Raises the soft limit to the hard one, which only a privileged process may exceed. Returns what is in
-/// force then; `None` is no limit.
+/// Raises the soft limit to the hard limit, and returns the limit in effect. `None` means unlimited.
 fn raise() -> Option<u64> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -55,7 +56,7 @@ mod tests {
     fn the_soft_limit_is_raised_to_the_hard_one() {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let lowered = Rlimit {
-            // Enough for the tests beside this one.
+            // Enough for the tests that run concurrently.
             current: Some(maximum.map_or(4096, |maximum| maximum - 1)),
             maximum,
         };

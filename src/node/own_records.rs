@@ -1,6 +1,8 @@
-//! What a node records in its own name, for nobody asked for it: that it has keys again, that it read its grants
-//! again, and, while it leads, how the membership changed. Nodes join, vote and leave by themselves. The invariant is that
-//! a change which the leader lived through is recorded once, as soon as the leader has keys.
+//! Audit entries for what a node does without a caller: unsealing, reloading its grants and, on the leader,
+//! membership changes, which can happen automatically.
+//!
+//! Invariant: each membership change that the leader observed is logged once, as soon as the leader is
+//! unsealed.
 
 use conclave_api::Edge;
 use conclave_raft::{
@@ -13,23 +15,23 @@ use tokio_util::sync::CancellationToken;
 
 type Members = BTreeMap<RaftId, Member>;
 
-/// The most changes of the membership that a sealed leader remembers.
+/// The maximum number of membership changes that a sealed leader buffers.
 const UNTOLD_MAX: usize = 64;
 
-/// Records what this node did by itself, and by which grants it goes on.
+/// Audits an action of this node, with the digest of the grants in effect.
 pub(super) fn record(edge: &Edge, what: &str) {
     let caller = Caller::node_itself(&edge.cluster_name, &edge.node_name);
     let what = format!("{what}, grants {}", edge.grants.status().digest);
     edge.operations.record_own(&caller, &what);
 }
 
-/// Records each time that this node has keys again: from then on it can open everything.
+/// Audits each unsealing, because from then on the node can decrypt everything.
 pub(super) async fn record_unsealing(edge: Arc<Edge>, stop: CancellationToken) {
     let (mut seal, mut was_sealed) = (edge.sealer.status(), true);
     loop {
         let is_sealed = seal.borrow_and_update().sealed.is_some();
         if was_sealed && !is_sealed {
-            // A disk that was emptied comes back as another member.
+            // Include the Raft ID, because a node with a wiped disk returns as a different member.
             let member = edge.cluster.raft_id();
             let member = member.map_or_else(String::new, |raft_id| format!(" as member {raft_id}"));
             record(&edge, &format!("unsealed{member}"));
@@ -42,7 +44,7 @@ pub(super) async fn record_unsealing(edge: Arc<Edge>, stop: CancellationToken) {
     }
 }
 
-/// Records how the membership changes while this node leads.
+/// Audits membership changes while this node is the leader.
 pub(super) async fn record_membership(edge: Arc<Edge>) {
     let (mut status, mut seal) = (edge.cluster.status(), edge.sealer.status());
     let (mut known, mut untold) = (Members::new(), Vec::new());
@@ -51,7 +53,7 @@ pub(super) async fn record_membership(edge: Arc<Edge>) {
             let raft = &status.borrow_and_update().raft;
             let changes = changes(&known, &raft.members);
             if raft.members_committed && !changes.is_empty() {
-                // The first that a node hears of its cluster is no change.
+                // The first membership that a node learns is not a change.
                 if raft.role == Role::Leader && !known.is_empty() {
                     untold.extend(changes);
                     untold.truncate(UNTOLD_MAX);

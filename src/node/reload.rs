@@ -1,6 +1,7 @@
-//! SIGHUP: certificates, grants and where the seal key lies are read again, and the node tries to unseal.
+//! Handles SIGHUP: reloads certificates, grants and the seal key's path, and tries to unseal.
 //!
-//! What a start would refuse is refused here as well. It leaves the old in force, and log, `status` and a metric say so.
+//! A reload rejects whatever startup would reject. The previous content then stays in effect, and the log,
+//! `conclave status` and a metric report the error.
 
 use super::{ConfigSource, own_records};
 use conclave_api::Edge;
@@ -12,19 +13,19 @@ use std::{fs, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// Filters of the log know these lines by this name.
+/// Log filters refer to this target, so it must not change.
 const LOG_TARGET: &str = "conclave::server::reload";
 
-/// Reads the files of a running node again.
+/// Reloads the files of a running node.
 pub(super) struct Reloader {
     source: ConfigSource,
-    /// As the node was started with: paths of certificates hold until the next start.
+    /// The configuration at startup. Certificate paths change only with a restart.
     config: Config,
     edge: Arc<Edge>,
     tls: Arc<Tls>,
 }
 
-/// So often a node looks for grants that it could not read when it started, and for changed ones where it follows these.
+/// The polling interval for a grants file that was unreadable at startup, or that `grants.follow` watches.
 const LOOK_FOR_GRANTS_EVERY: Duration = Duration::from_secs(2);
 
 impl Reloader {
@@ -62,8 +63,9 @@ impl Reloader {
         own_records::record(&self.edge, "reloaded");
     }
 
-    /// Reads grants that could not be read when the node started, as soon as they are there: their volume may come
-    /// later, and until then nobody has rights. Where the configuration says so, a file that was replaced is read too.
+    /// Loads a grants file that was unreadable at startup as soon as it is valid: its volume may be mounted
+    /// late, and until then no one has permissions. With `grants.follow`, also reloads the file when it
+    /// changes.
     pub(super) async fn follow_grants(self: Arc<Self>, stop: CancellationToken) {
         let mut read = None;
         while self.edge.grants.are_missing() || self.config.grants.follow {
@@ -91,7 +93,7 @@ impl Reloader {
         }
     }
 
-    /// The configuration as it is now. The error is the first that a start would refuse it for.
+    /// Loads the current configuration, or returns the first error that would prevent startup.
     fn read_config(&self) -> Result<Config, String> {
         let (config, findings) = config_check::check(&self.source.path, &self.source.overrides);
         let mut errors = findings
@@ -107,7 +109,7 @@ impl Reloader {
     fn reload_grants(&self, config: &Result<Config, String>) -> Result<(), String> {
         let table = match config {
             Ok(config) => config.grants.read_table(),
-            // They may stand in that very file.
+            // Inline grants are in the invalid file.
             Err(error) if self.config.grants.file.is_none() => Err(error.clone()),
             Err(_) => self.config.grants.read_table(),
         };
@@ -119,7 +121,7 @@ impl Reloader {
         status.load_error.map_or(Ok(()), Err)
     }
 
-    /// Answers what stays old, and why.
+    /// Reloads the certificates, and returns an error for each part that was not reloaded.
     fn reload_certificates(&self) -> Vec<String> {
         let findings = config_check::check_tls(&self.source.path, &self.source.overrides, &self.config);
         for warning in findings
@@ -128,7 +130,7 @@ impl Reloader {
         {
             tracing::warn!(target: LOG_TARGET, "{warning}");
         }
-        // Both bundles stay where they would mix; the API's own certificate has nothing to do with it.
+        // If the node and client CAs overlap, neither bundle is reloaded. The API certificate is unaffected.
         let separate = config::check_authorities(&self.config.tls);
         let check = |part: &str| {
             let mut errors = findings
@@ -157,7 +159,7 @@ impl Reloader {
     }
 }
 
-/// By which a file is told from the one that was there before.
+/// A file's inode and modification time, for detecting changes.
 fn stamp(file: &Path) -> Option<(u64, i64, i64)> {
     let metadata = fs::metadata(file).ok()?;
     Some((metadata.ino(), metadata.mtime(), metadata.mtime_nsec()))

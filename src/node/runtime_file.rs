@@ -1,5 +1,5 @@
-//! `runtime.json` in the data directory: which addresses and process a running node has, for people
-//! and programs that let it choose its ports. Removed when the node stops in order.
+//! `runtime.json` in the data directory: a running node's process ID and addresses, which are needed if it
+//! chose its own ports. A graceful shutdown removes the file.
 
 use serde::{Deserialize, Serialize};
 use std::{fs, io, net::SocketAddr, path::Path};
@@ -9,21 +9,21 @@ use std::{fs, io, net::SocketAddr, path::Path};
 pub struct RuntimeFile {
     /// The configured node name.
     pub node_name: String,
-    /// The process.
+    /// The process ID.
     pub pid: u32,
-    /// Where the API listens.
+    /// The API listener's address.
     pub api: SocketAddr,
-    /// Where other nodes connect.
+    /// The cluster listener's address.
     pub cluster: SocketAddr,
-    /// Where the metrics are.
+    /// The metrics listener's address.
     pub metrics: SocketAddr,
 }
 
 impl RuntimeFile {
-    /// Its name in the data directory.
+    /// The file's name in the data directory.
     pub const NAME: &str = "runtime.json";
 
-    /// Reads it.
+    /// Reads the file from a data directory.
     pub fn read(data_dir: &Path) -> io::Result<Self> {
         let bytes = fs::read(data_dir.join(Self::NAME))?;
         serde_json::from_slice(&bytes).map_err(io::Error::other)

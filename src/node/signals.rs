@@ -1,18 +1,18 @@
-//! SIGHUP reloads, SIGTERM and SIGINT stop.
+//! A node's signal handlers: SIGHUP reloads, and SIGTERM and SIGINT stop.
 
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// What the operator wants.
+/// The action that a signal requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wanted {
-    /// Read certificates and grants again, try to unseal.
+    /// Reload certificates and grants, and try to unseal.
     Reload,
-    /// Hand over, finish what was accepted, end.
+    /// Shut down gracefully.
     Stop,
 }
 
-/// The signals of this process. Registered before anything else starts, so that none is lost.
+/// This process's signal streams. Register them before starting the node, so that no signal is lost.
 pub(super) struct Signals {
     hangup: Signal,
     terminate: Signal,
@@ -28,7 +28,7 @@ impl Signals {
         })
     }
 
-    /// The next one. May be dropped and called again without losing one.
+    /// Waits for the next signal. This is cancel safe.
     pub(super) async fn next(&mut self) -> Wanted {
         tokio::select! {
             _ = self.hangup.recv() => Wanted::Reload,
