@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_lines_are_told_in_one_sentence() {
+    fn usage_errors_fit_in_one_sentence() {
         let arguments = |words: &[&str]| words.iter().map(OsString::from).collect::<Vec<_>>();
         for (words, part) in [
             (&["conclave", "--json", "get"][..], "<NAME>"),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn every_documented_command_is_there() {
+    fn every_documented_command_exists() {
         let command = CommandLine::command();
         for name in [
             "server",

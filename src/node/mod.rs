@@ -11,12 +11,12 @@
 //! | `runtime_file` | `runtime.json`, with the process ID and addresses |
 //! | `metrics_listener` | serves Prometheus metrics over plain HTTP |
 
+mod audit_events;
 #[cfg(test)]
 mod backend_tests;
 mod config_source;
 mod metrics_listener;
 mod open_files;
-mod own_records;
 mod reload;
 mod runtime_file;
 mod signals;
@@ -50,7 +50,7 @@ use conclave_service::{
 use conclave_types::grants::ConfiguredGrants;
 use conclave_vault::backend::Backends;
 use reload::Reloader;
-use signals::{Signals, Wanted};
+use signals::{SignalAction, Signals};
 use std::{
     io,
     sync::{
@@ -68,7 +68,7 @@ use tokio_util::sync::CancellationToken;
 
 /// How long a stopping node keeps trying to write its aggregated audit entries once it has no quorum. Usually
 /// the other nodes are stopping too.
-const LAST_TRY: Duration = Duration::from_secs(1);
+const AUDIT_FLUSH_GRACE: Duration = Duration::from_secs(1);
 
 /// Log filters refer to this target, so it must not change.
 const LOG_TARGET: &str = "conclave::server::node";
@@ -323,11 +323,11 @@ impl Node {
         ));
         let (measured, stopped) = (edge.clone(), stop.clone());
         listeners.spawn(async move { measured.exposition.keep_small(stopped).await });
-        listeners.spawn(own_records::record_unsealing(edge.clone(), stop.clone()));
+        listeners.spawn(audit_events::record_unsealing(edge.clone(), stop.clone()));
         listeners.spawn(reloader.clone().follow_grants(stop.clone()));
         listeners.close();
         // Not cancelled by `stop`, because the node may remain the leader during shutdown.
-        tokio::spawn(own_records::record_membership(edge.clone()));
+        tokio::spawn(audit_events::record_membership(edge.clone()));
         tokio::spawn(metrics::follow_elections(edge.cluster.clone()));
 
         let runtime = RuntimeFile {
@@ -369,8 +369,8 @@ impl Node {
             tokio::select! {
                 error = halted => return Err(error),
                 wanted = signals.next() => match wanted {
-                    Wanted::Reload => self.reloader.reload(),
-                    Wanted::Stop => return Ok(()),
+                    SignalAction::Reload => self.reloader.reload(),
+                    SignalAction::Stop => return Ok(()),
                 },
             }
         }
@@ -383,22 +383,22 @@ impl Node {
         tracing::info!(target: LOG_TARGET, "stopping");
         self.stop.cancel();
         self.listeners.wait().await;
-        self.record_last(grace / 4).await;
+        self.flush_audit(grace / 4).await;
         self.edge.cluster.shutdown(grace / 2).await;
         RuntimeFile::remove(&self.config.data_dir);
         tracing::info!(target: LOG_TARGET, "stopped");
     }
 
     /// Writes the pending aggregated audit entries, unless there is no quorum.
-    async fn record_last(&self, patience: Duration) {
+    async fn flush_audit(&self, timeout: Duration) {
         let mut status = self.edge.cluster.status();
         let in_vain = async {
             let is_alone = status.wait_for(|status| status.raft.leader.is_none() || status.quorum_lost);
             drop(is_alone.await);
-            sleep(LAST_TRY).await;
+            sleep(AUDIT_FLUSH_GRACE).await;
         };
         tokio::select! {
-            () = self.edge.operations.shutdown(Instant::now() + patience) => {}
+            () = self.edge.operations.shutdown(Instant::now() + timeout) => {}
             () = in_vain => tracing::error!(
                 target: LOG_TARGET,
                 "this node stops before its last refusals and looks at the status were recorded: no majority answers"

@@ -12,7 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The most descriptors that a node uses apart from client connections: 512 table files for each of three
 /// databases (the current state, one that a reader still holds, and a snapshot being scanned), 256
 /// connections to other nodes, and 768 for everything else.
-const OF_THE_NODE: u64 = 3 * 512 + 256 + 768;
+const NODE_DESCRIPTORS: u64 = 3 * 512 + 256 + 768;
 
 /// Raises the limit, and fails if it is too low for the configuration.
 pub(super) fn provide(config: &Config) -> Result<(), String> {
@@ -36,13 +36,15 @@ fn raise() -> Option<u64> {
 }
 
 fn check(limit: Option<u64>, connections: u64, files_each: u64) -> Result<(), String> {
-    let needed = connections.saturating_mul(files_each).saturating_add(OF_THE_NODE);
+    let needed = connections
+        .saturating_mul(files_each)
+        .saturating_add(NODE_DESCRIPTORS);
     match limit {
         Some(limit) if limit < needed => Err(format!(
             "limits.connections: {connections} connections and the node's own files need {needed} open files, \
              and this process may have {limit}; raise its hard limit (LimitNOFILE= of systemd, ulimit -Hn) or \
              allow at most {} connections",
-            limit.saturating_sub(OF_THE_NODE) / files_each
+            limit.saturating_sub(NODE_DESCRIPTORS) / files_each
         )),
         _ => Ok(()),
     }
@@ -68,11 +70,11 @@ mod tests {
     #[test]
     fn connections_leave_the_node_its_own_files() {
         assert_eq!(check(None, u64::MAX, 2), Ok(()));
-        assert_eq!(check(Some(OF_THE_NODE + 10), 10, 1), Ok(()));
-        assert_eq!(check(Some(OF_THE_NODE + 10), 5, 2), Ok(()));
+        assert_eq!(check(Some(NODE_DESCRIPTORS + 10), 10, 1), Ok(()));
+        assert_eq!(check(Some(NODE_DESCRIPTORS + 10), 5, 2), Ok(()));
         for (limit, connections, files_each, fits) in [
-            (OF_THE_NODE + 10, 11, 1, "at most 10 connections"),
-            (OF_THE_NODE + 11, 6, 2, "at most 5 connections"),
+            (NODE_DESCRIPTORS + 10, 11, 1, "at most 10 connections"),
+            (NODE_DESCRIPTORS + 11, 6, 2, "at most 5 connections"),
             (1_024, 512, 1, "at most 0 connections"),
             (1_024, u64::MAX, 2, "at most 0 connections"),
         ] {

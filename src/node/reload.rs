@@ -3,7 +3,7 @@
 //! A reload rejects whatever startup would reject. The previous content then stays in effect, and the log,
 //! `conclave status` and a metric report the error.
 
-use super::{ConfigSource, own_records};
+use super::{ConfigSource, audit_events};
 use conclave_api::Edge;
 use conclave_config::{self as config, Config};
 use conclave_config_check::{self as config_check, Severity};
@@ -26,7 +26,7 @@ pub(super) struct Reloader {
 }
 
 /// The polling interval for a grants file that was unreadable at startup, or that `grants.follow` watches.
-const LOOK_FOR_GRANTS_EVERY: Duration = Duration::from_secs(2);
+const GRANTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Reloader {
     pub(super) fn new(source: ConfigSource, config: Config, edge: Arc<Edge>, tls: Arc<Tls>) -> Self {
@@ -60,7 +60,7 @@ impl Reloader {
             self.edge.key_files.configure(config.seal.key_file);
         }
         self.edge.sealer.retry();
-        own_records::record(&self.edge, "reloaded");
+        audit_events::record(&self.edge, "reloaded");
     }
 
     /// Loads a grants file that was unreadable at startup as soon as it is valid: its volume may be mounted
@@ -71,7 +71,7 @@ impl Reloader {
         while self.edge.grants.are_missing() || self.config.grants.follow {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = sleep(LOOK_FOR_GRANTS_EVERY) => {}
+                () = sleep(GRANTS_POLL_INTERVAL) => {}
             }
             let were_missing = self.edge.grants.are_missing();
             let present = self.config.grants.file.as_deref().and_then(stamp);
@@ -83,7 +83,7 @@ impl Reloader {
             match self.reload_grants(&self.read_config()) {
                 Ok(()) if were_missing || self.edge.grants.status().digest != before => {
                     tracing::info!(target: LOG_TARGET, "the grants are read now");
-                    own_records::record(&self.edge, "read its grants");
+                    audit_events::record(&self.edge, "read its grants");
                 }
                 Err(error) if !were_missing => {
                     tracing::error!(target: LOG_TARGET, error, "the grants are old")

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn its_words_are_the_same_everywhere() {
+    fn display_and_serde_names_agree() {
         for at_limit in ALL {
             let word = at_limit.to_string();
             assert_eq!(serde_json::to_value(at_limit).unwrap(), word);

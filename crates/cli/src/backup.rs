@@ -69,7 +69,7 @@ pub struct Signers {
 
 /// The output for `--json`.
 #[derive(Serialize)]
-struct Described<'c> {
+struct BackupSummary<'c> {
     cluster_id: String,
     cluster_name: &'c str,
     /// The index and time of the last Raft entry in the backup.
@@ -115,7 +115,7 @@ async fn take(file: &Path, connection: &Connection, format: Format) -> Result<()
         }
         output.write_all(&chunk)?;
         bytes += chunk.len() as u64;
-        progress.say(how_far("taking a backup", bytes, about_bytes));
+        progress.say(progress_text("taking a backup", bytes, about_bytes));
         // The verifier stops at the first error, which is reported below.
         if chunks.send(chunk).is_err() {
             break;
@@ -222,10 +222,10 @@ impl Signers {
 /// Returns a callback that shows the progress of reading a backup.
 pub fn progress(format: Format, what: &'static str) -> impl FnMut(&Header, u64) {
     let progress = Progress::start(format, what.to_owned());
-    move |header, bytes| progress.say(how_far(what, bytes, Some(header.approximate_bytes)))
+    move |header, bytes| progress.say(progress_text(what, bytes, Some(header.approximate_bytes)))
 }
 
-fn how_far(what: &str, bytes: u64, about_bytes: Option<u64>) -> String {
+fn progress_text(what: &str, bytes: u64, about_bytes: Option<u64>) -> String {
     let about = about_bytes.map(|bytes| format!(" of about {}", mebibytes(bytes)));
     format!("{what}: {}{} MiB", mebibytes(bytes), about.unwrap_or_default())
 }
@@ -252,7 +252,7 @@ fn print(
     stream: Stream,
 ) -> Result<(), Failure> {
     let header = &contents.header;
-    let described = Described {
+    let described = BackupSummary {
         cluster_id: header.cluster_id.to_string(),
         cluster_name: &header.cluster_name,
         entry: header.position.index,

@@ -14,14 +14,14 @@ pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
     const ZIPPED: [u8; 2] = [0x1f, 0x8b];
     let mut file = BufReader::new(File::open(path)?);
     if file.fill_buf()?.starts_with(&ZIPPED) {
-        Ok(Box::new(Unpacked::new(MultiGzDecoder::new(file))))
+        Ok(Box::new(TarBackupReader::new(MultiGzDecoder::new(file))))
     } else {
         Ok(Box::new(file))
     }
 }
 
 /// Reads the backup out of a tar archive.
-struct Unpacked<R> {
+struct TarBackupReader<R> {
     archive: BufReader<R>,
     /// Unread bytes of the current file.
     left_bytes: u64,
@@ -33,7 +33,7 @@ struct Unpacked<R> {
 /// The block size of tar.
 const BLOCK_BYTES: u64 = 512;
 
-impl<R: Read> Unpacked<R> {
+impl<R: Read> TarBackupReader<R> {
     fn new(archive: R) -> Self {
         Self {
             archive: BufReader::new(archive),
@@ -44,7 +44,7 @@ impl<R: Read> Unpacked<R> {
     }
 
     /// Advances to the next file that holds part of the backup, if there is one.
-    fn go_on(&mut self) -> io::Result<()> {
+    fn advance(&mut self) -> io::Result<()> {
         loop {
             self.skip(self.padding_bytes)?;
             let mut header = [0; BLOCK_BYTES as usize];
@@ -53,12 +53,12 @@ impl<R: Read> Unpacked<R> {
                 self.is_over = true;
                 return Ok(());
             }
-            let bytes = size(&header).ok_or_else(|| unsound("it is no archive by tar"))?;
+            let bytes = size(&header).ok_or_else(|| invalid_data("it is no archive by tar"))?;
             self.padding_bytes = bytes.next_multiple_of(BLOCK_BYTES) - bytes;
             if header.starts_with(b"state.bin\0") {
                 let frame_bytes = self.skip_frame()?;
                 let left = bytes.checked_sub(frame_bytes);
-                self.left_bytes = left.ok_or_else(foreign)?;
+                self.left_bytes = left.ok_or_else(foreign_snapshot)?;
                 return Ok(());
             }
             // Older archives use this name, which Vault's clients cannot inspect.
@@ -78,7 +78,7 @@ impl<R: Read> Unpacked<R> {
         let mut field = [0];
         self.archive.read_exact(&mut field)?;
         if field != [VALUE] {
-            return Err(foreign());
+            return Err(foreign_snapshot());
         }
         Ok(of_entry + 1 + self.skip_length()?)
     }
@@ -92,7 +92,7 @@ impl<R: Read> Unpacked<R> {
                 return Ok(read);
             }
         }
-        Err(foreign())
+        Err(foreign_snapshot())
     }
 
     fn skip(&mut self, bytes: u64) -> io::Result<()> {
@@ -103,10 +103,10 @@ impl<R: Read> Unpacked<R> {
     }
 }
 
-impl<R: Read> Read for Unpacked<R> {
+impl<R: Read> Read for TarBackupReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.left_bytes == 0 && !self.is_over {
-            self.go_on()?;
+            self.advance()?;
         }
         let read = self.archive.by_ref().take(self.left_bytes).read(buffer)?;
         if read == 0 && self.left_bytes > 0 && !buffer.is_empty() {
@@ -123,11 +123,13 @@ fn size(header: &[u8]) -> Option<u64> {
     u64::from_str_radix(digits.trim_matches(['\0', ' ']), 8).ok()
 }
 
-fn foreign() -> io::Error {
-    unsound("it is a snapshot of Vault or OpenBao, which `conclave import vault` copies from their servers")
+fn foreign_snapshot() -> io::Error {
+    invalid_data(
+        "it is a snapshot of Vault or OpenBao, which `conclave import vault` copies from their servers",
+    )
 }
 
-fn unsound(reason: &str) -> io::Error {
+fn invalid_data(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
@@ -151,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_is_read_as_it_is_and_from_both_archives() {
+    fn reads_plain_backups_and_both_archive_formats() {
         let part = |number: u8| vec![number; 700];
         let whole = [part(b'1'), part(b'2')].concat();
         let plain = "head -c 700 /dev/zero | tr '\\0' 1 >1; head -c 700 /dev/zero | tr '\\0' 2 >2;";
@@ -166,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn other_archives_are_refused_in_words() {
+    fn other_archives_are_rejected_with_a_reason() {
         for (script, reason) in [
             ("echo text | gzip >archive", "failed to fill"),
             (

@@ -11,7 +11,7 @@ use conclave_load::{Caller, Drawing, Driver, Kind, Measured, Pace, Plan, Progres
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// How often the progress line is updated.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Measure throughput and latency under load
 ///
@@ -66,14 +66,14 @@ impl Bench {
         let secrets = Secrets::new(&self.prefix, self.secrets as usize, self.value_bytes as usize);
         if !self.filled {
             let fillers = self.callers(&targets, |target| Caller::filling(target, secrets.clone()));
-            let filled = watched(
+            let filled = run_with_progress(
                 format,
                 "filling",
                 Plan::of_operations(self.secrets.into()),
                 fillers,
             )
             .await;
-            complain(&filled)?;
+            fail_on_errors(&filled)?;
         }
         // The time seeds the run, so that each run has different values and random choices.
         let started_ns = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -90,13 +90,13 @@ impl Bench {
             duration: Duration::from_secs(self.duration_s.into()),
             operations: None,
         };
-        let measured = watched(format, "measuring", plan, callers).await;
+        let measured = run_with_progress(format, "measuring", plan, callers).await;
         let mut json = measured.json();
         json["clients"] = self.clients.into();
         json["rate"] = self.rate.into();
         format.print(&json, || text(&measured))?;
         if measured.operations() == 0 {
-            complain(&measured)
+            fail_on_errors(&measured)
         } else {
             Ok(())
         }
@@ -108,16 +108,16 @@ impl Bench {
     }
 }
 
-async fn watched<D: Driver>(format: Format, what: &str, plan: Plan, drivers: Vec<D>) -> Measured {
+async fn run_with_progress<D: Driver>(format: Format, what: &str, plan: Plan, drivers: Vec<D>) -> Measured {
     let line = ProgressLine::start(format, what.to_owned());
     let progress = Progress::default();
     let looked_at = progress.clone();
     let looking = async {
         let mut before = 0;
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
             let now = looked_at.operations();
-            let per_second = (now - before) as f64 / LOOK_EVERY.as_secs_f64();
+            let per_second = (now - before) as f64 / PROGRESS_INTERVAL.as_secs_f64();
             line.say(format!("{what}: {now} operations, {per_second:.0}/s"));
             before = now;
         }
@@ -162,7 +162,7 @@ fn text(measured: &Measured) -> String {
 }
 
 /// Fails if any request in the run failed.
-fn complain(measured: &Measured) -> Result<(), Failure> {
+fn fail_on_errors(measured: &Measured) -> Result<(), Failure> {
     match measured.reasons().iter().next() {
         Some((reason, _)) => Err(Failure::Other(format!(
             "{} requests failed, as in: {reason}",

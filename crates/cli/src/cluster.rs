@@ -98,13 +98,13 @@ impl Long {
         Some(self.wait_s * 1_000)
     }
 
-    fn patient(&self) -> Result<Client, Failure> {
-        patient(&self.connection, self.wait_s)
+    fn waiting_client(&self) -> Result<Client, Failure> {
+        waiting_client(&self.connection, self.wait_s)
     }
 }
 
 /// A client whose timeout is slightly longer than the node's, so that the node can report the outcome.
-fn patient(connection: &Connection, wait_s: u64) -> Result<Client, Failure> {
+fn waiting_client(connection: &Connection, wait_s: u64) -> Result<Client, Failure> {
     Ok(connection.client()?.with_timeout(Duration::from_secs(wait_s + 5)))
 }
 
@@ -113,7 +113,7 @@ impl Cluster {
         match self.action {
             Action::List { connection } => list(&connection.client()?, format).await,
             Action::Add { name, long } => {
-                let client = long.patient()?;
+                let client = long.waiting_client()?;
                 let request = AddMember {
                     name: name.clone(),
                     timeout_ms: long.timeout_ms(),
@@ -128,8 +128,8 @@ impl Cluster {
                 report(format, changed, |id| format!("{name} is a learner with id {id}"))
             }
             Action::Promote { member, long } => {
-                let client = long.patient()?;
-                let request = named(&client, &member, &long, Part::Learner).await?;
+                let client = long.waiting_client()?;
+                let request = resolve_member(&client, &member, &long, RoleFilter::Learner).await?;
                 let changed = watch_members(
                     format,
                     &client,
@@ -144,8 +144,8 @@ impl Cluster {
                 confirmation,
                 long,
             } => {
-                let client = long.patient()?;
-                let request = named(&client, &member, &long, Part::Any).await?;
+                let client = long.waiting_client()?;
+                let request = resolve_member(&client, &member, &long, RoleFilter::Any).await?;
                 confirmation.require(&format!("Member {} will be removed for good.", request.id))?;
                 let changed = watch_members(
                     format,
@@ -161,8 +161,8 @@ impl Cluster {
                 confirmation,
                 long,
             } => {
-                let client = long.patient()?;
-                let request = named(&client, &member, &long, Part::Voter).await?;
+                let client = long.waiting_client()?;
+                let request = resolve_member(&client, &member, &long, RoleFilter::Voter).await?;
                 confirmation.require(&format!(
                     "Member {} will be removed for good and replaced.",
                     request.id
@@ -179,9 +179,13 @@ impl Cluster {
                 })
             }
             Action::Transfer { member, long } => {
-                let client = long.patient()?;
+                let client = long.waiting_client()?;
                 let to = match &member {
-                    Some(member) => Some(named(&client, member, &long, Part::Voter).await?.id),
+                    Some(member) => Some(
+                        resolve_member(&client, member, &long, RoleFilter::Voter)
+                            .await?
+                            .id,
+                    ),
                     None => None,
                 };
                 let request = TransferLeadership {
@@ -198,8 +202,8 @@ impl Cluster {
                 report(format, changed, |id| format!("{id} leads"))
             }
             Action::Verify { wait_s, connection } => {
-                let client = patient(&connection, wait_s)?;
-                let look = client.with_timeout(LOOK_TIME);
+                let client = waiting_client(&connection, wait_s)?;
+                let look = client.with_timeout(POLL_TIMEOUT);
                 let verification = watch(
                     format,
                     "every node rescans its state".into(),
@@ -215,7 +219,7 @@ impl Cluster {
 }
 
 async fn list(client: &Client, format: Format) -> Result<(), Failure> {
-    let members = members_known_best(client).await?;
+    let members = best_member_list(client).await?;
     format.print(&members, || {
         let rows: Vec<_> = members
             .members
@@ -240,7 +244,7 @@ async fn list(client: &Client, format: Format) -> Result<(), Failure> {
 
 /// Returns the leader's view of the members if it is reachable, because only the leader knows replication
 /// progress.
-async fn members_known_best(client: &Client) -> Result<ClusterMembers, ClientError> {
+async fn best_member_list(client: &Client) -> Result<ClusterMembers, ClientError> {
     let any = client.members().await?;
     let knows = |members: &ClusterMembers| {
         members
@@ -292,7 +296,12 @@ fn row(members: &ClusterMembers, member: &MemberEntry) -> [String; 8] {
 
 /// Resolves a member's ID or name. While a node is being replaced, two members have its name: the old voter
 /// and the new learner. `part` then selects one.
-async fn named(client: &Client, member: &str, long: &Long, part: Part) -> Result<MemberId, Failure> {
+async fn resolve_member(
+    client: &Client,
+    member: &str,
+    long: &Long,
+    part: RoleFilter,
+) -> Result<MemberId, Failure> {
     let timeout_ms = long.timeout_ms();
     if let Ok(id) = member.parse() {
         return Ok(MemberId { id, timeout_ms });
@@ -303,9 +312,9 @@ async fn named(client: &Client, member: &str, long: &Long, part: Part) -> Result
     of_name.retain(|entry| entry.name == member);
     if of_name.len() > 1 {
         of_name.retain(|entry| match part {
-            Part::Any => true,
-            Part::Voter => entry.voter,
-            Part::Learner => !entry.voter,
+            RoleFilter::Any => true,
+            RoleFilter::Voter => entry.voter,
+            RoleFilter::Learner => !entry.voter,
         });
     }
     let ids: Vec<u64> = of_name.iter().map(|entry| entry.id).collect();
@@ -320,8 +329,8 @@ async fn named(client: &Client, member: &str, long: &Long, part: Part) -> Result
 
 /// Returns a quorum-confirmed member list. A partitioned or newly added node may have missed the latest
 /// change, so it cannot tell that a member does not exist.
-async fn confirmed_members(client: &Client, patience: Duration) -> Result<ClusterMembers, ClientError> {
-    let deadline = Instant::now() + patience;
+async fn confirmed_members(client: &Client, timeout: Duration) -> Result<ClusterMembers, ClientError> {
+    let deadline = Instant::now() + timeout;
     let mut members = client.members().await?;
     for position in (0..client.addresses().len()).cycle() {
         if !members.unconfirmed {
@@ -330,7 +339,7 @@ async fn confirmed_members(client: &Client, patience: Duration) -> Result<Cluste
         if Instant::now() >= deadline {
             break;
         }
-        let node = client.at(position).with_timeout(LOOK_TIME);
+        let node = client.at(position).with_timeout(POLL_TIMEOUT);
         match node.members().await {
             Ok(answer) => members = answer,
             Err(_) => tokio::time::sleep(FIRST_PAUSE).await,
@@ -342,7 +351,7 @@ async fn confirmed_members(client: &Client, patience: Duration) -> Result<Cluste
 
 /// Selects among members with the same name.
 #[derive(Clone, Copy)]
-enum Part {
+enum RoleFilter {
     Any,
     Voter,
     Learner,
@@ -355,9 +364,9 @@ async fn watch_members<T>(
     message: String,
     change: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, Failure> {
-    let look = client.with_timeout(LOOK_TIME);
+    let look = client.with_timeout(POLL_TIMEOUT);
     watch(format, message, change, async || {
-        behind(&members_known_best(&look).await.ok()?)
+        behind(&best_member_list(&look).await.ok()?)
     })
     .await
 }
@@ -394,7 +403,7 @@ async fn watch<T>(
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 /// The timeout of a progress poll, so that a node that is down does not block the display.
-const LOOK_TIME: Duration = Duration::from_secs(2);
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The status of each configured node that responds.
 async fn statuses(client: &Client) -> Vec<Status> {
@@ -492,7 +501,7 @@ mod tests {
     use conclave_proto::messages::VerificationProgress;
 
     #[test]
-    fn progress_is_told_in_figures() {
+    fn progress_shows_counts() {
         let learner = |matched_index| MemberEntry {
             id: 4,
             name: "node-4".into(),

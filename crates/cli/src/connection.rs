@@ -2,7 +2,7 @@
 
 use super::{
     Failure,
-    join::{self, DeviceFolder},
+    join::{self, DeviceDirectory},
 };
 use clap::Args;
 use conclave_client::{Client, Settings};
@@ -62,7 +62,7 @@ impl Connection {
         let given: Vec<String> = given.cloned().collect();
         let identity = self.client_cert.clone().zip(self.client_key.clone());
         let Some(authority) = self.ca.clone() else {
-            return self.of_machine(given, identity);
+            return self.device_settings(given, identity);
         };
         if given.is_empty() {
             return Err(Failure::Usage(NO_ADDRESS.into()));
@@ -75,13 +75,17 @@ impl Connection {
         })
     }
 
-    fn of_machine(
+    fn device_settings(
         &self,
         addresses: Vec<String>,
         identity: Option<(PathBuf, PathBuf)>,
     ) -> Result<Settings, Failure> {
-        let folder = DeviceFolder::of(self.device_dir.as_deref());
-        let joined = folder.as_ref().map(DeviceFolder::joined).transpose()?.flatten();
+        let folder = DeviceDirectory::of(self.device_dir.as_deref());
+        let joined = folder
+            .as_ref()
+            .map(DeviceDirectory::joined)
+            .transpose()?
+            .flatten();
         let (Some(folder), Some((joined, certificate))) = (folder, joined) else {
             let missing = if addresses.is_empty() { NO_ADDRESS } else { NO_CA };
             return Err(Failure::Usage(missing.into()));
@@ -94,7 +98,7 @@ impl Connection {
             settings.identity = identity;
         } else {
             certificate.expect_valid()?;
-            join::calls_as(&folder);
+            join::use_device_certificate(&folder);
         }
         Ok(settings)
     }

@@ -104,7 +104,7 @@ impl Dev {
             tokio::select! {
                 _ = interrupts.recv() => {}
                 _ = terminations.recv() => {}
-                () = tell_of_ends(&mut nodes, &program) => {}
+                () = report_exits(&mut nodes, &program) => {}
             }
         }
         stop_all(&mut nodes, &layout, format).await;
@@ -173,8 +173,8 @@ impl Dev {
 
 const DEFAULT_NODES: u8 = 3;
 const DEFAULT_PORT_BASE: u16 = 8_200;
-const START_TIME: Duration = Duration::from_secs(60);
-const STOP_TIME: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits until the cluster is ready, writes `dev.json`, and prints how to connect.
 async fn announce(
@@ -211,8 +211,8 @@ async fn announce(
 
 /// Waits until the cluster is unsealed and ready, and obtains its API keys.
 async fn serving(layout: &Layout) -> Result<(Readiness, Keys), DevError> {
-    let unseal_keys = open_with_shares(layout, START_TIME).await?;
-    let ready = wait_until_serving(layout, START_TIME).await?;
+    let unseal_keys = open_with_shares(layout, START_TIMEOUT).await?;
+    let ready = wait_until_serving(layout, START_TIMEOUT).await?;
     let keys = Keys {
         unseal_keys,
         scaleway: ScalewayAccess::of(layout).await?,
@@ -231,7 +231,7 @@ async fn end(node: &mut NodeProcess) -> String {
 }
 
 /// Reports each node that exits and how to restart it. Never returns, and restarts nothing.
-async fn tell_of_ends(nodes: &mut [NodeProcess], program: &Path) {
+async fn report_exits(nodes: &mut [NodeProcess], program: &Path) {
     let mut ends: FuturesUnordered<_> = nodes
         .iter_mut()
         .map(|node| async {
@@ -257,15 +257,15 @@ async fn stop_all(nodes: &mut [NodeProcess], layout: &Layout, format: Format) {
     // Stop the leader first: it needs a quorum to write its last audit entries. The others then stop
     // together.
     if let Some(leader) = find_leader(layout).await {
-        nodes[leader].stop(STOP_TIME).await;
+        nodes[leader].stop(STOP_TIMEOUT).await;
     }
     // Also stop nodes that the user restarted manually.
     let pids: Vec<u32> = nodes.iter().map(NodeProcess::pid).collect();
     let strays = find_strays(layout.folder())
         .into_iter()
         .filter(|stray| !pids.contains(&stray.pid()));
-    let others = futures::future::join_all(strays.map(|stray| stray.stop(STOP_TIME)));
-    let ours = futures::future::join_all(nodes.iter_mut().map(|node| node.stop(STOP_TIME)));
+    let others = futures::future::join_all(strays.map(|stray| stray.stop(STOP_TIMEOUT)));
+    let ours = futures::future::join_all(nodes.iter_mut().map(|node| node.stop(STOP_TIMEOUT)));
     futures::future::join(ours, others).await;
     drop(progress);
 }

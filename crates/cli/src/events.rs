@@ -59,6 +59,9 @@ impl Events {
                 kind.rsplit('.').next().unwrap_or(kind).to_owned(),
             ])
         };
-        follow.following.hand_on(follower, format, HEADINGS, shown).await
+        follow
+            .following
+            .deliver_all(follower, format, HEADINGS, shown)
+            .await
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Failure,
-    audit::time::parse_pause,
+    audit::time::parse_duration,
     connection::Connection,
     new_file::NewFile,
     output::{Format, say, table},
@@ -73,7 +73,7 @@ enum Action {
         #[arg(long, value_name = "PATH")]
         path: Option<String>,
         /// The key's lifetime, such as 12h or 30d. Default: no expiry
-        #[arg(long, value_name = "TIME", value_parser = parse_pause)]
+        #[arg(long, value_name = "TIME", value_parser = parse_duration)]
         ttl: Option<Duration>,
         #[command(flatten)]
         connection: Connection,
@@ -102,7 +102,7 @@ struct Said {
     #[arg(long, value_name = "TAG")]
     tag: Vec<Tag>,
     /// The key's lifetime, such as 1h or 30d. Default and maximum: 90 days
-    #[arg(long, value_name = "TIME", value_parser = parse_pause)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     ttl: Option<Duration>,
     /// A description of the key
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
@@ -141,7 +141,7 @@ impl Keys {
                 };
                 let file = said.file()?;
                 let made = said.connection.client()?.create_auth_key(&request).await?;
-                hand_over(&made, file, format)
+                output_key(&made, file, format)
             }
             Action::CreateApi { scope, said } => {
                 let scopes =
@@ -154,7 +154,7 @@ impl Keys {
                 };
                 let file = said.file()?;
                 let made = said.connection.client()?.create_api_key(&request).await?;
-                hand_over(&made, file, format)
+                output_key(&made, file, format)
             }
             Action::CreateScaleway {
                 project,
@@ -233,7 +233,7 @@ impl Said {
 }
 
 /// Writes the key to the file, or alone to standard output so that it can be redirected.
-fn hand_over(made: &MadeKey, file: Option<NewFile>, format: Format) -> Result<(), Failure> {
+fn output_key(made: &MadeKey, file: Option<NewFile>, format: Format) -> Result<(), Failure> {
     if let Some(mut file) = file {
         file.write_all(made.key.as_bytes())?;
         file.write_all(b"\n")?;
@@ -268,9 +268,9 @@ fn row(key: &ApiKeyEntry) -> [String; 7] {
             "scaleway",
             format!("{} {path} of project {project_id}", permission.as_str()),
         ),
-        KeyAllows::Auth(enrols) => ("auth", told(enrols)),
-        KeyAllows::Api(rights) => ("api", told_of_caller(rights)),
-        KeyAllows::Client(rights) => ("client", told_of_caller(rights)),
+        KeyAllows::Auth(enrols) => ("auth", describe_auth_key(enrols)),
+        KeyAllows::Api(rights) => ("api", describe_api_key(rights)),
+        KeyAllows::Client(rights) => ("client", describe_api_key(rights)),
     };
     [
         key.id.clone(),
@@ -283,7 +283,7 @@ fn row(key: &ApiKeyEntry) -> [String; 7] {
     ]
 }
 
-fn told(enrols: &EnrolsMachines) -> String {
+fn describe_auth_key(enrols: &EnrolsMachines) -> String {
     let count = if enrols.reusable {
         "machines"
     } else {
@@ -303,7 +303,7 @@ fn told(enrols: &EnrolsMachines) -> String {
         .join(" ")
 }
 
-fn told_of_caller(rights: &TailnetRights) -> String {
+fn describe_api_key(rights: &TailnetRights) -> String {
     let tags = rights.tags.iter().map(ToString::to_string);
     rights.scopes.texts().chain(tags).collect::<Vec<_>>().join(" ")
 }

@@ -10,6 +10,7 @@ mod audit;
 mod backup;
 mod backup_file;
 mod bench;
+mod bootstrap;
 mod cluster;
 mod completions;
 pub mod config;
@@ -19,7 +20,6 @@ mod devices;
 mod events;
 pub mod exit;
 mod follow;
-mod founder;
 mod health;
 mod import;
 mod input;
@@ -104,7 +104,7 @@ impl Command {
                 .enable_all()
                 .build()
                 .map_err(|error| Failure::Other(format!("cannot start: {error}")))?
-                .block_on(join::and_renew(other.run_client(format), format)),
+                .block_on(join::run_and_renew(other.run_client(format), format)),
         }
     }
 

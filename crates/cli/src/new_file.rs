@@ -19,11 +19,11 @@ use std::{
 pub struct NewFile {
     path: PathBuf,
     file: File,
-    place: Place,
+    place: Sink,
 }
 
 /// Where the bytes go.
-enum Place {
+enum Sink {
     /// A temporary file, which is renamed when it is complete.
     Unfinished(PathBuf),
     /// An existing pipe or device.
@@ -42,7 +42,7 @@ impl NewFile {
     pub fn begin(path: &Path, mode: u32) -> io::Result<Self> {
         match Self::special(path)? {
             Some(special) => Ok(special),
-            None => Self::unfinished(&behind_links(path), mode),
+            None => Self::unfinished(&resolve_links(path), mode),
         }
     }
 
@@ -64,7 +64,7 @@ impl NewFile {
             Ok(Some(Self { path, file, place }))
         };
         if path == Path::new(STANDARD_OUTPUT) {
-            return special(standard_output, Place::StandardOutput);
+            return special(standard_output, Sink::StandardOutput);
         }
         let there = match fs::metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -73,11 +73,11 @@ impl NewFile {
         // Standard output has other names, such as /dev/stdout and /dev/fd/1. A character device has no
         // offset that two writers could disagree on.
         if !there.file_type().is_char_device() && is_same(&there, &standard_output.metadata()?) {
-            special(standard_output, Place::StandardOutput)
+            special(standard_output, Sink::StandardOutput)
         } else if there.is_file() {
             Ok(None)
         } else {
-            special(File::options().write(true).open(path)?, Place::Special)
+            special(File::options().write(true).open(path)?, Sink::Special)
         }
     }
 
@@ -95,20 +95,20 @@ impl NewFile {
         Ok(Self {
             file: file.map_err(named(&unfinished))?,
             path: path.to_owned(),
-            place: Place::Unfinished(unfinished),
+            place: Sink::Unfinished(unfinished),
         })
     }
 
     /// Whether the output can be discarded and restarted, which a pipe does not allow.
     pub fn can_be_repeated(&self) -> bool {
-        matches!(self.place, Place::Unfinished(_))
+        matches!(self.place, Sink::Unfinished(_))
     }
 
     /// The stream for the command's summary: standard error if the file goes to standard output.
     pub fn summary_stream(&self) -> Stream {
         match self.place {
-            Place::StandardOutput => Stream::Error,
-            Place::Unfinished(_) | Place::Special => Stream::Output,
+            Sink::StandardOutput => Stream::Error,
+            Sink::Unfinished(_) | Sink::Special => Stream::Output,
         }
     }
 
@@ -118,7 +118,7 @@ impl NewFile {
         if self.file.metadata().map_err(&named)?.is_file() {
             self.file.sync_all().map_err(&named)?;
         }
-        let Place::Unfinished(unfinished) = &self.place else {
+        let Sink::Unfinished(unfinished) = &self.place else {
             return Ok(());
         };
         if !self.is_at(unfinished) {
@@ -140,7 +140,7 @@ impl NewFile {
 impl Drop for NewFile {
     fn drop(&mut self) {
         // After `finish`, the temporary file no longer exists.
-        if let Place::Unfinished(unfinished) = &self.place
+        if let Sink::Unfinished(unfinished) = &self.place
             && self.is_at(unfinished)
         {
             let _ = fs::remove_file(unfinished);
@@ -163,7 +163,7 @@ fn is_same(a: &Metadata, b: &Metadata) -> bool {
 }
 
 /// Follows symbolic links to the final path, which need not exist.
-fn behind_links(path: &Path) -> PathBuf {
+fn resolve_links(path: &Path) -> PathBuf {
     let mut path = path.to_owned();
     for _ in 0..LINKS {
         let Ok(target) = fs::read_link(&path) else { break };
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_finished_takes_no_earlier_ones_place() {
+    fn unfinished_file_replaces_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         fs::write(&path, "earlier").unwrap();
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_unfinished_lends_neither_its_rights_nor_its_target() {
+    fn leftover_temporary_file_is_not_reused() {
         let folder = tempfile::tempdir().unwrap();
         let (path, other) = (folder.path().join("file"), folder.path().join("other"));
         let left = folder.path().join("file.unfinished");
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn special_files_stay_what_they_are() {
+    fn special_files_are_not_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let pipe = folder.path().join("pipe");
         let made = std::process::Command::new("mkfifo").arg(&pipe).status().unwrap();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_stays_and_what_it_leads_to_is_replaced() {
+    fn symlink_target_is_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let (link, target) = (folder.path().join("latest"), folder.path().join("today"));
         symlink("today", &link).unwrap();

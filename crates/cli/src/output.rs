@@ -59,7 +59,7 @@ impl Format {
     /// Writes a line to standard output. Returns false if the reader has closed the pipe.
     pub fn write_line(self, line: &str) -> Result<bool, Failure> {
         let mut out = io::stdout().lock();
-        let line = harmless(line, self, Reader::of(&out));
+        let line = escape_for_terminal(line, self, Reader::of(&out));
         match writeln!(out, "{line}") {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
             written => done(written).map(|()| true),
@@ -68,7 +68,7 @@ impl Format {
 
     /// Writes a line to standard error.
     pub fn say(self, line: &str) {
-        telemetry::say(&harmless(line, self, Reader::of(&io::stderr())));
+        telemetry::say(&escape_for_terminal(line, self, Reader::of(&io::stderr())));
     }
 }
 
@@ -109,7 +109,7 @@ impl Reader {
 
 /// Escapes characters that a terminal would interpret. Otherwise untrusted text could hide earlier output or
 /// imitate another name. JSON keeps its meaning.
-fn harmless(text: &str, format: Format, reader: Reader) -> Cow<'_, str> {
+fn escape_for_terminal(text: &str, format: Format, reader: Reader) -> Cow<'_, str> {
     let is_harmful = |character: char| {
         is_control(character) || (reader == Reader::Person && is_format_character(character))
     };
@@ -160,7 +160,7 @@ fn lay_out<const COLUMNS: usize>(
     rows: &[[String; COLUMNS]],
 ) -> String {
     for row in rows {
-        columns.make_room(&cells(row));
+        columns.widen(&cells(row));
     }
     let mut lines = vec![columns.line(headings)];
     lines.extend(rows.iter().map(|row| columns.line(cells(row))));
@@ -187,17 +187,17 @@ impl<const COLUMNS: usize> Columns<COLUMNS> {
 
     /// Lays out the next line.
     pub fn line(&mut self, cells: [&str; COLUMNS]) -> String {
-        self.make_room(&cells);
+        self.widen(&cells);
         let padded = cells
             .iter()
             .zip(self.widths)
-            .map(|(cell, width)| format!("{:width$}", harmless(cell, Format::Text, self.reader)));
+            .map(|(cell, width)| format!("{:width$}", escape_for_terminal(cell, Format::Text, self.reader)));
         padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     }
 
-    fn make_room(&mut self, cells: &[&str; COLUMNS]) {
+    fn widen(&mut self, cells: &[&str; COLUMNS]) {
         for (width, cell) in self.widths.iter_mut().zip(cells) {
-            let shown = harmless(cell, Format::Text, self.reader);
+            let shown = escape_for_terminal(cell, Format::Text, self.reader);
             *width = shown.chars().count().max(*width);
         }
     }
@@ -225,18 +225,18 @@ mod tests {
     const READERS: [Reader; 2] = [Reader::Person, Reader::Program];
 
     #[test]
-    fn nobody_is_told_anything_but_text() {
+    fn control_characters_are_replaced() {
         for reader in READERS {
-            let shown = |text| harmless(text, Format::Text, reader).into_owned();
+            let shown = |text| escape_for_terminal(text, Format::Text, reader).into_owned();
             assert_eq!(shown("a\tb\nü"), "a\tb\nü");
             assert_eq!(shown("a\x1b[2Jb\r\u{9b}"), "a\u{fffd}[2Jb\u{fffd}\u{fffd}");
         }
     }
 
     #[test]
-    fn people_see_what_is_invisible_and_programs_get_the_name() {
+    fn invisible_characters_are_escaped_only_on_terminals() {
         let name = "pass\u{200d}word\u{202e}";
-        let shown = |reader| harmless(name, Format::Text, reader).into_owned();
+        let shown = |reader| escape_for_terminal(name, Format::Text, reader).into_owned();
         assert_eq!(shown(Reader::Person), "pass\\u200dword\\u202e");
         assert_eq!(shown(Reader::Program), name);
     }
@@ -246,7 +246,7 @@ mod tests {
         let text = "a\u{85}b\u{200b}\u{2028}\u{e0001}ü";
         let json = serde_json::to_string(text).unwrap();
         for reader in READERS {
-            let shown = harmless(&json, Format::Json, reader);
+            let shown = escape_for_terminal(&json, Format::Json, reader);
             assert!(!shown.contains(is_control));
             assert_eq!(shown.contains(is_format_character), reader == Reader::Program);
             assert_eq!(serde_json::from_str::<String>(&shown).unwrap(), text);
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_escaped_has_room_in_its_column() {
+    fn column_width_includes_escapes() {
         let rows = [["a\u{200b}b".into(), "1".into()], ["a".into(), "2".into()]];
         let table = lay_out(Columns::read_by(Reader::Person), ["N", "V"], &rows);
         assert_eq!(table, "N         V\na\\u200bb  1\na         2");

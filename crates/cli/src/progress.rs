@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_terminal_is_told_too() {
+    fn progress_is_shown_without_a_terminal() {
         let started = |format| Progress::start(format, String::new());
         let (people, programs) = (started(Format::Text), started(Format::Json));
         assert_eq!(people.bar.is_hidden(), people.lines.is_some());

@@ -49,13 +49,13 @@ pub struct Get {
 }
 
 #[derive(Serialize)]
-struct Described<'a> {
+struct SecretSummary<'a> {
     name: &'a str,
     versions: &'a [u32],
     active_version: u32,
 }
 
-impl<'a> Described<'a> {
+impl<'a> SecretSummary<'a> {
     fn of(info: &'a SecretInfo) -> Self {
         Self {
             name: &info.name,
@@ -94,14 +94,14 @@ impl List {
         if secrets.is_empty() && format == Format::Text {
             say("No secrets to list: there are none, or you lack the `info` permission for them.");
         }
-        let described: Vec<_> = secrets.iter().map(Described::of).collect();
+        let described: Vec<_> = secrets.iter().map(SecretSummary::of).collect();
         format.print(&described, || {
             if described.is_empty() {
                 return String::new();
             }
             table(
                 HEADINGS,
-                &described.iter().map(Described::row).collect::<Vec<_>>(),
+                &described.iter().map(SecretSummary::row).collect::<Vec<_>>(),
             )
         })
     }
@@ -110,7 +110,7 @@ impl List {
 impl Info {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let secret = self.connection.client()?.info(&self.name).await?;
-        let described = Described::of(&secret);
+        let described = SecretSummary::of(&secret);
         format.print(&described, || table(HEADINGS, &[described.row()]))
     }
 }
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_what_a_terminal_only_shows() {
+    fn text_excludes_terminal_controls() {
         for text in ["", "pässword\t1\n", "-----BEGIN KEY-----\r\nAAAA\r\n"] {
             assert!(is_text(text.as_bytes()), "{text:?}");
         }

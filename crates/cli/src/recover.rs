@@ -2,8 +2,8 @@
 
 use super::{
     Failure,
+    bootstrap::{self, CredentialOptions, Survivors},
     config::Source,
-    founder::{self, CredentialOptions, Survivors},
     input::Confirmation,
     output::Format,
     progress::Progress,
@@ -31,7 +31,7 @@ pub struct Recover {
 impl Recover {
     pub fn run(self, format: Format) -> Result<(), Failure> {
         let shares = self.credentials.unseal_keys()?;
-        let Some((founder, configured)) = founder::find(&self.source, format)? else {
+        let Some((founder, configured)) = bootstrap::find(&self.source, format)? else {
             return Ok(());
         };
         let node = founder.node_name.clone();
@@ -66,6 +66,6 @@ impl Recover {
         })?;
         drop(progress);
         let (seal, counts) = reviewed.expect("a recovery is reviewed before it takes effect");
-        founder::report(&founded, &seal, &counts, format)
+        bootstrap::report(&founded, &seal, &counts, format)
     }
 }

@@ -4,8 +4,8 @@ use super::{
     Failure,
     backup::{Signers, failure, progress},
     backup_file,
+    bootstrap::{self, CredentialOptions, KeyringAccess, Survivors},
     config::Source,
-    founder::{self, CredentialOptions, KeyringAccess, Survivors},
     output::Format,
 };
 use clap::Args;
@@ -42,7 +42,7 @@ impl Restore {
     pub fn run(self, format: Format) -> Result<(), Failure> {
         let backup = backup_file::open(&self.backup).map_err(|error| failure(&self.backup, error.into()))?;
         let shares = self.credentials.unseal_keys()?;
-        let Some((founder, configured)) = founder::find(&self.source, format)? else {
+        let Some((founder, configured)) = bootstrap::find(&self.source, format)? else {
             return Ok(());
         };
         let survivors = self.credentials.survivors(if self.keep_credentials {
@@ -74,6 +74,6 @@ impl Restore {
             unsound @ BackupError::Unsound(_) => failure(&self.backup, unsound),
         })??;
         let (seal, counts) = reviewed.expect("a restore is reviewed before it takes effect");
-        founder::report(&founded, &seal, &counts, format)
+        bootstrap::report(&founded, &seal, &counts, format)
     }
 }

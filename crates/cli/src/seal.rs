@@ -193,7 +193,7 @@ fn of_older_node(error: ClientError) -> ClientError {
 }
 
 /// One node's response.
-struct NodeAnswer {
+struct NodeResponse {
     address: String,
     answer: Result<SealStatus, ClientError>,
 }
@@ -202,7 +202,7 @@ struct NodeAnswer {
 async fn each<F: Future<Output = Result<SealStatus, ClientError>>>(
     client: &Client,
     ask: impl Fn(Client) -> F,
-) -> Vec<NodeAnswer> {
+) -> Vec<NodeResponse> {
     let answers =
         futures::future::join_all((0..client.addresses().len()).map(|position| ask(client.at(position))))
             .await;
@@ -211,14 +211,14 @@ async fn each<F: Future<Output = Result<SealStatus, ClientError>>>(
         .map(|url| url.as_str().trim_end_matches('/').to_owned());
     addresses
         .zip(answers)
-        .map(|(address, answer)| NodeAnswer { address, answer })
+        .map(|(address, answer)| NodeResponse { address, answer })
         .collect()
 }
 
-fn show(answers: &[NodeAnswer], format: Format) -> Result<(), Failure> {
+fn show(answers: &[NodeResponse], format: Format) -> Result<(), Failure> {
     match format {
         Format::Json => {
-            for NodeAnswer { address, answer } in answers {
+            for NodeResponse { address, answer } in answers {
                 let line = match answer {
                     Ok(status) => json!({"address": address, "seal": status}),
                     Err(error) => json!({"address": address, "error": error.to_string()}),
@@ -238,7 +238,7 @@ fn show(answers: &[NodeAnswer], format: Format) -> Result<(), Failure> {
 }
 
 /// Returns each node's address and seal status, or the first error.
-fn all_answered(answers: Vec<NodeAnswer>) -> Result<Vec<(String, SealStatus)>, Failure> {
+fn all_answered(answers: Vec<NodeResponse>) -> Result<Vec<(String, SealStatus)>, Failure> {
     answers
         .into_iter()
         .map(|node| Ok((node.address, node.answer?)))
@@ -268,7 +268,7 @@ fn none_is_sealed(nodes: &[(String, SealStatus)]) -> Result<(), Failure> {
 
 /// A node's seal state in one word. A node that waits for the keyring is not reported as sealed, because its
 /// seal key is fine.
-pub(super) fn standing(sealed: bool, reason: Option<&String>, waits_for: Option<&String>) -> &'static str {
+pub(super) fn seal_state(sealed: bool, reason: Option<&String>, waits_for: Option<&String>) -> &'static str {
     match (reason, waits_for) {
         (None, Some(_)) => "waits",
         _ if sealed => "sealed",
@@ -287,7 +287,7 @@ fn row(address: &str, answer: &Result<SealStatus, ClientError>) -> [String; 5] {
         ],
         Ok(status) => [
             address.to_owned(),
-            standing(status.sealed, status.reason.as_ref(), status.waits_for.as_ref()).to_owned(),
+            seal_state(status.sealed, status.reason.as_ref(), status.waits_for.as_ref()).to_owned(),
             status.seal_key_id.clone().unwrap_or_else(|| "-".to_owned()),
             status
                 .key_term
@@ -315,8 +315,8 @@ fn progress_of(status: &SealStatus) -> String {
 }
 
 /// Each poll writes an audit entry, so the interval backs off.
-const FIRST_LOOK_INTERVAL: Duration = Duration::from_millis(100);
-const LONGEST_LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const LONGEST_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Polls all nodes, because each reports only its own re-encryption.
 async fn wait_until_resealed(
@@ -325,7 +325,7 @@ async fn wait_until_resealed(
     format: Format,
 ) -> Result<SealStatus, Failure> {
     let progress = Progress::start(format, "sealing again".into());
-    let mut backoff = Backoff::new(FIRST_LOOK_INTERVAL, LONGEST_LOOK_INTERVAL);
+    let mut backoff = Backoff::new(FIRST_POLL_INTERVAL, LONGEST_POLL_INTERVAL);
     loop {
         let mut nodes = Vec::new();
         for position in 0..client.addresses().len() {
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rotation_is_over_once_a_node_has_finished_that_one() {
+    fn rotation_completes_when_a_node_finishes_its_term() {
         let node = |key_term: Option<u32>, reseal: Option<(u32, bool)>| SealStatus {
             key_term,
             reseal: reseal.map(|(key_term, finished)| ResealProgress {

@@ -120,13 +120,13 @@ fn differing_grants(addresses: &[String], answers: &[Result<NodeStatus, ClientEr
     }
     let sides: Vec<String> = holders
         .iter()
-        .map(|(digest, addresses)| format!("{} on {}", beginning(digest), addresses.join(", ")))
+        .map(|(digest, addresses)| format!("{} on {}", short_digest(digest), addresses.join(", ")))
         .collect();
     Some(format!("the grants differ: {}", sides.join("; ")))
 }
 
 /// Shortens a digest for display.
-fn beginning(digest: &str) -> &str {
+fn short_digest(digest: &str) -> &str {
     digest.get(..8).unwrap_or(digest)
 }
 
@@ -172,13 +172,13 @@ fn row(address: &str, answer: &Result<NodeStatus, ClientError>) -> [String; 11] 
             number(status.leader_id),
             status.term.to_string(),
             number(status.applied_index),
-            super::seal::standing(
+            super::seal::seal_state(
                 status.sealed,
                 status.sealed_reason.as_ref(),
                 status.waits_for.as_ref(),
             )
             .to_owned(),
-            beginning(&status.grants_digest).to_owned(),
+            short_digest(&status.grants_digest).to_owned(),
             status.version.clone(),
             status.rules_version.to_string(),
         ],
@@ -275,7 +275,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn one_answer_is_enough_and_none_is_no_success() {
+    fn status_succeeds_if_any_node_responds() {
         let down = || Err(ClientError::Unavailable("refused".into()));
         let hangs = || Err(ClientError::OutcomeUnknown("timed out".into()));
         let denied = || Err(ClientError::Denied("no grant".into()));
@@ -298,7 +298,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_leader_that_nobody_follows_is_told_from_one_that_serves() {
+    fn leader_without_quorum_is_reported() {
         let mut alone = status("a");
         assert_eq!(notes(&Ok(alone.clone())), Vec::<String>::new());
         alone.quorum_lost = true;

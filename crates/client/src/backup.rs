@@ -2,7 +2,7 @@
 
 use super::{
     Client, ClientError,
-    follow::{SILENCE, connect},
+    follow::{STREAM_READ_TIMEOUT, connect},
 };
 use bytes::Bytes;
 use conclave_outbound as outbound;
@@ -44,7 +44,7 @@ impl Download {
     /// [`ClientError::Unavailable`] if the connection breaks or is silent for 45 s. A download cannot be
     /// resumed.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
-        let chunk = timeout(SILENCE, self.0.chunk()).await;
+        let chunk = timeout(STREAM_READ_TIMEOUT, self.0.chunk()).await;
         let chunk =
             chunk.map_err(|_| ClientError::Unavailable("the node sends nothing any more".to_owned()))?;
         chunk.map_err(|error| ClientError::Unavailable(outbound::describe(error)))

@@ -5,8 +5,8 @@
 
 use super::{
     Client, ClientError,
-    own::{ROOT, failure},
-    refused_certificate::Refusal,
+    native::{ROOT, failure},
+    tls_diagnosis::CertificateRejection,
     transport::{FIRST_PAUSE, LONGEST_PAUSE, asks_to_try_again, origin},
 };
 use bytes::Bytes;
@@ -55,13 +55,13 @@ type Lines = FramedRead<StreamReader<BoxStream<'static, io::Result<Bytes>>, Byte
 
 /// One server-sent event: the lines between two empty lines.
 #[derive(Default)]
-struct Block {
+struct ServerSentEvent {
     id: Option<u64>,
     data: String,
 }
 
 /// Why a node did not open a stream.
-enum Refused {
+enum OpenError {
     /// Another node, or a later attempt, may succeed.
     Here(String),
     /// The node rejected the client certificate.
@@ -70,9 +70,9 @@ enum Refused {
 }
 
 /// The read timeout of a stream. A healthy node sends a heartbeat every 15 seconds.
-pub(super) const SILENCE: Duration = Duration::from_secs(45);
+pub(super) const STREAM_READ_TIMEOUT: Duration = Duration::from_secs(45);
 /// The timeout for opening a stream on one node.
-const OPENING: Duration = Duration::from_secs(10);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a line, and of an error body.
 const LINE_BYTES: usize = 1 << 20;
 
@@ -195,9 +195,9 @@ pub(super) async fn connect(
             let address = &client.addresses[position];
             match open(client, address, target).await {
                 Ok(response) => return Ok(response),
-                Err(Refused::Everywhere(error)) => return Err(error),
-                Err(Refused::Here(reason)) => reasons.push(format!("{}: {reason}", origin(address))),
-                Err(Refused::Certificate(reason)) => {
+                Err(OpenError::Everywhere(error)) => return Err(error),
+                Err(OpenError::Here(reason)) => reasons.push(format!("{}: {reason}", origin(address))),
+                Err(OpenError::Certificate(reason)) => {
                     let reason = format!("{}: {reason}", origin(address));
                     refusals.push(ClientError::Denied(reason.clone()));
                     reasons.push(reason);
@@ -218,20 +218,20 @@ pub(super) async fn connect(
     }
 }
 
-async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, Refused> {
+async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, OpenError> {
     let url = address
         .join(&format!("{ROOT}/{target}"))
         .expect("an origin and an absolute path are a URL");
-    let refused = |error: reqwest::Error| Refused::Here(outbound::describe(error));
-    let slow = |_| Refused::Here("it does not answer".to_owned());
-    let asking = timeout(OPENING, client.http.get(url).send());
+    let refused = |error: reqwest::Error| OpenError::Here(outbound::describe(error));
+    let slow = |_| OpenError::Here("it does not answer".to_owned());
+    let asking = timeout(OPEN_TIMEOUT, client.http.get(url).send());
     let mut response = match asking.await.map_err(slow)? {
         Ok(response) => response,
         Err(error) => {
             return Err(match client.refusal(address, &error).await {
-                Some(Refusal::Ours(reason)) => Refused::Certificate(reason),
-                Some(Refusal::Nodes(reason)) => Refused::Here(reason),
-                None => Refused::Here(outbound::describe(error)),
+                Some(CertificateRejection::Ours(reason)) => OpenError::Certificate(reason),
+                Some(CertificateRejection::Nodes(reason)) => OpenError::Here(reason),
+                None => OpenError::Here(outbound::describe(error)),
             });
         }
     };
@@ -241,7 +241,7 @@ async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, 
     }
     let mut body = Vec::new();
     while body.len() < LINE_BYTES
-        && let Some(chunk) = timeout(OPENING, response.chunk())
+        && let Some(chunk) = timeout(OPEN_TIMEOUT, response.chunk())
             .await
             .map_err(slow)?
             .map_err(refused)?
@@ -250,15 +250,15 @@ async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, 
     }
     let error = failure(status, &body);
     Err(if asks_to_try_again(status, false) {
-        Refused::Here(error.to_string())
+        OpenError::Here(error.to_string())
     } else {
-        Refused::Everywhere(error)
+        OpenError::Everywhere(error)
     })
 }
 
 fn lines(response: Response) -> Lines {
     let chunks = stream::try_unfold(response, |mut response| async move {
-        let chunk = timeout(SILENCE, response.chunk()).await?;
+        let chunk = timeout(STREAM_READ_TIMEOUT, response.chunk()).await?;
         let chunk = chunk.map_err(io::Error::other)?;
         Ok::<_, io::Error>(chunk.map(|chunk| (chunk, response)))
     });
@@ -267,8 +267,8 @@ fn lines(response: Response) -> Lines {
 }
 
 /// Reads the next event. Returns `None` once the stream has ended, for any reason.
-async fn next_block(lines: &mut Lines) -> Option<Block> {
-    let mut block = Block::default();
+async fn next_block(lines: &mut Lines) -> Option<ServerSentEvent> {
+    let mut block = ServerSentEvent::default();
     loop {
         let line = lines.next().await?.ok()?;
         if line.is_empty() {

@@ -20,24 +20,24 @@ impl Client {
 
     /// Returns the CA certificates that sign the nodes' API certificates. Requires no permission.
     pub async fn authorities(&self) -> Result<Authorities, ClientError> {
-        self.look("join").await.map_err(ClientError::of_reading)
+        self.get_json("join").await.map_err(ClientError::of_reading)
     }
 
     /// Enrolls this device with an auth key. If it awaits approval, repeat the same request until it returns
     /// a certificate.
     pub async fn join(&self, request: &Join) -> Result<JoinAnswer, ClientError> {
-        let joining = self.order("join", request, Repetition::Harmless);
+        let joining = self.post_json("join", request, Repetition::Harmless);
         joining.await.map_err(ClientError::of_reading)
     }
 
     /// Returns this device's next certificate. Requires its current certificate.
     pub async fn renew(&self, request: &Renew) -> Result<MachineCertificate, ClientError> {
-        let renewing = self.order("renew", request, Repetition::Harmless);
+        let renewing = self.post_json("renew", request, Repetition::Harmless);
         renewing.await.map_err(ClientError::of_reading)
     }
 
     /// Returns this device's record, and marks the device as in use. Requires its certificate.
     pub async fn own_device(&self) -> Result<OwnDevice, ClientError> {
-        self.look("device").await.map_err(ClientError::of_reading)
+        self.get_json("device").await.map_err(ClientError::of_reading)
     }
 }

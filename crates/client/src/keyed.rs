@@ -156,7 +156,7 @@ impl KeyedAnswer {
 
     /// Converts an error response to a [`ClientError`].
     pub fn refusal(&self) -> ClientError {
-        let reason = told(&self.body);
+        let reason = error_message(&self.body);
         match self.status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ClientError::Denied(reason),
             StatusCode::NOT_FOUND => ClientError::NotFound(reason),
@@ -171,16 +171,16 @@ impl KeyedAnswer {
 }
 
 /// Extracts the message from an error body: Vault's `errors` list, Scaleway's `message`, or plain text.
-pub(super) fn told(body: &[u8]) -> String {
+pub(super) fn error_message(body: &[u8]) -> String {
     #[derive(Deserialize)]
-    struct Told {
+    struct ErrorMessages {
         #[serde(default)]
         errors: Vec<String>,
         #[serde(default)]
         message: Option<String>,
     }
-    let reasons = serde_json::from_slice::<Told>(body).map(|told| {
-        let reasons = told.errors.into_iter().chain(told.message);
+    let reasons = serde_json::from_slice::<ErrorMessages>(body).map(|parsed| {
+        let reasons = parsed.errors.into_iter().chain(parsed.message);
         reasons.collect::<Vec<_>>().join("; ")
     });
     let text = match reasons {
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_are_told_in_words() {
+    fn error_messages_are_extracted_from_bodies() {
         for (body, reason) in [
             (r#"{"errors":["Vault is sealed"]}"#, "Vault is sealed"),
             (r#"{"errors":["a","b"]}"#, "a; b"),
@@ -210,12 +210,12 @@ mod tests {
             ),
             ("<html>Bad Gateway</html>\n", "<html>Bad Gateway</html>"),
         ] {
-            assert_eq!(told(body.as_bytes()), reason);
+            assert_eq!(error_message(body.as_bytes()), reason);
         }
     }
 
     #[test]
-    fn without_tls_only_this_machine_is_asked() {
+    fn plain_http_requires_loopback() {
         let client = |address: &str, allow_http| {
             KeyedClient::of_server(address, None, allow_http, Duration::from_secs(1)).map(drop)
         };

@@ -83,18 +83,18 @@
 #![warn(missing_docs)]
 
 mod backup;
+mod client_certificate;
 mod error;
 mod follow;
 mod import;
 mod join;
 mod keyed;
-mod own;
-mod own_certificate;
-mod refused_certificate;
+mod native;
 mod setec;
 mod setec_server;
 mod settings;
 mod source_retries;
+mod tls_diagnosis;
 mod transport;
 pub mod types;
 

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_caller_has_to_change_is_invalid() {
+    fn client_error_statuses_map_to_invalid() {
         for status in [400, 408, 412, 413, 421, 431] {
             let status = StatusCode::from_u16(status).expect("a status");
             let refused = refusal(status, "why");
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_as_go_writes_them() {
+    fn parses_go_encoded_responses() {
         let value = decode_value(&response(r#"{"Value":"aGVsbG8sIHdvcmxk","Version":15}"#))
             .unwrap_or_else(|error| panic!("a value: {error}"));
         assert_eq!((&value.value[..], value.version), (&b"hello, world"[..], 15));

@@ -31,7 +31,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn the_authoritys_file_is_read_like_every_other_one() {
+    fn ca_file_uses_the_tolerant_pem_reader() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("ca.pem");
         let pem = |name| {

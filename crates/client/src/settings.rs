@@ -1,6 +1,6 @@
 //! The client's configuration: node addresses, the CA of their API certificates, and the client certificate.
 
-use super::own_certificate::OwnCertificate;
+use super::client_certificate::ReloadingCertificate;
 use conclave_files::FileFault;
 use conclave_outbound::{ServerTrust, is_loopback};
 use rustls::ClientConfig;
@@ -37,7 +37,7 @@ impl Settings {
     pub fn tls(&self) -> Result<ClientConfig, SettingsError> {
         let mut config = ServerTrust::from_file(Some(&self.authority))?.tls();
         if let Some((certificate, key)) = &self.identity {
-            config.client_auth_cert_resolver = Arc::new(OwnCertificate::read(certificate, key)?);
+            config.client_auth_cert_resolver = Arc::new(ReloadingCertificate::read(certificate, key)?);
         }
         Ok(config)
     }

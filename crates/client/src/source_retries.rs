@@ -2,7 +2,7 @@
 
 use super::{
     Client, ClientError,
-    keyed::told,
+    keyed::error_message,
     transport::{FIRST_PAUSE, LONGEST_PAUSE, Request, Response},
 };
 use conclave_backoff::Backoff;
@@ -59,7 +59,7 @@ impl SourceRetries {
         }
         let mut rejected_since = self.rejected_since.lock().await;
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
-        let mut reason = told(&response.body);
+        let mut reason = error_message(&response.body);
         // If the server has stopped responding, the whole queue fails after one timeout, not one for each request.
         while rejected_since.get_or_insert_with(Instant::now).elapsed() < client.timeout() {
             let response = client.send(request()).await?;
@@ -67,7 +67,7 @@ impl SourceRetries {
                 *rejected_since = None;
                 return Ok(response);
             }
-            reason = told(&response.body);
+            reason = error_message(&response.body);
             sleep(jittered(backoff.pause())).await;
         }
         Err(ClientError::Unavailable(format!(

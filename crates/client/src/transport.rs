@@ -2,8 +2,8 @@
 
 use super::{
     ClientError, Settings, SettingsError,
-    keyed::told,
-    refused_certificate::{self, Refusal},
+    keyed::error_message,
+    tls_diagnosis::{self, CertificateRejection},
 };
 use bytes::Bytes;
 use conclave_backoff::Backoff;
@@ -268,7 +268,7 @@ impl Client {
         let (reason, is_unknown) = match serde_json::from_slice::<ErrorBody>(&body) {
             Ok(body) => (body.error.message, body.error.code == ErrorCode::OutcomeUnknown),
             Err(_) => {
-                let reason = told(&body);
+                let reason = error_message(&body);
                 let is_unknown = reason.contains(UNKNOWN_OUTCOME);
                 (reason, is_unknown)
             }
@@ -284,14 +284,14 @@ impl Client {
         let was_taken = self.has_answer.load(Ordering::Relaxed);
         match self.refusal(address, &error).await {
             // The request may have been sent on an open connection before the certificate was rejected.
-            Some(Refusal::Ours(reason)) if was_taken && !error.is_connect() => {
+            Some(CertificateRejection::Ours(reason)) if was_taken && !error.is_connect() => {
                 self.has_answer.store(false, Ordering::Relaxed);
                 Attempt::Unknown(reason)
             }
-            Some(Refusal::Ours(reason)) => {
+            Some(CertificateRejection::Ours(reason)) => {
                 Attempt::Refused(ClientError::Denied(format!("{}: {reason}", origin(address))))
             }
-            Some(Refusal::Nodes(reason)) => Attempt::NotDone(reason, None),
+            Some(CertificateRejection::Nodes(reason)) => Attempt::NotDone(reason, None),
             None if error.is_connect() || error.is_builder() => {
                 Attempt::NotDone(outbound::describe(error), None)
             }
@@ -300,8 +300,12 @@ impl Client {
     }
 
     /// Returns the certificate problem behind a connection error, if any.
-    pub(super) async fn refusal(&self, address: &Url, error: &reqwest::Error) -> Option<Refusal> {
-        refused_certificate::explain(address, error, self.tls.as_ref()).await
+    pub(super) async fn refusal(
+        &self,
+        address: &Url,
+        error: &reqwest::Error,
+    ) -> Option<CertificateRejection> {
+        tls_diagnosis::explain(address, error, self.tls.as_ref()).await
     }
 }
 
@@ -333,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_answers_that_say_so_are_tried_elsewhere() {
+    fn only_retryable_statuses_cause_failover() {
         assert!(asks_to_try_again(StatusCode::INTERNAL_SERVER_ERROR, true));
         assert!(!asks_to_try_again(StatusCode::INTERNAL_SERVER_ERROR, false));
         assert!(asks_to_try_again(StatusCode::SERVICE_UNAVAILABLE, false));

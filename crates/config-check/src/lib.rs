@@ -296,10 +296,10 @@ impl<'a> Checker<'a> {
                 Some(Exposure::None) | None => {}
             }
         }
-        if self.tls_is_right() {
+        if self.has_no_tls_error() {
             self.check_certificates(config);
         }
-        if self.tls_is_right()
+        if self.has_no_tls_error()
             && let Err(message) = check_authorities(tls)
         {
             self.file_error("tls.client_authority", message);
@@ -382,7 +382,7 @@ impl<'a> Checker<'a> {
                 self.warning(key, remark);
             }
         }
-        self.check_left_out(config);
+        self.check_ignored_content(config);
         // An expired node certificate is an error above. An expired API certificate only fails in clients.
         if let Some(false) = is_valid_now(&tls.api_certificate) {
             let path = tls.api_certificate.display();
@@ -394,7 +394,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Warns about content of certificate and key files that is ignored.
-    fn check_left_out(&mut self, config: &Config) {
+    fn check_ignored_content(&mut self, config: &Config) {
         let tls = &config.tls;
         if let Some(Ok(read)) = tls.client_authority.as_deref().map(ClientAuthorities::read) {
             for remark in read.remarks {
@@ -426,7 +426,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Whether no error has been found in `[tls]` so far.
-    fn tls_is_right(&self) -> bool {
+    fn has_no_tls_error(&self) -> bool {
         let mut errors = self
             .findings
             .iter()
@@ -1020,7 +1020,7 @@ key_file = "seal.key"
     }
 
     #[test]
-    fn what_is_not_from_the_file_is_not_blamed_on_it() {
+    fn findings_name_the_override_that_set_a_key() {
         let laid = |key: &str, value: &str, origin: &str| Override {
             key: key.into(),
             value: value.into(),
@@ -1089,7 +1089,7 @@ key_file = "seal.key"
 
     /// Released versions accept these files, so they must not become errors.
     #[test]
-    fn what_is_left_out_of_a_file_is_a_warning() {
+    fn ignored_file_content_is_a_warning() {
         let folder = tempfile::tempdir().unwrap();
         write_certificates(folder.path());
         let file = |name: &str| folder.path().join(name);
@@ -1124,7 +1124,7 @@ key_file = "seal.key"
     }
 
     #[test]
-    fn a_node_certificate_for_servers_alone_serves_a_node_without_others() {
+    fn server_only_node_certificate_works_for_a_single_node() {
         let folder = tempfile::tempdir().unwrap();
         write_certificates(folder.path());
         let file = |name: &str| folder.path().join(name);

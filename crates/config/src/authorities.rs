@@ -32,7 +32,7 @@ impl ClientAuthorities {
         let mut remarks: Vec<String> = found.left_out.iter().map(ToString::to_string).collect();
         let (mut certificates, mut left_out) = (Vec::new(), None);
         for certificate in found.wanted {
-            let Some(name) = issued_to_no_authority(&certificate) else {
+            let Some(name) = leaf_subject(&certificate) else {
                 certificates.push(certificate);
                 continue;
             };
@@ -57,7 +57,7 @@ impl ClientAuthorities {
 
 /// The subject of a leaf certificate. `None` for a CA, and for a self-signed certificate, which can be its
 /// own trust anchor.
-fn issued_to_no_authority(certificate: &[u8]) -> Option<String> {
+fn leaf_subject(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let is_issued = certificate.issuer().as_raw() != certificate.subject().as_raw();
     let constraints = certificate.basic_constraints().ok()?;

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_are_said_as_programs_say_them() {
+    fn boolean_variables_accept_common_spellings() {
         for (said, expected) in [
             ("1", "true"),
             (" Yes ", "true"),

@@ -128,14 +128,14 @@ pub(super) fn parse(path: &Path, text: &str, overrides: &[Override]) -> Result<C
     let mut config: Config = toml::from_str(text).map_err(|error| malformed(&error))?;
     let mut table: toml::Table = toml::from_str(text).map_err(|error| malformed(&error))?;
     for setting in overrides {
-        (table, config) = lay_over(&table, setting)?;
+        (table, config) = apply_override(&table, setting)?;
     }
     config.resolve_paths(path.parent().unwrap_or(Path::new("")));
     Ok(config)
 }
 
 /// Sets one key: as TOML if that gives a value of the key's type, otherwise as a string.
-fn lay_over(table: &toml::Table, setting: &Override) -> Result<(toml::Table, Config), ConfigError> {
+fn apply_override(table: &toml::Table, setting: &Override) -> Result<(toml::Table, Config), ConfigError> {
     let string = toml::Value::String(setting.value.clone());
     let as_toml = toml::from_str::<toml::Table>(&format!("value = {}", setting.value));
     let candidates = as_toml
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deep_key_is_refused() {
+    fn a_deep_key_is_rejected() {
         let key = "a.".repeat(100_000);
         let error = parsed(FILE, &[(&key, "1")]).unwrap_err().to_string();
         assert!(error.contains("more than 32 parts"));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_gives_keys_and_leaves_the_clients_variables_alone() {
+    fn environment_overrides_ignore_cli_variables() {
         let variables = [
             ("CONCLAVE_API__LISTEN", "127.0.0.1:9"),
             ("CONCLAVE_DATA_DIR", "/d"),
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_with_one_underscore_is_known_by_the_key_that_it_was_to_set() {
+    fn single_underscore_variable_suggests_the_correct_name() {
         for (variable, meant) in [
             ("CONCLAVE_LOG_LEVEL", Some("CONCLAVE_LOG__LEVEL")),
             ("CONCLAVE_SEAL_KEY_FILE", Some("CONCLAVE_SEAL__KEY_FILE")),

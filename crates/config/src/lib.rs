@@ -10,12 +10,12 @@
 mod authorities;
 mod crud;
 mod data_dir;
-mod faults;
 #[cfg(test)]
 mod fuzz;
 mod layers;
 mod limits;
 mod listen_address;
+mod parse_errors;
 mod root_token;
 mod scaleway;
 mod sections;
@@ -24,10 +24,10 @@ mod tailnet;
 pub use authorities::{ClientAuthorities, check_authorities};
 pub use crud::CrudSection;
 pub use data_dir::make_data_dir;
-pub use faults::{Fault, faults};
 pub use layers::{ConfigError, Override, load, overrides_from_environment};
 pub use layers::{FILE_LIMIT_BYTES, line_at, meant_by};
 pub use limits::LimitsSection;
+pub use parse_errors::{Fault, faults};
 pub use root_token::{NoToken, RootToken};
 pub use scaleway::{NoRegion, Region, ScalewaySection};
 pub use sections::{

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_address_is_named_as_what_it_is() {
+    fn invalid_addresses_get_specific_errors() {
         for good in ["127.0.0.1:0", "[::]:8200", "0.0.0.0:8200"] {
             assert_eq!(
                 parse(good).map(|address| address.to_string()),

@@ -90,7 +90,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn it_is_read_from_a_file_of_its_owner_alone() {
+    fn token_file_must_be_private() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("root-token");
         let token = "s.0123456789";

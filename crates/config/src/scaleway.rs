@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_project_is_the_root_unless_it_is_said_to_be_another() {
+    fn default_project_maps_to_root_unless_configured() {
         let other = Uuid::of_random([1; 16]);
         let mut section = ScalewaySection::default();
         assert!(section.namespace_of(section.default_project) == Some(NamespacePath::root()));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_read_as_people_write_it() {
+    fn section_parses_from_toml() {
         let read = |text: &str| toml::from_str::<ScalewaySection>(text);
         let section = read(
             r#"

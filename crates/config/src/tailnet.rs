@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tailnet_has_a_name_that_paths_can_say() {
+    fn tailnet_name_must_fit_in_a_url_path() {
         for name in ["example.com", "me@example.com", "a", "team-1_x"] {
             assert_eq!(TailnetName::try_from(name.to_owned()).unwrap().as_str(), name);
         }

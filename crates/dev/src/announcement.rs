@@ -1,6 +1,6 @@
 //! `DIR/dev.json`: the addresses and credentials of a running development cluster, for tools and tests.
 
-use super::{DevError, Layout, ScalewayAccess, write_for_owner};
+use super::{DevError, Layout, ScalewayAccess, write_private};
 use serde::{Deserialize, Serialize};
 use std::{
     fmt, fs,
@@ -80,7 +80,7 @@ impl Announcement {
 
     /// Writes the file.
     pub fn write(&self, path: &Path) -> Result<(), DevError> {
-        write_for_owner(path, &self.to_json())
+        write_private(path, &self.to_json())
     }
 
     /// Reads the file from a development cluster's directory.

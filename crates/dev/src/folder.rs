@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_with_another_text_is_no_mark() {
+    fn marker_with_other_content_is_rejected() {
         let outer = tempfile::tempdir().expect("a temporary folder");
         fs::write(outer.path().join(MARK), "").expect("a file");
         assert!(Folder::open(outer.path()).is_err());

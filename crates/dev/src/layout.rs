@@ -352,7 +352,7 @@ fn make_node(
     write(&authority.issue_api_server(&hosts, validity)?, own, "api")?;
     let mut config = config(layout, node, own, options.dev);
     for (key, value) in &options.settings {
-        lay_over(&mut config, key, value)?;
+        apply_override(&mut config, key, value)?;
     }
     write_config(&node.config, &config)
 }
@@ -438,7 +438,7 @@ fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
 }
 
 /// Sets a key: as TOML if the text is valid TOML, otherwise as a string.
-fn lay_over(config: &mut Table, key: &str, text: &str) -> Result<(), DevError> {
+fn apply_override(config: &mut Table, key: &str, text: &str) -> Result<(), DevError> {
     let parsed = toml::from_str::<Table>(&format!("value = {text}"))
         .ok()
         .and_then(|mut table| table.remove("value"));

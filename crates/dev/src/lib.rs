@@ -38,10 +38,10 @@ use std::{
 };
 
 /// The timeout for creating keys, which may have to wait for a leader election.
-const PATIENCE: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Atomically replaces a file with mode 0600.
-fn write_for_owner(path: &Path, line: &str) -> Result<(), DevError> {
+fn write_private(path: &Path, line: &str) -> Result<(), DevError> {
     let beside = path.with_extension("json.new");
     let named = |error: std::io::Error| DevError::at(path, error);
     let mut file = OpenOptions::new()

@@ -84,7 +84,7 @@ impl Ports {
     }
 
     fn free(nodes: usize) -> Result<Self, DevError> {
-        let range = range_without_kernel();
+        let range = non_ephemeral_range();
         let blocks: Vec<u16> = range.clone().step_by(STEP).take(range.len() / STEP).collect();
         let needed = nodes.div_ceil(NODES_PER_BLOCK).max(1);
         let candidates: Vec<&[u16]> = blocks.windows(needed).collect();
@@ -142,7 +142,7 @@ fn bind(port: u16) -> std::io::Result<TcpListener> {
 
 /// The ports from 10240 up to the kernel's ephemeral range. If that leaves fewer than a thousand, all ports
 /// from 10240.
-fn range_without_kernel() -> Range<u16> {
+fn non_ephemeral_range() -> Range<u16> {
     const FIRST: u16 = 10_240;
     let kernel = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
     let lowest: u16 = kernel

@@ -1,7 +1,7 @@
 //! The Scaleway API keys of a development cluster. They are created once the cluster is ready, and stored in
 //! its directory so that they survive restarts.
 
-use super::{DevError, Layout, PATIENCE, readiness, write_for_owner};
+use super::{DevError, Layout, REQUEST_TIMEOUT, readiness, write_private};
 use conclave_client::{Client, ClientError};
 use conclave_config::ScalewaySection;
 use conclave_proto::{
@@ -29,7 +29,7 @@ pub struct ScalewayAccess {
 impl ScalewayAccess {
     /// Returns the keys of a running cluster. Creates them if they do not exist or were deleted.
     pub async fn of(layout: &Layout) -> Result<Self, DevError> {
-        let client = readiness::client(layout)?.with_timeout(PATIENCE);
+        let client = readiness::client(layout)?.with_timeout(REQUEST_TIMEOUT);
         let refused = |error| DevError(format!("no keys for Scaleway's API could be made: {error}"));
         let path = layout.scaleway_keys();
         if let Some(kept) = Self::read(&path)? {
@@ -50,7 +50,7 @@ impl ScalewayAccess {
             region: ScalewaySection::DEFAULT_REGION.to_owned(),
         };
         let json = serde_json::to_string(&made).expect("texts always have a JSON form");
-        write_for_owner(&path, &json)?;
+        write_private(&path, &json)?;
         Ok(made)
     }
 

@@ -1,7 +1,7 @@
 //! Initializes and unseals a development cluster with a Shamir seal. The unseal keys are stored in its
 //! directory, so that every start can unseal it.
 
-use super::{DevError, Layout, NodeLayout, Seal, readiness, write_for_owner};
+use super::{DevError, Layout, NodeLayout, Seal, readiness, write_private};
 use conclave_outbound as outbound;
 use serde_json::{Value, json};
 use std::{
@@ -37,7 +37,7 @@ pub async fn open_with_shares(layout: &Layout, time: Duration) -> Result<Vec<Str
             let hint =
                 |DevError(reason)| DevError(format!("{reason}; without its shares only --fresh helps"));
             let keys = made.map_err(hint)?;
-            write_for_owner(&path, &json!(keys).to_string())?;
+            write_private(&path, &json!(keys).to_string())?;
             keys
         }
     };
@@ -76,7 +76,7 @@ impl Operator {
     fn of(layout: &Layout) -> Result<Self, DevError> {
         let settings = readiness::settings(layout);
         let tls = settings.tls().map_err(|error| DevError(error.to_string()))?;
-        let client = outbound::to_nodes(tls).timeout(super::PATIENCE).build();
+        let client = outbound::to_nodes(tls).timeout(super::REQUEST_TIMEOUT).build();
         client.map(Self).map_err(|error| DevError(error.to_string()))
     }
 

@@ -70,26 +70,26 @@ impl Stray {
     pub async fn stop(self, grace: Duration) {
         // An error means that the process has just exited.
         let _ = pidfd_send_signal(&self.process, Signal::TERM);
-        if !self.lets_go_within(grace).await {
+        if !self.releases_lock_within(grace).await {
             let _ = pidfd_send_signal(&self.process, Signal::KILL);
-            self.lets_go_within(grace).await;
+            self.releases_lock_within(grace).await;
         }
     }
 
     /// Waits for the lock to be released, which is the last step of a node's shutdown.
-    async fn lets_go_within(&self, time: Duration) -> bool {
+    async fn releases_lock_within(&self, time: Duration) -> bool {
         let deadline = Instant::now() + time;
         while holder(&self.lock) == Some(self.pid) {
             if Instant::now() >= deadline {
                 return false;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         true
     }
 }
 
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_holds_a_nodes_log_is_stopped_and_nobody_else() {
+    async fn only_the_holder_of_the_log_lock_is_stopped() {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("node-1/data");
         fs::create_dir_all(&data).unwrap();

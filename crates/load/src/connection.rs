@@ -17,7 +17,7 @@ use tokio::{net::TcpStream, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 /// The timeout for one request, including connecting.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay after a connection failure.
 const PAUSE: Duration = Duration::from_millis(50);
 const ANSWER_LIMIT_BYTES: usize = 64 << 20;
@@ -68,15 +68,15 @@ impl Target {
     /// # Errors
     /// The server is unreachable, or its certificate is not trusted.
     pub async fn connect(&self) -> Result<TlsStream<TcpStream>, String> {
-        let tcp = TcpStream::connect(&self.authority).await.map_err(said)?;
-        tcp.set_nodelay(true).map_err(said)?;
+        let tcp = TcpStream::connect(&self.authority).await.map_err(to_message)?;
+        tcp.set_nodelay(true).map_err(to_message)?;
         let connected = TlsConnector::from(self.tls.clone()).connect(self.server.clone(), tcp);
-        connected.await.map_err(said)
+        connected.await.map_err(to_message)
     }
 
-    async fn speak_http(&self) -> Result<SendRequest<Full<Bytes>>, String> {
+    async fn connect_http(&self) -> Result<SendRequest<Full<Bytes>>, String> {
         let tls = self.connect().await?;
-        let (sender, connection) = http1::handshake(TokioIo::new(tls)).await.map_err(said)?;
+        let (sender, connection) = http1::handshake(TokioIo::new(tls)).await.map_err(to_message)?;
         // The task ends when the sender is dropped. Its errors surface in the failed request.
         tokio::spawn(async move { drop(connection.await) });
         Ok(sender)
@@ -111,7 +111,7 @@ impl Connection {
     /// # Errors
     /// No complete response arrived. The next request uses a new connection.
     pub async fn ask(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
-        let answered = timeout(PATIENCE, self.try_ask(request, body)).await;
+        let answered = timeout(REQUEST_TIMEOUT, self.try_ask(request, body)).await;
         let answer = answered.unwrap_or_else(|_| Err("no answer for 60 s".into()));
         if answer.is_err() {
             self.sender = None;
@@ -123,14 +123,14 @@ impl Connection {
     async fn try_ask(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
         let sender = match &mut self.sender {
             Some(sender) => sender,
-            None => self.sender.insert(self.target.speak_http().await?),
+            None => self.sender.insert(self.target.connect_http().await?),
         };
-        sender.ready().await.map_err(said)?;
+        sender.ready().await.map_err(to_message)?;
         let request = request
             .header("host", &self.target.authority)
             .body(Full::new(body))
-            .map_err(said)?;
-        let response = sender.send_request(request).await.map_err(said)?;
+            .map_err(to_message)?;
+        let response = sender.send_request(request).await.map_err(to_message)?;
         let status = response.status();
         let body = Limited::new(response.into_body(), ANSWER_LIMIT_BYTES);
         let body = body.collect().await.map_err(|error| error.to_string())?;
@@ -138,6 +138,6 @@ impl Connection {
     }
 }
 
-fn said(error: impl std::fmt::Display) -> String {
+fn to_message(error: impl std::fmt::Display) -> String {
     error.to_string()
 }

@@ -14,13 +14,13 @@
 //! May depend on the client and the crates below it.
 
 mod connection;
-mod drawing;
 mod generator;
-mod measured;
+mod measurement;
+mod sampling;
 mod workload;
 
 pub use connection::{Connection, Target};
-pub use drawing::Drawing;
 pub use generator::{Driver, Pace, Plan, Progress, run};
-pub use measured::Measured;
+pub use measurement::Measured;
+pub use sampling::Drawing;
 pub use workload::{Caller, Kind, Secrets};

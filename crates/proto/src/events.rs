@@ -244,7 +244,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn queries_come_back(
+        fn queries_round_trip(
             after: Option<u64>, until_ms: Option<u64>, secret: Option<String>, principal: Option<String>
         ) {
             let request = StreamRequest { after, until_ms, secret, principal, ..StreamRequest::default() };

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gives_away_more_than_he_has() {
+    fn delegated_scopes_must_be_a_subset() {
         for (given, held, is_within) in [
             ("auth_keys:read", "auth_keys", true),
             ("auth_keys", "auth_keys:read", false),
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_written_as_they_are_read() {
+    fn scopes_round_trip() {
         let text = "auth_keys devices:core:read secrets";
         assert_eq!(scopes(text).to_string(), text);
         for wrong in [

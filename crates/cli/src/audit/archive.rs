@@ -1,7 +1,7 @@
 //! `conclave audit archive`: appends the audit log, with proofs, to a directory of consecutive bundles. Nodes
 //! can do the same automatically (`audit.archive`).
 
-use super::time::parse_pause;
+use super::time::parse_duration;
 use crate::{
     Failure,
     connection::Connection,
@@ -31,14 +31,14 @@ pub struct Archive {
     #[arg(long)]
     begin: bool,
     /// Keep running, and archive at this interval, such as 10m or 1h
-    #[arg(long, value_name = "SPAN", value_parser = parse_pause)]
+    #[arg(long, value_name = "SPAN", value_parser = parse_duration)]
     every: Option<Duration>,
     #[command(flatten)]
     connection: Connection,
 }
 
 /// Reads the audit log through the cluster's API.
-struct AuditOfCluster {
+struct ClusterAuditSource {
     client: Client,
     runtime: Handle,
 }
@@ -48,7 +48,7 @@ impl Archive {
         fs::create_dir_all(&self.folder)?;
         let mut may_begin = self.begin;
         loop {
-            let cluster = AuditOfCluster {
+            let cluster = ClusterAuditSource {
                 client: self.connection.client()?,
                 runtime: Handle::current(),
             };
@@ -70,7 +70,7 @@ impl Archive {
             };
             match archived {
                 Ok(_) => {}
-                Err(error) if passes(&error) => say(&format!("conclave: {error}; it is tried again")),
+                Err(error) if is_transient(&error) => say(&format!("conclave: {error}; it is tried again")),
                 Err(error) => return Err(error.into()),
             }
             tokio::time::sleep(pause).await;
@@ -79,7 +79,7 @@ impl Archive {
 }
 
 /// Whether the error is transient, so that a retry may succeed.
-fn passes(error: &ArchiveError<ClientError>) -> bool {
+fn is_transient(error: &ArchiveError<ClientError>) -> bool {
     matches!(
         error,
         ArchiveError::Source(ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_))
@@ -89,7 +89,7 @@ fn passes(error: &ArchiveError<ClientError>) -> bool {
     )
 }
 
-impl ArchiveSource for AuditOfCluster {
+impl ArchiveSource for ClusterAuditSource {
     type Error = ClientError;
 
     fn keys(&self) -> Result<VerifierKeys, ClientError> {

@@ -25,7 +25,7 @@ pub struct Callers {
 
 /// The counts for one principal and action.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-struct Counted {
+struct CallerCount {
     /// `None` for the cluster itself.
     principal: Option<String>,
     action: String,
@@ -47,7 +47,7 @@ impl Callers {
         while let Some(records) = pages.next().await? {
             counts.add(records);
         }
-        let counted = counts.most_first();
+        let counted = counts.highest_first();
         if format == Format::Json {
             return counted
                 .iter()
@@ -71,21 +71,21 @@ impl Counts {
         }
     }
 
-    fn most_first(self) -> Vec<Counted> {
+    fn highest_first(self) -> Vec<CallerCount> {
         let counted = self.0.into_iter();
-        let counted = counted.map(|((principal, action), (records, requests))| Counted {
+        let counted = counted.map(|((principal, action), (records, requests))| CallerCount {
             principal,
             action,
             records,
             requests,
         });
-        let mut counted: Vec<Counted> = counted.collect();
+        let mut counted: Vec<CallerCount> = counted.collect();
         counted.sort_by_key(|counted| Reverse(counted.records));
         counted
     }
 }
 
-fn row(counted: &Counted) -> [String; 4] {
+fn row(counted: &CallerCount) -> [String; 4] {
     [
         counted.records.to_string(),
         counted.requests.to_string(),
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_makes_the_most_records_comes_first() {
+    fn callers_are_sorted_by_entry_count() {
         let record = |principal: &str, action: &str, attempts: u32| AuditEntry {
             id: "7-0-0".into(),
             time_ms: 1_000,
@@ -124,7 +124,7 @@ mod tests {
         let mut counts = Counts::default();
         counts.add(vec![record("cn:a", "get", 1), record("cn:b", "info", 1)]);
         counts.add(vec![record("cn:b", "info", 40), record("cn:b", "get", 1)]);
-        let counted = counts.most_first();
+        let counted = counts.highest_first();
         assert_eq!(row(&counted[0]), ["2", "41", "cn:b", "info"]);
         assert_eq!(counted.len(), 3);
     }

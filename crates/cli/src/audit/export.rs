@@ -43,7 +43,7 @@ pub struct Export {
 
 /// The summary of an export.
 #[derive(Serialize)]
-struct Exported {
+struct ExportSummary {
     records: u64,
     /// The number of entries in the whole log.
     size: u64,
@@ -52,7 +52,7 @@ struct Exported {
 }
 
 /// The maximum number of attempts if entries are pruned during the export.
-const TRIES: usize = 5;
+const ATTEMPTS_MAX: usize = 5;
 const PAGE_RECORDS: usize = 1_000;
 
 impl Export {
@@ -67,7 +67,7 @@ impl Export {
         let client = self.connection.client()?;
         let previous_size = self.previous.as_deref().map(size_of_checkpoint).transpose()?;
         let secrets = self.secrets(&client).await?;
-        for _ in 0..TRIES {
+        for _ in 0..ATTEMPTS_MAX {
             let file = NewFile::begin(&self.output, 0o600)?;
             let (can_be_repeated, stream) = (file.can_be_repeated(), file.summary_stream());
             let written = self.write(&client, format, file, &secrets, previous_size).await?;
@@ -80,7 +80,7 @@ impl Export {
             };
             file.finish()?;
             return format.print_to(stream, &exported, || {
-                let Exported { records, size, .. } = exported;
+                let ExportSummary { records, size, .. } = exported;
                 format!("{records} records of {size}, in {}", self.output.display())
             });
         }
@@ -127,8 +127,8 @@ impl Export {
         mut file: NewFile,
         secrets: &[Option<String>],
         previous_size: Option<u64>,
-    ) -> Result<Option<(NewFile, Exported)>, Failure> {
-        let mut exported = Exported {
+    ) -> Result<Option<(NewFile, ExportSummary)>, Failure> {
+        let mut exported = ExportSummary {
             records: 0,
             size: 0,
             unsigned_by: Vec::new(),
@@ -150,7 +150,7 @@ impl Export {
                 until_ms: self.period.until_ms(),
                 ..AuditExportRequest::default()
             };
-            let taken = Checkpoint::read_unverified(&made.checkpoint).map_err(unsound)?;
+            let taken = Checkpoint::read_unverified(&made.checkpoint).map_err(unverifiable)?;
             if request
                 .since_ms
                 .is_some_and(|since_ms| since_ms > taken.roots.time_ms)
@@ -173,7 +173,7 @@ impl Export {
                     .map(|(size, proof)| Continues { size, proof }),
             };
             let mut bundle = BundleWriter::begin(file, &beginning)?;
-            let mut verifier = Verifier::of_own(beginning).map_err(unsound)?;
+            let mut verifier = Verifier::of_own(beginning).map_err(unverifiable)?;
             loop {
                 for record in &page.records {
                     verifier.add(record);
@@ -200,7 +200,7 @@ impl Export {
                         secret.as_deref().unwrap_or_default()
                     )),
                     Fault::Missing(_) | Fault::MissingAbout(_) | Fault::EndUnproven => return Ok(None),
-                    fault => return Err(unsound(fault)),
+                    fault => return Err(unverifiable(fault)),
                 }
             }
             exported.records += report.records;
@@ -210,7 +210,7 @@ impl Export {
     }
 }
 
-fn unsound(reason: impl std::fmt::Display) -> Failure {
+fn unverifiable(reason: impl std::fmt::Display) -> Failure {
     Failure::Other(format!(
         "what the cluster gave out is not what it signed: {reason}"
     ))

@@ -47,9 +47,11 @@ impl Follow {
         let follower = self.following.connection.client()?.follow_audit(request);
         if let Some(OtherFormat::Vault) = self.format {
             let write = async |received: &Received| write_for_vault(received);
-            return self.following.hand_each_on(follower, write).await;
+            return self.following.for_each_event(follower, write).await;
         }
         let shown = |received: &Received| Ok(row(&data::<AuditEvent>(received)?.record));
-        self.following.hand_on(follower, format, HEADINGS, shown).await
+        self.following
+            .deliver_all(follower, format, HEADINGS, shown)
+            .await
     }
 }

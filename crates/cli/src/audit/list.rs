@@ -118,7 +118,7 @@ pub(super) fn row(record: &AuditEntry) -> [String; 9] {
             (_, Some(error), Some(_)) => format!("FORGED, {error}"),
             (_, Some(error), None) => format!("cannot be opened: {error}"),
             (detail, None, _) => {
-                let said = detail.iter().cloned().chain(decided(record));
+                let said = detail.iter().cloned().chain(describe_decision(record));
                 Some(said.collect::<Vec<_>>().join("; "))
                     .filter(|said| !said.is_empty())
                     .unwrap_or_else(|| "-".to_owned())
@@ -128,7 +128,7 @@ pub(super) fn row(record: &AuditEntry) -> [String; 9] {
 }
 
 /// Describes the authorization decision, unless the caller's grants alone made it.
-fn decided(record: &AuditEntry) -> Option<String> {
+fn describe_decision(record: &AuditEntry) -> Option<String> {
     let access = &record.access;
     let (by, effect) = (access.decided_by.as_deref()?, access.effect.as_deref()?);
     match by {
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_says_what_was_done_and_from_where() {
+    fn row_shows_action_and_source() {
         let record = |detail: Option<&str>, error: Option<&str>| AuditEntry {
             id: "7-0-0".into(),
             time_ms: 1_000,

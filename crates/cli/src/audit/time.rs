@@ -33,7 +33,7 @@ fn milliseconds(time: Timestamp) -> u64 {
 }
 
 fn parse_time(text: &str) -> Result<Timestamp, String> {
-    time_by(text.trim(), &Zoned::now()).ok_or_else(|| {
+    parse_time_at(text.trim(), &Zoned::now()).ok_or_else(|| {
         "not a time like 2026-01-31T12:00:00Z, \"2026-01-31 12:00\" or yesterday, nor how long ago like 12h or \
          \"2 days ago\""
             .to_owned()
@@ -41,7 +41,7 @@ fn parse_time(text: &str) -> Result<Timestamp, String> {
 }
 
 /// Parses an absolute time, or an age relative to `now`.
-fn time_by(text: &str, now: &Zoned) -> Option<Timestamp> {
+fn parse_time_at(text: &str, now: &Zoned) -> Option<Timestamp> {
     if let Ok(time) = text.parse::<Timestamp>() {
         return Some(time);
     }
@@ -67,7 +67,7 @@ fn time_by(text: &str, now: &Zoned) -> Option<Timestamp> {
 }
 
 /// Parses a duration of at least one second.
-pub fn parse_pause(text: &str) -> Result<Duration, String> {
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let pause = text.trim().parse::<Span>().ok();
     let pause = pause.and_then(|pause| pause.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
     let pause = pause.and_then(|pause| Duration::try_from(pause).ok());
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_given_as_people_give_them() {
+    fn parses_absolute_and_relative_times() {
         let now: Zoned = "2026-03-05T12:00:00+01:00[Europe/Berlin]"
             .parse()
             .expect("a time");
@@ -100,21 +100,21 @@ mod tests {
             ("2 days ago", "2026-03-03T11:00:00Z"),
             ("1d12h", "2026-03-03T23:00:00Z"),
         ] {
-            let time = time_by(text, &now).unwrap_or_else(|| panic!("{text} is a time"));
+            let time = parse_time_at(text, &now).unwrap_or_else(|| panic!("{text} is a time"));
             assert_eq!(time, expected.parse().expect("a time"), "{text}");
         }
         for wrong in ["", "soon", "+1h", "1767225600", "2026-13-01", "--json", "25:00"] {
-            assert_eq!(time_by(wrong, &now), None, "{wrong}");
+            assert_eq!(parse_time_at(wrong, &now), None, "{wrong}");
             assert!(parse_time(wrong).expect_err("no time").contains("2 days ago"));
         }
     }
 
     #[test]
-    fn pauses_are_spans() {
-        assert_eq!(parse_pause("1h 10m"), Ok(Duration::from_secs(4_200)));
-        assert_eq!(parse_pause("1 day"), Ok(Duration::from_secs(86_400)));
+    fn parses_durations() {
+        assert_eq!(parse_duration("1h 10m"), Ok(Duration::from_secs(4_200)));
+        assert_eq!(parse_duration("1 day"), Ok(Duration::from_secs(86_400)));
         for wrong in ["0s", "-1h", "often"] {
-            assert!(parse_pause(wrong).is_err(), "{wrong}");
+            assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -38,7 +38,7 @@ pub struct Verify {
 
 /// The output for `--json`.
 #[derive(Serialize)]
-struct Verified {
+struct VerificationSummary {
     verified: bool,
     /// The scope that the bundle claims. The caller must check that it is the one they requested.
     secret: Option<String>,
@@ -94,7 +94,7 @@ impl Verify {
                 report.faults.push(Fault::OtherThanMirrored);
             }
         }
-        let verified = Verified {
+        let verified = VerificationSummary {
             verified: report.faults.is_empty(),
             secret: report.secret.clone(),
             since_ms: report.since_ms,
@@ -108,7 +108,7 @@ impl Verify {
             faults: report.faults.iter().map(ToString::to_string).collect(),
             log: report.checkpoint.origin.clone(),
         };
-        format.print(&verified, || described(&report))?;
+        format.print(&verified, || describe(&report))?;
         Ok(verified.faults.len())
     }
 
@@ -176,7 +176,7 @@ fn broken_continuation(
     })
 }
 
-fn described(report: &Report) -> String {
+fn describe(report: &Report) -> String {
     let roots = &report.checkpoint.roots;
     let mut lines: Vec<String> = report.faults.iter().map(ToString::to_string).collect();
     if report.faults.is_empty() {

@@ -9,7 +9,7 @@
 //! | `webhook` | posts events to an HTTPS endpoint |
 //! | `vault` | prints entries in the format of Vault's audit devices |
 
-mod place;
+mod cursor_file;
 mod vault;
 mod webhook;
 
@@ -24,7 +24,7 @@ use super::{
 use clap::Args;
 use conclave_client::{Follower, Received};
 use conclave_proto::events::{PrunedEvent, StreamRequest};
-use place::Place;
+use cursor_file::CursorFile;
 use std::path::PathBuf;
 use webhook::WebhookOptions;
 
@@ -52,7 +52,7 @@ pub struct Following {
 impl Following {
     /// Builds the stream request. A stored position overrides `--after` and `--since`.
     pub fn request(&self) -> Result<StreamRequest, Failure> {
-        let place = self.state.as_deref().map(Place::open).transpose()?;
+        let place = self.state.as_deref().map(CursorFile::open).transpose()?;
         let kept = place.and_then(|place| place.after());
         Ok(StreamRequest {
             after: kept.or(self.after),
@@ -64,7 +64,7 @@ impl Following {
     }
 
     /// Prints or posts events until the stream ends or standard output is closed.
-    pub async fn hand_on<const COLUMNS: usize>(
+    pub async fn deliver_all<const COLUMNS: usize>(
         &self,
         follower: Follower,
         format: Format,
@@ -73,25 +73,25 @@ impl Following {
     ) -> Result<(), Failure> {
         if let Some(webhook) = self.webhook.open(self.connection.timeout())? {
             let deliver = async |received: &Received| webhook.deliver(received).await.map(|()| true);
-            return self.hand_each_on(follower, deliver).await;
+            return self.for_each_event(follower, deliver).await;
         }
         let mut columns = Columns::default();
         if format == Format::Text && !format.write_line(&columns.line(headings))? {
             return Ok(());
         }
-        self.hand_each_on(follower, async |received: &Received| {
+        self.for_each_event(follower, async |received: &Received| {
             print(received, format, &mut columns, &row)
         })
         .await
     }
 
     /// Passes each event to `take`, until the stream ends or `take` returns false.
-    pub async fn hand_each_on(
+    pub async fn for_each_event(
         &self,
         mut follower: Follower,
         mut take: impl AsyncFnMut(&Received) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
-        let mut place = self.state.as_deref().map(Place::open).transpose()?;
+        let mut place = self.state.as_deref().map(CursorFile::open).transpose()?;
         while let Some(followed) = follower.next().await? {
             if let Some(received) = &followed.event
                 && !take(received).await?
@@ -115,13 +115,13 @@ fn print<const COLUMNS: usize>(
 ) -> Result<bool, Failure> {
     match format {
         Format::Json => format.write_line(&received.json),
-        Format::Text if received.event.kind == PrunedEvent::KIND => tell_pruned(received).map(|()| true),
+        Format::Text if received.event.kind == PrunedEvent::KIND => report_pruned(received).map(|()| true),
         Format::Text => format.write_line(&columns.line(cells(&row(received)?))),
     }
 }
 
 /// Reports a range of pruned events on standard error.
-fn tell_pruned(received: &Received) -> Result<(), Failure> {
+fn report_pruned(received: &Received) -> Result<(), Failure> {
     let PrunedEvent { first, last } = data(received)?;
     eprintln!("Events {first} to {last} are gone: they were pruned.");
     Ok(())

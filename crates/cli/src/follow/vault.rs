@@ -1,6 +1,6 @@
 //! Prints audit entries in the format of Vault's audit devices: one JSON object per line, and nothing else.
 
-use super::tell_pruned;
+use super::report_pruned;
 use crate::{Failure, output::Format};
 use conclave_client::Received;
 use conclave_proto::events::PrunedEvent;
@@ -33,7 +33,7 @@ struct Event<'e> {
 /// Prints an event's lines. Returns false if standard output is closed.
 pub fn write(received: &Received) -> Result<bool, Failure> {
     if received.event.kind == PrunedEvent::KIND {
-        return tell_pruned(received).map(|()| true);
+        return report_pruned(received).map(|()| true);
     }
     let event: Event<'_> = serde_json::from_str(&received.json)
         .map_err(|error| Failure::Other(format!("an event cannot be understood: {error}")))?;

@@ -175,7 +175,7 @@ mod tests {
 
     /// The expected signature was computed with Python's `hmac`.
     #[test]
-    fn events_are_signed_as_others_sign_them() {
+    fn signature_matches_reference_implementation() {
         let secret = Secret::parse("whsec_dHdlbnR5LWZvdXIgYnl0ZXMgc2VjcmV0").expect("a secret");
         assert_eq!(
             secret.sign("conclave/0f/events/7", "1700000000", r#"{"id":"7"}"#),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_that_all_can_read_is_told_of() {
+    fn world_readable_secret_causes_a_warning() {
         use std::os::unix::fs::PermissionsExt;
         let file = tempfile::NamedTempFile::new().expect("a file");
         for (mode, is_told) in [(0o600, false), (0o640, false), (0o644, true), (0o602, true)] {
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn only_https_is_spoken() {
+    fn webhook_requires_https() {
         assert!(parse_address("https://siem.example/conclave?source=prod").is_ok());
         for wrong in ["http://siem.example", "siem.example", "https://"] {
             assert!(parse_address(wrong).is_err(), "{wrong}");

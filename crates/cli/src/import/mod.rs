@@ -12,14 +12,14 @@
 //! | `report` | each object's outcome, and the summary |
 //! | `source_key` | reads the credential for the source server |
 
-mod all;
-mod copy;
-mod into;
-mod key;
+mod destination;
+mod memory_budget;
 mod report;
-mod room;
+mod runner;
 mod scaleway;
 mod setec;
+mod setec_copy;
+mod source_key;
 mod vault;
 
 use super::{Failure, output::Format};

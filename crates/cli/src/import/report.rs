@@ -30,7 +30,7 @@ pub(super) enum Outcome {
 
 /// One object's line in the report.
 #[derive(Serialize)]
-pub(super) struct Imported {
+pub(super) struct ImportResult {
     pub(super) name: String,
     /// The kind of object. `None` for a secret.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,13 +74,13 @@ pub(super) struct Report {
     server: &'static str,
     summary: Summary,
     /// Whether the import stopped before it had examined everything.
-    is_broken_off: bool,
+    is_interrupted: bool,
     /// The number of objects of each kind that differ or were rejected.
     mismatches: BTreeMap<&'static str, usize>,
     /// Rows that need no attention.
     plain: Rows,
     /// Rows that need attention.
-    striking: Rows,
+    attention: Rows,
 }
 
 /// A bounded list of table rows.
@@ -95,9 +95,9 @@ struct Rows {
 /// The text report shows this many names of each kind that is not copied; JSON has all.
 const NOT_COPIED_NAMES_MAX: usize = 50;
 const PLAIN_ROWS_MAX: usize = 1_000;
-const STRIKING_ROWS_MAX: usize = 100_000;
+const ATTENTION_ROWS_MAX: usize = 100_000;
 
-impl Imported {
+impl ImportResult {
     /// The outcome for an object other than a secret.
     pub(super) fn other(kind: &'static str, name: impl Into<String>, outcome: Outcome) -> Self {
         Self {
@@ -184,15 +184,15 @@ impl Report {
                 dry_run,
                 ..Summary::default()
             },
-            is_broken_off: false,
+            is_interrupted: false,
             mismatches: BTreeMap::new(),
             plain: rows(PLAIN_ROWS_MAX),
-            striking: rows(STRIKING_ROWS_MAX),
+            attention: rows(ATTENTION_ROWS_MAX),
         }
     }
 
     /// Records one object's outcome.
-    pub(super) fn tell(&mut self, imported: &Imported) -> Result<(), Failure> {
+    pub(super) fn record(&mut self, imported: &ImportResult) -> Result<(), Failure> {
         if self.format == Format::Json {
             self.format.print(imported, String::new)?;
         }
@@ -208,7 +208,7 @@ impl Report {
         let rows = if is_plain {
             &mut self.plain
         } else {
-            &mut self.striking
+            &mut self.attention
         };
         rows.add(imported);
         Ok(())
@@ -227,8 +227,8 @@ impl Report {
     }
 
     /// Marks the import as interrupted, with `left` secrets remaining if that number is known.
-    pub(super) fn break_off(&mut self, left: usize) {
-        self.is_broken_off = true;
+    pub(super) fn mark_interrupted(&mut self, left: usize) {
+        self.is_interrupted = true;
         self.summary.unfinished += left;
     }
 
@@ -240,7 +240,7 @@ impl Report {
             alike,
             ..
         } = self.summary;
-        let others = self.looked_at() - copied - alike;
+        let others = self.recorded_count() - copied - alike;
         let others = match others {
             0 => String::new(),
             others => format!(", {others} to be looked at"),
@@ -254,7 +254,7 @@ impl Report {
     }
 
     /// The number of objects recorded so far.
-    pub(super) fn looked_at(&self) -> usize {
+    pub(super) fn recorded_count(&self) -> usize {
         self.summary.all()
     }
 
@@ -263,11 +263,11 @@ impl Report {
     pub(super) fn finish(mut self, ended: Result<(), Failure>) -> Result<(), Failure> {
         self.format.print(&self.summary, || {
             let mut text = String::new();
-            let rows = [self.plain.in_order(), self.striking.in_order()].concat();
+            let rows = [self.plain.in_order(), self.attention.in_order()].concat();
             if !rows.is_empty() {
                 text = table(["SECRET", "VERSIONS", "OUTCOME"], &rows) + "\n";
             }
-            let left_out = self.plain.left_out + self.striking.left_out;
+            let left_out = self.plain.left_out + self.attention.left_out;
             if left_out > 0 {
                 text += &format!("and {left_out} more; --json tells of each\n");
             }
@@ -295,7 +295,7 @@ impl Report {
 
     fn verdict(&self) -> Result<(), Failure> {
         let summary = &self.summary;
-        if self.is_broken_off || summary.unfinished > 0 {
+        if self.is_interrupted || summary.unfinished > 0 {
             return Err(Failure::Other(
                 "it was broken off; run it again to go on".to_owned(),
             ));
@@ -321,7 +321,7 @@ impl Report {
 }
 
 impl Rows {
-    fn add(&mut self, imported: &Imported) {
+    fn add(&mut self, imported: &ImportResult) {
         if self.rows.len() < self.most {
             self.rows.push(imported.row());
             self.others += usize::from(imported.kind.is_some());
@@ -338,7 +338,7 @@ impl Rows {
 }
 
 impl Summary {
-    fn count(&mut self, imported: &Imported) {
+    fn count(&mut self, imported: &ImportResult) {
         self.copied_versions += imported.versions.len();
         self.only_numbers += imported.only_numbers.len();
         let count = match imported.outcome {
@@ -385,23 +385,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_many_only_those_are_kept_that_somebody_has_to_look_at() {
+    fn large_report_keeps_rows_that_need_attention() {
         let mut report = Report::new(Format::Text, "the server", false);
         for number in 0..PLAIN_ROWS_MAX + 5 {
-            let copied = Imported::secret(format!("app/{number}"), Outcome::Copied);
-            report.tell(&copied).expect("nothing is printed yet");
+            let copied = ImportResult::secret(format!("app/{number}"), Outcome::Copied);
+            report.record(&copied).expect("nothing is printed yet");
         }
-        let differs = Imported::secret("app/x", Outcome::Differs("why".to_owned()));
-        report.tell(&differs).expect("nothing is printed yet");
+        let differs = ImportResult::secret("app/x", Outcome::Differs("why".to_owned()));
+        report.record(&differs).expect("nothing is printed yet");
         assert_eq!(
             (report.plain.rows.len(), report.plain.left_out),
             (PLAIN_ROWS_MAX, 5)
         );
         assert_eq!(
-            report.striking.rows,
+            report.attention.rows,
             [["app/x", "-", "differs: why"].map(str::to_owned)]
         );
-        assert_eq!(report.looked_at(), PLAIN_ROWS_MAX + 6);
+        assert_eq!(report.recorded_count(), PLAIN_ROWS_MAX + 6);
         assert!(matches!(report.verdict(), Err(Failure::Invalid(_))));
     }
 }

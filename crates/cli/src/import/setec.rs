@@ -1,9 +1,9 @@
 //! `conclave import setec`: migrates secrets from a setec server.
 
 use super::{
-    all::copy_all,
-    copy::Copier,
-    report::{Imported, Report},
+    report::{ImportResult, Report},
+    runner::copy_all,
+    setec_copy::Copier,
 };
 use crate::{Failure, connection::Connection, output::Format};
 use clap::Args;
@@ -34,7 +34,7 @@ pub struct Setec {
 }
 
 /// The number of secrets that are copied concurrently.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 
 impl Setec {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
@@ -44,7 +44,7 @@ impl Setec {
             is_dry_run: self.dry_run,
             is_stopped: AtomicBool::new(false),
         };
-        let there = copier.from.list().await.map_err(of_old_server)?;
+        let there = copier.from.list().await.map_err(explain_setec_error)?;
         if there.is_empty() {
             let reason = "the setec server shows no secret: importing needs `info` and `get` there";
             return Err(ClientError::NotFound(reason.to_owned()).into());
@@ -56,23 +56,23 @@ impl Setec {
         let copies = stream::iter(&there).map(|secret| async {
             let here = here.get(secret.name.as_str()).copied();
             let (versions, outcome) = copier.copy(secret, here).await?;
-            Ok(Imported {
+            Ok(ImportResult {
                 versions,
-                ..Imported::secret(&secret.name, outcome)
+                ..ImportResult::secret(&secret.name, outcome)
             })
         });
-        let copies = copies.buffered(AT_ONCE);
+        let copies = copies.buffered(CONCURRENCY);
         let ended = copy_all(copies, &copier.is_stopped, &mut report, format).await?;
-        let left = there.len() - report.looked_at();
+        let left = there.len() - report.recorded_count();
         if left > 0 {
-            report.break_off(left);
+            report.mark_interrupted(left);
         }
         report.finish(ended)
     }
 }
 
 /// Explains the error that setec returns to a caller outside its tailnet.
-fn of_old_server(error: ClientError) -> ClientError {
+fn explain_setec_error(error: ClientError) -> ClientError {
     match error {
         ClientError::Other(reason) if reason.contains("unable to identify caller") => {
             let reason = "the setec server does not know this machine: run the import where its tailnet is";

@@ -46,16 +46,16 @@ impl Certificate {
 
     /// Fails if the certificate has expired, because no node would accept it.
     pub fn expect_valid(&self) -> Result<(), Failure> {
-        if !self.has_ended() {
+        if !self.has_expired() {
             return Ok(());
         }
-        let ended = written_time(self.ends);
+        let ended = format_time(self.ends);
         let reason = format!("this machine's certificate ended on {ended}; {HOW_TO_JOIN}");
         Err(ClientError::Denied(reason).into())
     }
 
     /// Whether it has expired, by the local clock.
-    pub fn has_ended(&self) -> bool {
+    pub fn has_expired(&self) -> bool {
         self.ends <= SystemTime::now()
     }
 
@@ -74,7 +74,7 @@ fn due(begins: SystemTime, ends: SystemTime, fingerprint: &Fingerprint) -> Syste
 }
 
 /// Formats a time for messages.
-pub fn written_time(time: SystemTime) -> String {
+pub fn format_time(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     written(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_one_is_asked_for_after_about_two_thirds_and_not_by_all_at_once() {
+    fn renewal_is_due_after_two_thirds_with_jitter() {
         let (day, begins) = (Duration::from_secs(24 * 60 * 60), SystemTime::UNIX_EPOCH);
         let dues = (0..100_u8).map(|number| due(begins, begins + 7 * day, &Fingerprint::of(&[number])));
         let mut hours: Vec<u64> = dues
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn anybody_elses_certificate_is_no_machines() {
+    fn non_device_certificate_is_rejected() {
         use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
         let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
         let name = ClientName::parse("cn:alice").unwrap();

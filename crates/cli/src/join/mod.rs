@@ -9,21 +9,21 @@
 //! | `stay` | the `--stay` service, which renews it and sends keepalives |
 
 mod certificate;
-mod folder;
+mod directory;
 mod renewal;
 mod stay;
 mod trust;
 
-pub use folder::{DeviceFolder, Joined};
-pub use renewal::{and_renew, calls_as};
+pub use directory::{DeviceDirectory, Enrollment};
+pub use renewal::{run_and_renew, use_device_certificate};
 
 use super::{Failure, output::Format};
-use certificate::{Certificate, written_time};
+use certificate::{Certificate, format_time};
 use clap::Args;
 use conclave_client::{Client, ClientError, Settings};
 use conclave_files::text;
 use conclave_proto::messages::{self, JoinAnswer, MachineCertificate};
-use folder::{Asking, Locked};
+use directory::{DirectoryLock, RequestKind};
 use serde_json::json;
 use std::{
     io::Read,
@@ -73,19 +73,19 @@ pub struct Join {
 }
 
 /// The interval between attempts while the device waits for approval or for the cluster.
-const ASKS_EVERY: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum size of an auth key.
 const LARGEST_KEY_BYTES: u64 = 1_024;
 
 impl Join {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
-        let folder = DeviceFolder::of(self.device_dir.as_deref()).ok_or_else(|| {
+        let folder = DeviceDirectory::of(self.device_dir.as_deref()).ok_or_else(|| {
             Failure::Usage("neither XDG_STATE_HOME nor HOME is set: name a folder with --device-dir".into())
         })?;
         folder.make()?;
         let key = self.key(&folder)?;
         loop {
-            self.join_in_time(&folder, key.as_ref(), format).await?;
+            self.join_with_retries(&folder, key.as_ref(), format).await?;
             if !self.stay {
                 return Ok(());
             }
@@ -95,7 +95,7 @@ impl Join {
     }
 
     /// Reads the auth key, if one is given. Its file may have been deleted after the device joined.
-    fn key(&self, folder: &DeviceFolder) -> Result<Option<Key>, Failure> {
+    fn key(&self, folder: &DeviceDirectory) -> Result<Option<Key>, Failure> {
         let Some(path) = &self.key_file else {
             return Ok(None);
         };
@@ -108,9 +108,9 @@ impl Join {
 
     /// Joins. With `--stay`, it retries transient errors such as a late network or a sealed node. Any other
     /// error, such as a used key, stops the service so that an operator notices.
-    async fn join_in_time(
+    async fn join_with_retries(
         &self,
-        folder: &DeviceFolder,
+        folder: &DeviceDirectory,
         key: Option<&Key>,
         format: Format,
     ) -> Result<(), Failure> {
@@ -126,14 +126,14 @@ impl Join {
                 }
                 joined => return joined,
             }
-            sleep(ASKS_EVERY).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
     /// Joins, unless the device is still enrolled. In that case the key is not used, even if it is new.
     async fn join_once(
         &self,
-        folder: &DeviceFolder,
+        folder: &DeviceDirectory,
         key: Option<&Key>,
         format: Format,
     ) -> Result<(), Failure> {
@@ -149,7 +149,7 @@ impl Join {
             return self.join(&locked, key, format).await;
         };
         let known = match certificate.expect_valid() {
-            Ok(()) => self.look_again(folder, &locked, joined).await,
+            Ok(()) => self.check_enrollment(folder, &locked, joined).await,
             Err(ended) => Err(ended),
         };
         match known {
@@ -161,10 +161,10 @@ impl Join {
             }
             // The device was deleted, or was offline for too long.
             Err(Failure::Client(ClientError::Denied(_))) if key.is_some() => {
-                let why = if certificate.has_ended() {
+                let why = if certificate.has_expired() {
                     format!(
                         "this machine's certificate ended on {}",
-                        written_time(certificate.ends)
+                        format_time(certificate.ends)
                     )
                 } else {
                     "the cluster no longer knows this machine".to_owned()
@@ -182,12 +182,12 @@ impl Join {
     }
 
     /// Checks that the device is still enrolled, and stores any new addresses.
-    async fn look_again(
+    async fn check_enrollment(
         &self,
-        folder: &DeviceFolder,
-        locked: &Locked<'_>,
-        joined: Joined,
-    ) -> Result<Joined, Failure> {
+        folder: &DeviceDirectory,
+        locked: &DirectoryLock<'_>,
+        joined: Enrollment,
+    ) -> Result<Enrollment, Failure> {
         let addresses = match self.servers() {
             given if given.is_empty() => joined.addresses.clone(),
             given => given,
@@ -203,18 +203,23 @@ impl Join {
                 let client = Client::new(&settings);
                 locked.remove(JOINING_AUTHORITY);
                 let known = client?.own_device().await?;
-                locked.take_up_authorities(Some(&given))?;
+                locked.store_authorities(Some(&given))?;
                 known
             }
             known => known?,
         };
-        locked.take_up_authorities(known.authorities.as_deref())?;
-        let now = Joined { addresses, ..joined };
+        locked.store_authorities(known.authorities.as_deref())?;
+        let now = Enrollment { addresses, ..joined };
         locked.note(&now)?;
         Ok(now)
     }
 
-    async fn join(&self, locked: &Locked<'_>, key: Option<&Key>, format: Format) -> Result<(), Failure> {
+    async fn join(
+        &self,
+        locked: &DirectoryLock<'_>,
+        key: Option<&Key>,
+        format: Format,
+    ) -> Result<(), Failure> {
         let key = key.ok_or_else(|| Failure::Usage(format!("this machine has not joined: {HOW_TO_JOIN}")))?;
         let addresses = self.servers();
         if addresses.is_empty() {
@@ -231,7 +236,7 @@ impl Join {
         let client = Client::new(&settings);
         locked.remove(JOINING_AUTHORITY);
         let client = client?;
-        let pair = locked.key_pair(Asking::Joining)?;
+        let pair = locked.key_pair(RequestKind::Joining)?;
         let csr = pair.request_pem();
         let request = messages::Join {
             key: key.0.clone(),
@@ -239,15 +244,15 @@ impl Join {
             name: self.name.clone().unwrap_or_else(host_name),
             kind: std::env::consts::OS.to_owned(),
         };
-        let machine = ask_until_approved(&client, &request, format).await?;
-        let joined = Joined {
+        let machine = join_when_approved(&client, &request, format).await?;
+        let joined = Enrollment {
             device: machine.device,
             name: machine.name,
             addresses,
             key: key.id().to_owned(),
         };
-        let certificate = locked.take_up(
-            Asking::Joining,
+        let certificate = locked.install(
+            RequestKind::Joining,
             &pair,
             &machine.certificate,
             &joined,
@@ -272,7 +277,7 @@ const HOW_TO_JOIN: &str = "join with a key: conclave join --server URL --ca FILE
 const JOINING_AUTHORITY: &str = "joining-ca.pem";
 
 /// Repeats the same request until the device is approved.
-async fn ask_until_approved(
+async fn join_when_approved(
     client: &Client,
     request: &messages::Join,
     format: Format,
@@ -296,13 +301,13 @@ async fn ask_until_approved(
             Err(ClientError::Unavailable(_)) if is_told => {}
             Err(error) => return Err(error.into()),
         }
-        sleep(ASKS_EVERY).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
-fn report(joined: &Joined, certificate: &Certificate, format: Format) -> Result<(), Failure> {
-    let ends = written_time(certificate.ends);
-    let Joined { device, name, .. } = joined;
+fn report(joined: &Enrollment, certificate: &Certificate, format: Format) -> Result<(), Failure> {
+    let ends = format_time(certificate.ends);
+    let Enrollment { device, name, .. } = joined;
     let printed = json!({"state": "joined", "device": device, "name": name, "certificate_ends": ends});
     format.print(&printed, || {
         format!("This machine has joined as {name} (device {device}). Its certificate ends on {ends}, and is renewed before.")
@@ -352,7 +357,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_key_is_ever_sent() {
+    fn key_file_must_hold_an_auth_key() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("k");
         let read = |text: &str| {

@@ -2,8 +2,8 @@
 //! authenticated by the current one.
 
 use super::{
-    certificate::{Certificate, written_time},
-    folder::{Asking, DeviceFolder, Joined},
+    certificate::{Certificate, format_time},
+    directory::{DeviceDirectory, Enrollment, RequestKind},
 };
 use crate::{
     Failure,
@@ -15,28 +15,28 @@ use std::{sync::OnceLock, time::Duration};
 use tokio::time::{sleep, timeout};
 
 /// The device directory whose certificate this command presents.
-static IN_USE: OnceLock<DeviceFolder> = OnceLock::new();
+static IN_USE: OnceLock<DeviceDirectory> = OnceLock::new();
 
 /// How long a finished command waits for a renewal. It is short, because the command's own work is done.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long other commands wait after a failed renewal.
-const PAUSE: Duration = Duration::from_secs(10 * 60);
+const RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
 /// How often a long-running command checks whether renewal is due.
-const LOOKS_EVERY: Duration = Duration::from_secs(15 * 60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 
 /// Records that this command authenticates with the certificate in this directory.
-pub fn calls_as(folder: &DeviceFolder) {
+pub fn use_device_certificate(folder: &DeviceDirectory) {
     let _ = IN_USE.set(folder.clone());
 }
 
 /// Runs a command, and renews the device's certificate if the command uses it and renewal is due.
-pub async fn and_renew(
+pub async fn run_and_renew(
     command: impl Future<Output = Result<(), Failure>>,
     format: Format,
 ) -> Result<(), Failure> {
     let renewing = async {
         loop {
-            sleep(LOOKS_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             renew_own(format).await;
         }
     };
@@ -63,23 +63,23 @@ async fn renew_own(format: Format) {
         let Some((joined, certificate)) = folder.joined()? else {
             return Ok(());
         };
-        if !certificate.is_due() || certificate.has_ended() {
+        if !certificate.is_due() || certificate.has_expired() {
             return Ok(());
         }
         // Another command is renewing it.
         let Some(locked) = folder.try_lock()? else {
             return Ok(());
         };
-        if locked.asked_within(Asking::Renewing, PAUSE) {
+        if locked.requested_within(RequestKind::Renewing, RETRY_DELAY) {
             return Ok(());
         }
         drop(locked);
-        let renewing = timeout(PATIENCE, renew_if_due(folder, PATIENCE));
+        let renewing = timeout(RENEWAL_TIMEOUT, renew_if_due(folder, RENEWAL_TIMEOUT));
         let renewed = renewing
             .await
             .unwrap_or_else(|_| Err(Failure::Other("no answer in time".into())));
         renewed.map(drop).map_err(|error| {
-            let (name, ends) = (&joined.name, written_time(certificate.ends));
+            let (name, ends) = (&joined.name, format_time(certificate.ends));
             Failure::Other(format!(
                 "the certificate of this machine ({name}) ends on {ends}, and could not be renewed: {error}"
             ))
@@ -93,7 +93,10 @@ async fn renew_own(format: Format) {
 }
 
 /// Renews the device's certificate. Returns `None` if renewal is not due.
-pub async fn renew_if_due(folder: &DeviceFolder, patience: Duration) -> Result<Option<Certificate>, Failure> {
+pub async fn renew_if_due(
+    folder: &DeviceDirectory,
+    patience: Duration,
+) -> Result<Option<Certificate>, Failure> {
     let locked = folder.lock().await?;
     // Another command may have renewed it while this one waited for the lock.
     let Some((joined, certificate)) = folder.joined()? else {
@@ -103,18 +106,18 @@ pub async fn renew_if_due(folder: &DeviceFolder, patience: Duration) -> Result<O
         return Ok(None);
     }
     let client = Client::new(&folder.settings(&joined, patience))?;
-    let pair = locked.key_pair(Asking::Renewing)?;
-    locked.note_asking(Asking::Renewing);
+    let pair = locked.key_pair(RequestKind::Renewing)?;
+    locked.record_request(RequestKind::Renewing);
     let csr = pair
         .request_pem()
         .map_err(|error| Failure::Other(error.to_string()))?;
     let renewed = client.renew(&Renew { csr }).await?;
-    let joined = Joined {
+    let joined = Enrollment {
         name: renewed.name,
         ..joined
     };
     let (certificate, authorities) = (&renewed.certificate, renewed.authorities.as_deref());
     locked
-        .take_up(Asking::Renewing, &pair, certificate, &joined, authorities)
+        .install(RequestKind::Renewing, &pair, certificate, &joined, authorities)
         .map(Some)
 }

@@ -1,20 +1,20 @@
 //! `conclave join --stay`: the service that renews a device's certificate and sends keepalives.
 
-use super::{HOW_TO_JOIN, certificate::written_time, folder::DeviceFolder, renewal::renew_if_due};
+use super::{HOW_TO_JOIN, certificate::format_time, directory::DeviceDirectory, renewal::renew_if_due};
 use crate::{Failure, output::Format};
 use conclave_client::{Client, ClientError};
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// The keepalive interval. An ephemeral device is removed after 30 minutes without a request.
-const CALLS_EVERY: Duration = Duration::from_secs(5 * 60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// Runs until the certificate has expired, as after a long suspend. Fails if the cluster no longer knows the
 /// device: it does not rejoin automatically, because the deletion was deliberate.
-pub async fn stay(folder: &DeviceFolder, timeout: Duration, format: Format) -> Result<(), Failure> {
+pub async fn stay(folder: &DeviceDirectory, timeout: Duration, format: Format) -> Result<(), Failure> {
     loop {
         if let Some((_, certificate)) = folder.joined()?
-            && certificate.has_ended()
+            && certificate.has_expired()
         {
             return Ok(());
         }
@@ -26,13 +26,13 @@ pub async fn stay(folder: &DeviceFolder, timeout: Duration, format: Format) -> R
             }
             Err(error) => format.say(&format!("conclave: {error}")),
         }
-        sleep(CALLS_EVERY).await;
+        sleep(KEEPALIVE_INTERVAL).await;
     }
 }
 
-async fn call(folder: &DeviceFolder, timeout: Duration, format: Format) -> Result<(), Failure> {
+async fn call(folder: &DeviceDirectory, timeout: Duration, format: Format) -> Result<(), Failure> {
     if let Some(renewed) = renew_if_due(folder, timeout).await? {
-        let ends = written_time(renewed.ends);
+        let ends = format_time(renewed.ends);
         format.say(&format!("The certificate is renewed, and ends on {ends}."));
         return Ok(());
     }
@@ -43,5 +43,5 @@ async fn call(folder: &DeviceFolder, timeout: Duration, format: Format) -> Resul
     let client = Client::new(&folder.settings(&joined, timeout))?;
     let known = client.own_device().await?;
     let locked = folder.lock().await?;
-    locked.take_up_authorities(known.authorities.as_deref())
+    locked.store_authorities(known.authorities.as_deref())
 }

@@ -30,7 +30,7 @@ pub(super) struct LabelLeader {
 /// How often the node is polled.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// An unchanged label is rewritten at this interval, because something else may have changed it.
-const WRITTEN_AGAIN: Duration = Duration::from_secs(60);
+const REWRITE_INTERVAL: Duration = Duration::from_secs(60);
 
 impl LabelLeader {
     pub(super) async fn run(self) -> Result<(), Failure> {
@@ -46,7 +46,8 @@ impl LabelLeader {
                 _ = stop.recv() => return Ok(()),
             }
             let role = role(&client).await;
-            let is_written = |(last, at): &(String, Instant)| *last == role && at.elapsed() < WRITTEN_AGAIN;
+            let is_written =
+                |(last, at): &(String, Instant)| *last == role && at.elapsed() < REWRITE_INTERVAL;
             if written.as_ref().is_some_and(is_written) {
                 continue;
             }

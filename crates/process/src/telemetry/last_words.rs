@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_read_why_a_process_ends_whose_disk_fails() {
+    fn fatal_error_is_logged_before_exit() {
         const SIGABRT: i32 = 6;
         for level in ["info", "off"] {
             let ended = failing(level).output().unwrap();
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_read_does_not_keep_the_process() {
+    fn stalled_reader_does_not_block_exit() {
         // The pipe is read only after the process has exited, so a process that waited for its reader would hang here.
         let mut process = failing("info").spawn().unwrap();
         let status = process.wait().unwrap();

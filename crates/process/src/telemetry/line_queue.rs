@@ -88,18 +88,18 @@ impl LineQueue {
     }
 
     /// Waits until all lines are written, or until the timeout.
-    pub(super) fn wait_until_written(&self, patience: Duration) {
+    pub(super) fn wait_until_written(&self, timeout: Duration) {
         let is_unwritten = |lines: &mut Lines| lines.is_writing || lines.has_next();
         let waited = self
             .changed
-            .wait_timeout_while(self.lines(), patience, is_unwritten);
+            .wait_timeout_while(self.lines(), timeout, is_unwritten);
         drop(waited);
     }
 
     fn next(&self) -> (Vec<u8>, u64, Option<u64>) {
         let waited = self.changed.wait_while(self.lines(), |lines| !lines.has_next());
         let mut lines = waited.unwrap_or_else(PoisonError::into_inner);
-        let to_tell = lines.has_to_tell().then_some(lines.dropped);
+        let to_tell = lines.has_unreported_drops().then_some(lines.dropped);
         lines.told = to_tell.unwrap_or(lines.told);
         lines.is_writing = true;
         (take(&mut lines.waiting), take(&mut lines.waiting_count), to_tell)
@@ -112,11 +112,11 @@ impl LineQueue {
 
 impl Lines {
     fn has_next(&self) -> bool {
-        !self.waiting.is_empty() || self.has_to_tell()
+        !self.waiting.is_empty() || self.has_unreported_drops()
     }
 
     /// Whether drops need to be reported. While writes fail, a report would only be dropped too.
-    fn has_to_tell(&self) -> bool {
+    fn has_unreported_drops(&self) -> bool {
         self.flow && self.dropped > self.told
     }
 }
@@ -133,7 +133,7 @@ mod tests {
         thread,
     };
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     /// A writer that blocks until the test reads, or fails on request.
     struct Pipe(SyncSender<Vec<u8>>, Receiver<io::Result<()>>);
@@ -155,7 +155,7 @@ mod tests {
     impl Reader {
         /// The content of the write in progress, which blocks until `read`.
         fn next(&self) -> String {
-            let bytes = self.0.recv_timeout(PATIENCE).expect("something is written");
+            let bytes = self.0.recv_timeout(TIMEOUT).expect("something is written");
             String::from_utf8(bytes).expect("text")
         }
 
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_the_reader_and_what_is_dropped_is_told_where_it_was() {
+    fn logging_never_blocks_and_drops_are_reported_at_the_gap() {
         let (queue, reader) = queue(16);
         queue.push(b"one\n");
         assert_eq!(reader.next(), "one\n");
@@ -202,25 +202,25 @@ mod tests {
     }
 
     #[test]
-    fn the_end_waits_for_a_reader_who_reads() {
+    fn flush_waits_for_an_active_reader() {
         let (queue, reader) = queue(1024);
         queue.push(b"last\n");
         let reading = thread::spawn(move || {
             assert_eq!(reader.next(), "last\n");
             reader.read();
         });
-        queue.wait_until_written(PATIENCE);
+        queue.wait_until_written(TIMEOUT);
         assert!(!queue.lines().is_writing);
         reading.join().expect("it read the line");
     }
 
     #[test]
-    fn a_reader_who_is_gone_is_not_told_so_for_ever() {
+    fn drops_are_not_reported_while_writes_fail() {
         let (queue, reader) = queue(1024);
         queue.push(b"lost\n");
         assert_eq!(reader.next(), "lost\n");
         reader.fail();
-        queue.wait_until_written(PATIENCE);
+        queue.wait_until_written(TIMEOUT);
         assert_eq!(queue.dropped(), 1);
         queue.push(b"found\n");
         assert_eq!(reader.next(), "found\n", "nothing was written in between");

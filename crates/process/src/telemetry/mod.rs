@@ -45,19 +45,19 @@ static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
 /// The queue's size: about one second of output at the most verbose level.
 const WAITING_BYTES: usize = 4 << 20;
 /// How long an exiting process waits for the log to be flushed.
-const LAST_LINES: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Installs the global logger, which writes to standard error.
 pub fn install(log: &LogSection) -> Result<(), String> {
-    let subscriber = subscriber(log, stderr().is_terminal(), || Queued)?;
+    let subscriber = subscriber(log, stderr().is_terminal(), || QueueWriter)?;
     let output = StandardError::open().map_err(|error| format!("standard error: {error}"))?;
     subscriber.try_init().map_err(|error| error.to_string())?;
     let writer = thread::Builder::new().name("log".to_owned());
     writer
-        .spawn(|| LINES.write_to(output, tell_of_dropped))
+        .spawn(|| LINES.write_to(output, report_dropped))
         .map_err(|error| format!("the log cannot be written: {error}"))?;
     IS_INSTALLED.store(true, Ordering::Release);
-    panics::log_them();
+    panics::install_hook();
     fatal::say_last_with(last_words::say_last);
     Ok(())
 }
@@ -69,7 +69,7 @@ where
 {
     let filter = filter(log).map_err(|error| format!("log.level: {error}"))?;
     let registry = tracing_subscriber::registry().with(filter);
-    Ok(if is_for_people(log.format, is_terminal) {
+    Ok(if is_human_readable(log.format, is_terminal) {
         let lines = fmt::layer().with_writer(writer).with_ansi(is_terminal);
         registry.with(RequestIdLayer::HUMAN).with(lines).into()
     } else {
@@ -89,7 +89,7 @@ pub fn say(line: &str) {
 
 /// Flushes the log before the process exits. The wait is short, because the reader may have stalled.
 pub fn finish() {
-    LINES.wait_until_written(LAST_LINES);
+    LINES.wait_until_written(FLUSH_TIMEOUT);
 }
 
 /// The number of lines dropped since startup because standard error was not read.
@@ -97,7 +97,7 @@ pub fn dropped_lines() -> u64 {
     LINES.dropped()
 }
 
-fn tell_of_dropped(dropped_lines: u64) {
+fn report_dropped(dropped_lines: u64) {
     tracing::warn!(
         target: LOG_TARGET,
         dropped_lines,
@@ -106,9 +106,9 @@ fn tell_of_dropped(dropped_lines: u64) {
 }
 
 /// A writer into the log queue. The `fmt` layer writes each event in one call.
-struct Queued;
+struct QueueWriter;
 
-impl Write for Queued {
+impl Write for QueueWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         LINES.push(line);
         Ok(line.len())
@@ -131,7 +131,7 @@ pub fn filter(log: &LogSection) -> Result<EnvFilter, String> {
     Ok(filter.add_directive(request_span::directive()))
 }
 
-fn is_for_people(format: LogFormat, is_terminal: bool) -> bool {
+fn is_human_readable(format: LogFormat, is_terminal: bool) -> bool {
     match format {
         LogFormat::Auto => is_terminal,
         LogFormat::Human => true,
@@ -168,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_is_for_people_unless_told_otherwise() {
+    fn terminal_defaults_to_human_format() {
         for (format, on_a_terminal, elsewhere) in [
             (LogFormat::Auto, true, false),
             (LogFormat::Human, true, true),
             (LogFormat::Json, false, false),
         ] {
-            assert_eq!(is_for_people(format, true), on_a_terminal);
-            assert_eq!(is_for_people(format, false), elsewhere);
+            assert_eq!(is_human_readable(format, true), on_a_terminal);
+            assert_eq!(is_human_readable(format, false), elsewhere);
         }
     }
 }

@@ -11,7 +11,7 @@ use tracing::{Level, field::display};
 const LOG_TARGET: &str = "conclave::telemetry::panics";
 
 /// Installs the panic hook. It flushes the log, because a panic may end the process.
-pub(super) fn log_them() {
+pub(super) fn install_hook() {
     panic::set_hook(Box::new(|panicked| {
         let what = panicked.to_string().replace('\n', " ");
         if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_panic_of_a_process_is_read() {
+    fn panic_is_logged_before_abort() {
         for (level, has_all) in [("info", true), ("off", false)] {
             let ended = Command::new(env::current_exe().unwrap())
                 .args([

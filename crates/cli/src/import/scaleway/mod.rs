@@ -3,10 +3,10 @@
 mod source;
 
 use super::{
-    all::{at_once, copy_all},
-    into::{Destination, ONLY_HERE},
-    key,
+    destination::{Destination, ONLY_HERE},
     report::Report,
+    runner::{at_once, copy_all},
+    source_key,
 };
 use crate::{Failure, connection::Connection, output::Format};
 use clap::Args;
@@ -65,7 +65,7 @@ pub struct Scaleway {
 
 impl Scaleway {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
-        let key = key::read(self.key_file.as_deref(), "--key-file", "SCW_SECRET_KEY")?;
+        let key = source_key::read(self.key_file.as_deref(), "--key-file", "SCW_SECRET_KEY")?;
         let (authority, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
         let http = KeyedClient::of_server(&self.address, authority, false, timeout)?;
         let source = Source::new(http, &key, &self.region, &self.project)?;
@@ -78,7 +78,7 @@ impl Scaleway {
         let copies = copies.buffer_unordered(self.at_once);
         let ended = copy_all(copies, &destination.is_stopped, &mut report, format).await?;
         if destination.is_stopped.into_inner() {
-            report.break_off(0);
+            report.mark_interrupted(0);
         }
         report.note(ONLY_HERE);
         report.finish(ended.and(source.check_all_were_listed()))

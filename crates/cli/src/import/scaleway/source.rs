@@ -1,8 +1,8 @@
 //! Reads a project's secrets and versions through Scaleway's API.
 
 use super::super::{
-    into::{self, Destination, Halt, changed, of_server},
-    report::{Imported, Outcome},
+    destination::{self, CopyError, Destination, changed, source_error},
+    report::{ImportResult, Outcome},
 };
 use crate::Failure;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -41,7 +41,7 @@ struct Page {
 
 /// The last ID and the total count of a page, for detecting changes to the list.
 #[derive(PartialEq)]
-struct End {
+struct PageMarker {
     last_id: Option<String>,
     total_count: u64,
 }
@@ -62,7 +62,7 @@ pub(super) struct Secret {
     #[serde(default)]
     protected: bool,
     #[serde(default)]
-    ephemeral_policy: Option<Ephemeral>,
+    ephemeral_policy: Option<ExpiryPolicy>,
 }
 
 #[derive(Deserialize)]
@@ -74,12 +74,12 @@ struct Version {
     #[serde(default)]
     description: Option<String>,
     #[serde(default)]
-    ephemeral_properties: Option<Ephemeral>,
+    ephemeral_properties: Option<ExpiryPolicy>,
 }
 
 /// The expiry settings of a secret or of one version.
 #[derive(Deserialize)]
-struct Ephemeral {
+struct ExpiryPolicy {
     #[serde(default)]
     time_to_live: Option<String>,
     #[serde(default)]
@@ -161,7 +161,7 @@ impl Source {
     }
 
     /// Fetches a page, and checks that it starts where the previous one ended.
-    async fn next_page(&self, number: usize, before: Option<End>) -> Result<Page, ClientError> {
+    async fn next_page(&self, number: usize, before: Option<PageMarker>) -> Result<Page, ClientError> {
         let page = self.page(number).await?;
         // One deletion and one creation leave the total unchanged, so read the previous page again.
         if let Some(before) = before
@@ -180,12 +180,12 @@ impl Source {
     }
 
     /// Copies one secret.
-    pub(super) async fn copy(&self, secret: Secret, to: &Destination) -> Result<Imported, ClientError> {
+    pub(super) async fn copy(&self, secret: Secret, to: &Destination) -> Result<ImportResult, ClientError> {
         let name = secret.full_name();
         let versions = match self.versions(&secret.id).await {
             Ok(versions) => versions,
-            Err(Halt::Secret(outcome)) => return Ok(Imported::secret(name, outcome)),
-            Err(Halt::All(error)) => return Err(error),
+            Err(CopyError::Secret(outcome)) => return Ok(ImportResult::secret(name, outcome)),
+            Err(CopyError::All(error)) => return Err(error),
         };
         let highest = versions.iter().map(|version| version.revision).max();
         let versions: Vec<_> = versions.iter().map(Version::found).collect();
@@ -207,7 +207,7 @@ impl Source {
             .await
     }
 
-    async fn versions(&self, id: &str) -> Result<Vec<Version>, Halt> {
+    async fn versions(&self, id: &str) -> Result<Vec<Version>, CopyError> {
         #[derive(Deserialize)]
         struct Versions {
             versions: Vec<Version>,
@@ -221,26 +221,26 @@ impl Source {
                 "{}/{id}/versions?{ALL}&page={page}&page_size={PAGE}",
                 self.secrets
             );
-            let answer = self.http.get(&path).await.map_err(of_server)?;
+            let answer = self.http.get(&path).await.map_err(source_error)?;
             let Versions {
                 versions,
                 total_count,
-            } = answer.expect().map_err(of_server)?;
+            } = answer.expect().map_err(source_error)?;
             if *at_first.get_or_insert(total_count) != total_count {
-                return Err(Halt::Secret(changed()));
+                return Err(CopyError::Secret(changed()));
             }
             let end = PageEnd::after(versions.len(), all.len() + versions.len(), total_count);
             all.extend(versions);
             match end {
                 PageEnd::More => {}
                 PageEnd::Complete => break,
-                PageEnd::Incomplete => return Err(Halt::Secret(changed())),
+                PageEnd::Incomplete => return Err(CopyError::Secret(changed())),
             }
         }
         Ok(all)
     }
 
-    async fn value(&self, id: &str, version: u32) -> Result<Plaintext, Halt> {
+    async fn value(&self, id: &str, version: u32) -> Result<Plaintext, CopyError> {
         #[derive(Deserialize)]
         struct Accessed<'a> {
             #[serde(borrow)]
@@ -249,14 +249,14 @@ impl Source {
             data_crc32: Option<u32>,
         }
         let path = format!("{}/{id}/versions/{version}/access", self.secrets);
-        let answer = self.http.get(&path).await.map_err(of_server)?;
+        let answer = self.http.get(&path).await.map_err(source_error)?;
         if !answer.status.is_success() {
-            return Err(of_server(answer.refusal()));
+            return Err(source_error(answer.refusal()));
         }
-        let accessed: Accessed<'_> = answer.read().map_err(of_server)?;
+        let accessed: Accessed<'_> = answer.read().map_err(source_error)?;
         let mut value = Zeroizing::new(vec![0; accessed.data.len() / 4 * 3 + 3]);
         let length = STANDARD.decode_slice(accessed.data, &mut value).ok();
-        let broken = |what: &str| Halt::Secret(Outcome::Refused(format!("version {version}: {what}")));
+        let broken = |what: &str| CopyError::Secret(Outcome::Refused(format!("version {version}: {what}")));
         value.truncate(length.ok_or_else(|| broken("its data is not in base64"))?);
         let is_whole = |crc32: u32| crc32 == crc32fast::hash(&value);
         if !accessed.data_crc32.is_none_or(is_whole) {
@@ -287,8 +287,8 @@ impl PageEnd {
 }
 
 impl Page {
-    fn end(&self) -> End {
-        End {
+    fn end(&self) -> PageMarker {
+        PageMarker {
             last_id: self.secrets.back().map(|secret| secret.id.clone()),
             total_count: self.total_count,
         }
@@ -313,9 +313,9 @@ impl Secret {
                 "opaque" | "unknown_type" => String::new(),
                 kind => kind.to_owned(),
             },
-            lifetime_ms: policy.and_then(Ephemeral::lifetime_ms),
+            lifetime_ms: policy.and_then(ExpiryPolicy::lifetime_ms),
             disclosures: policy.and_then(|policy| policy.is_read_once().then_some(1)),
-            on_end: policy.map_or(OnEnd::Disable, Ephemeral::on_end),
+            on_end: policy.map_or(OnEnd::Disable, ExpiryPolicy::on_end),
             protected: self.protected,
             ..AboutSecret::default()
         }
@@ -327,7 +327,7 @@ impl Version {
         let properties = self.ephemeral_properties.as_ref();
         let state = match self.status.as_str() {
             // Reading it would use it up.
-            "enabled" if properties.is_some_and(Ephemeral::is_read_once) => StateThere::Disabled,
+            "enabled" if properties.is_some_and(ExpiryPolicy::is_read_once) => StateThere::Disabled,
             "enabled" => StateThere::Enabled,
             "disabled" => StateThere::Disabled,
             "deleted" => StateThere::Destroyed,
@@ -335,8 +335,8 @@ impl Version {
         };
         ImportVersion {
             description: self.description.clone().unwrap_or_default(),
-            expires_ms: properties.and_then(Ephemeral::expires_ms),
-            on_end: properties.map_or(OnEnd::Disable, Ephemeral::on_end),
+            expires_ms: properties.and_then(ExpiryPolicy::expires_ms),
+            on_end: properties.map_or(OnEnd::Disable, ExpiryPolicy::on_end),
             ..into::version(
                 self.revision,
                 self.created_at.as_deref().unwrap_or_default(),
@@ -346,7 +346,7 @@ impl Version {
     }
 }
 
-impl Ephemeral {
+impl ExpiryPolicy {
     fn is_read_once(&self) -> bool {
         self.expires_once_accessed.unwrap_or(false)
     }
@@ -375,7 +375,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_services_words_are_understood() {
+    fn parses_scaleway_responses() {
         let secret: Secret = serde_json::from_str(
             r#"{"id":"i","name":"c","path":"/a/b","tags":["x"],"type":"key_value","description":null,"protected":true,
                 "ephemeral_policy":{"time_to_live":"3600.500s","expires_once_accessed":true,"action":"delete"},"more":1}"#,

@@ -16,33 +16,33 @@
 //! | `inventory` | lists everything that is not copied |
 
 mod accessors;
-mod here;
+mod approle;
 mod identity;
 mod inventory;
 mod policies;
-mod rights;
 mod server;
 mod source;
+mod target;
 mod undelete;
 mod walk;
 
 use super::{
-    all::{at_once, copy_all},
-    into::{Destination, ONLY_HERE},
-    key,
-    report::{Imported, Outcome, Report},
+    destination::{Destination, ONLY_HERE},
+    report::{ImportResult, Outcome, Report},
+    runner::{at_once, copy_all},
+    source_key,
 };
 use crate::{Failure, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::KeyedClient;
 use futures::StreamExt;
-use here::{Here, Store};
 use inventory::ImportScope;
 use server::Server;
 use source::Source;
 use std::path::PathBuf;
-use undelete::Undeletions;
-use walk::Found;
+use target::{MountState, TargetCluster};
+use undelete::UndeleteJournal;
+use walk::WalkItem;
 
 /// Import a KV mount, policies and AppRole roles from Vault or OpenBao
 ///
@@ -115,17 +115,17 @@ impl Vault {
         let Some(folder) = &self.undelete else {
             return self.copy(format, None).await;
         };
-        let store = here::full_path(&self.namespace, self.mount.trim_matches('/'));
+        let store = target::full_path(&self.namespace, self.mount.trim_matches('/'));
         let store = format!("{}/{store}", self.address.trim_end_matches('/'));
-        let undeletions = Undeletions::open(folder, store)?;
+        let undeletions = UndeleteJournal::open(folder, store)?;
         let ended = self.copy(format, Some(undeletions.clone())).await;
         // Report versions that are still undeleted, even after an error.
-        let told = undeletions.tell_left(format);
+        let told = undeletions.report_leftovers(format);
         ended.and(told)
     }
 
-    async fn copy(&self, format: Format, undeletions: Option<Undeletions>) -> Result<(), Failure> {
-        let token = key::read(self.token_file.as_deref(), "--token-file", "VAULT_TOKEN")?;
+    async fn copy(&self, format: Format, undeletions: Option<UndeleteJournal>) -> Result<(), Failure> {
+        let token = source_key::read(self.token_file.as_deref(), "--token-file", "VAULT_TOKEN")?;
         let (authority, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
         let http = KeyedClient::of_server(&self.address, authority, self.allow_http, timeout)?;
         let server = Server::new(http, &token, &self.namespace)?;
@@ -140,10 +140,10 @@ impl Vault {
                 .await?;
         }
         let to = self.to.as_deref().map_or(mount, |to| to.trim_matches('/'));
-        let here = Here::open(&client, &self.namespace).await?;
+        let here = TargetCluster::open(&client, &self.namespace).await?;
         let store = match &here {
-            Some(here) => here.make_store(&source, to, self.dry_run, &mut report).await?,
-            None => Store::Found,
+            Some(here) => here.ensure_mount(&source, to, self.dry_run, &mut report).await?,
+            None => MountState::Found,
         };
         match &source.rules {
             None => report.note(format!("{WITHOUT_RULES}: the token may not read {mount}/config there. {SET_RULES}")),
@@ -161,7 +161,7 @@ impl Vault {
             match &here {
                 Some(here) if to == mount => {
                     let (mounts, _) = mount_tables.insert(server.all_mounts().await?);
-                    rights::copy(&server, mounts, here, self.dry_run, &mut report).await?;
+                    approle::copy(&server, mounts, here, self.dry_run, &mut report).await?;
                     scope.has_policies_and_roles = true;
                 }
                 Some(_) => report.note(format!(
@@ -175,19 +175,19 @@ impl Vault {
         if let Some(here) = here {
             here.close().await;
         }
-        let mut destination = Destination::new(client, here::full_path(&self.namespace, to), self.dry_run);
-        destination.is_missing = store == Store::Missing;
+        let mut destination = Destination::new(client, target::full_path(&self.namespace, to), self.dry_run);
+        destination.is_missing = store == MountState::Missing;
         let (from, to) = (&source, &destination);
         let copies = walk::all(from, &to.is_stopped).map(|found| async move {
             match found? {
-                Found::Secret(name) => from.copy(&name, to).await,
-                Found::Hidden(folder) => Ok(Imported::secret(folder, Outcome::Unreadable)),
+                WalkItem::Secret(name) => from.copy(&name, to).await,
+                WalkItem::Hidden(folder) => Ok(ImportResult::secret(folder, Outcome::Unreadable)),
             }
         });
         let copies = copies.buffer_unordered(self.at_once);
         let mut ended = copy_all(copies, &destination.is_stopped, &mut report, format).await?;
         if destination.is_stopped.into_inner() {
-            report.break_off(0);
+            report.mark_interrupted(0);
         } else if ended.is_ok() {
             ended = inventory::report_not_copied(&server, mount_tables, &scope, &mut report)
                 .await
@@ -196,7 +196,7 @@ impl Vault {
         if self.undelete.is_none() && report.has_only_numbers() {
             report.note(WITHOUT_VALUES);
         }
-        if store == Store::Found {
+        if store == MountState::Found {
             report.note(ONLY_HERE);
         }
         report.finish(ended)

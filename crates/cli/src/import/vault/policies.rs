@@ -1,9 +1,9 @@
 //! Copies ACL policies, and remembers their rules for the check of the roles.
 
 use super::{
-    super::report::{Imported, Outcome, Report},
+    super::report::{ImportResult, Outcome, Report},
     accessors::AccessorMap,
-    rights::Servers,
+    approle::Servers,
     server::path_of,
 };
 use crate::Failure;
@@ -76,7 +76,7 @@ impl<'a> PolicyCopier<'a> {
         for name in names {
             if !BUILT_IN.contains(&name.as_str()) && name != DEFAULT_CEILING {
                 let outcome = self.copy(&name).await?.outcome.clone();
-                report.tell(&Imported::other("policy", name, outcome))?;
+                report.record(&ImportResult::other("policy", name, outcome))?;
             }
         }
         Ok(())

@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_ends_whether_or_not_the_server_knows_pages() {
+    fn listing_ends_with_or_without_pagination() {
         let page = |given: &[&str], after: &str| {
             let given = given.iter().map(|name| (*name).to_owned()).collect();
             let Page { names, last } = Page::new(given, after, 3);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_written_so_that_the_server_reads_them() {
+    fn names_are_percent_encoded() {
         for (name, path) in [
             ("app/api key", Some("app/api%20key")),
             ("a?b#c%d", Some("a%3Fb%23c%25d")),

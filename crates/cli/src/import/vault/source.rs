@@ -2,12 +2,12 @@
 
 use super::{
     super::{
-        into::{self, Destination, Halt, changed, of_server},
-        report::{Imported, Outcome},
+        destination::{self, CopyError, Destination, changed, source_error},
+        report::{ImportResult, Outcome},
     },
-    here::full_path,
     server::{Page, Server, path_of},
-    undelete::Undeletions,
+    target::full_path,
+    undelete::UndeleteJournal,
 };
 use conclave_client::ClientError;
 use conclave_proto::messages::{AboutSecret, ImportSecret, ImportVersion, InBase64, OnEnd, StateThere};
@@ -27,17 +27,17 @@ pub(super) struct Source {
     /// Whether it is KV v2.
     pub(super) has_versions: bool,
     /// The mount's configuration. `None` if the token may not read it.
-    pub(super) rules: Option<Rules>,
+    pub(super) rules: Option<KvSettings>,
     /// Whether the token may look itself up, as almost all may. That reveals when it has expired.
-    knows_itself: bool,
+    can_look_up_token: bool,
     /// Set if deleted versions are copied with their values.
-    pub(super) undeletions: Option<Undeletions>,
+    pub(super) undeletions: Option<UndeleteJournal>,
 }
 
 /// The version settings of a KV v2 mount or secret.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
-pub(super) struct Rules {
+pub(super) struct KvSettings {
     pub(super) max_versions: u32,
     pub(super) cas_required: bool,
     pub(super) delete_version_after: String,
@@ -49,7 +49,7 @@ struct Metadata {
     current_version: u32,
     versions: Option<BTreeMap<u32, Version>>,
     #[serde(flatten)]
-    rules: Rules,
+    rules: KvSettings,
     custom_metadata: Option<BTreeMap<String, String>>,
     #[serde(default)]
     current_metadata_version: u64,
@@ -66,7 +66,7 @@ struct Version {
 }
 
 /// Vault's default for `max_versions`.
-const KEPT_BY_DEFAULT: u32 = 10;
+const DEFAULT_MAX_VERSIONS: u32 = 10;
 /// The placeholder for the write time of a KV v1 value, which has none.
 const UNNUMBERED: &str = "kv version 1";
 
@@ -85,16 +85,16 @@ impl Source {
             let reason = format!("{name:?} is no key/value store there, but of the type {engine:?}");
             return Err(ClientError::Invalid(reason));
         }
-        let unspeakable = || ClientError::Invalid(format!("no path leads to a mount {name:?}"));
+        let unaddressable = || ClientError::Invalid(format!("no path leads to a mount {name:?}"));
         let mut source = Self {
-            path: path_of(name).ok_or_else(unspeakable)?,
+            path: path_of(name).ok_or_else(unaddressable)?,
             id: match mounted["accessor"].as_str() {
                 None | Some("") => full_path(namespace, name),
                 Some(accessor) => accessor.to_owned(),
             },
             has_versions: mounted["options"]["version"] == "2",
-            rules: Some(Rules::default()),
-            knows_itself: is_living(&server).await?,
+            rules: Some(KvSettings::default()),
+            can_look_up_token: is_token_valid(&server).await?,
             undeletions: None,
             server,
         };
@@ -123,17 +123,17 @@ impl Source {
 
     /// Fails if the token has expired. Otherwise all remaining secrets would be reported as unreadable.
     async fn check_token(&self) -> Result<(), ClientError> {
-        if self.knows_itself && !is_living(&self.server).await? {
+        if self.can_look_up_token && !is_token_valid(&self.server).await? {
             return Err(ClientError::Denied("the token lives no longer there".to_owned()));
         }
         Ok(())
     }
 
     /// Copies one secret.
-    pub(super) async fn copy(&self, name: &str, to: &Destination) -> Result<Imported, ClientError> {
+    pub(super) async fn copy(&self, name: &str, to: &Destination) -> Result<ImportResult, ClientError> {
         let Some(path) = path_of(name) else {
             let reason = "no path leads to it".to_owned();
-            return Ok(Imported::secret(name, Outcome::Refused(reason)));
+            return Ok(ImportResult::secret(name, Outcome::Refused(reason)));
         };
         let found = match self.has_versions {
             true => self.metadata(name, &path).await,
@@ -141,13 +141,13 @@ impl Source {
         };
         let secret = match found {
             Ok(secret) => secret,
-            Err(Halt::Secret(outcome)) => {
+            Err(CopyError::Secret(outcome)) => {
                 if outcome == Outcome::Unreadable {
                     self.check_token().await?;
                 }
-                return Ok(Imported::secret(name, outcome));
+                return Ok(ImportResult::secret(name, outcome));
             }
-            Err(Halt::All(error)) => return Err(error),
+            Err(CopyError::All(error)) => return Err(error),
         };
         let deleted = secret.versions.iter();
         let deleted = deleted.filter(|version| version.state == StateThere::Recoverable);
@@ -165,8 +165,8 @@ impl Source {
                 _ => self.value(&path).await,
             };
             value.map_err(|halt| match halt {
-                Halt::Secret(Outcome::Refused(reason)) => {
-                    Halt::Secret(Outcome::Refused(format!("version {version}: {reason}")))
+                CopyError::Secret(Outcome::Refused(reason)) => {
+                    CopyError::Secret(Outcome::Refused(format!("version {version}: {reason}")))
                 }
                 halt => halt,
             })
@@ -178,9 +178,11 @@ impl Source {
         Ok(imported)
     }
 
-    async fn metadata(&self, name: &str, path: &str) -> Result<ImportSecret<InBase64>, Halt> {
+    async fn metadata(&self, name: &str, path: &str) -> Result<ImportSecret<InBase64>, CopyError> {
         let found = self.server.read(&format!("{}/metadata/{path}", self.path)).await;
-        let metadata: Metadata = found.map_err(of_server)?.ok_or_else(|| Halt::Secret(changed()))?;
+        let metadata: Metadata = found
+            .map_err(source_error)?
+            .ok_or_else(|| CopyError::Secret(changed()))?;
         let now = Timestamp::now();
         let versions = metadata.versions.iter().flatten();
         Ok(ImportSecret {
@@ -249,27 +251,28 @@ impl Source {
     }
 
     /// Reads a value that the metadata listed as readable.
-    async fn value(&self, path: &str) -> Result<Plaintext, Halt> {
+    async fn value(&self, path: &str) -> Result<Plaintext, CopyError> {
         #[derive(Deserialize)]
         struct Found<'a> {
             #[serde(borrow)]
             data: Option<&'a RawValue>,
         }
-        let answer = self.server.get(path).await.map_err(of_server)?;
+        let answer = self.server.get(path).await.map_err(source_error)?;
         if !answer.status.is_success() {
-            return Err(of_server(answer.refusal()));
+            return Err(source_error(answer.refusal()));
         }
-        let mut found: Found<'_> = answer.read().map_err(of_server)?;
+        let mut found: Found<'_> = answer.read().map_err(source_error)?;
         if self.has_versions
             && let Some(around) = found.data
         {
-            let unclear = |_| Halt::Secret(Outcome::Refused("its value cannot be understood".to_owned()));
+            let unclear =
+                |_| CopyError::Secret(Outcome::Refused("its value cannot be understood".to_owned()));
             found = serde_json::from_str(around.get()).map_err(unclear)?;
         }
         // Some servers have versions without data.
         let data = found.data.map_or("{}", RawValue::get);
         let object = Object::parse(data.as_bytes());
-        let object = object.map_err(|error| Halt::Secret(Outcome::Refused(error.to_string())))?;
+        let object = object.map_err(|error| CopyError::Secret(Outcome::Refused(error.to_string())))?;
         Ok(object.into_value())
     }
 }
@@ -293,15 +296,15 @@ impl Version {
 
 /// A secret's effective `max_versions`: the greater of its own and its mount's. `None` if the mount's is
 /// unknown, so that the import destroys no version.
-fn kept(own: &Rules, store: Option<&Rules>) -> Option<u32> {
+fn kept(own: &KvSettings, store: Option<&KvSettings>) -> Option<u32> {
     Some(match own.max_versions.max(store?.max_versions) {
-        0 => KEPT_BY_DEFAULT,
+        0 => DEFAULT_MAX_VERSIONS,
         said => said,
     })
 }
 
 /// Whether the token can look itself up.
-async fn is_living(server: &Server) -> Result<bool, ClientError> {
+async fn is_token_valid(server: &Server) -> Result<bool, ClientError> {
     Ok(server.get("auth/token/lookup-self").await?.status.is_success())
 }
 
@@ -316,10 +319,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_greater_number_of_versions_is_kept_and_all_where_one_is_unknown() {
-        let rules = |max_versions| Rules {
+    fn max_versions_is_the_greater_limit_or_none_if_unknown() {
+        let rules = |max_versions| KvSettings {
             max_versions,
-            ..Rules::default()
+            ..KvSettings::default()
         };
         for (own, store, expected) in [(0, 0, 10), (3, 0, 3), (0, 3, 3), (3, 20, 20), (20, 3, 20)] {
             assert_eq!(kept(&rules(own), Some(&rules(store))), Some(expected));
@@ -328,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_is_what_its_times_say() {
+    fn version_state_follows_its_timestamps() {
         let now: Timestamp = "2026-06-01T00:00:00Z".parse().expect("a time");
         let version = |deletion_time: &str, destroyed| Version {
             created_time: "2026-01-01T00:00:00.123456789Z".to_owned(),

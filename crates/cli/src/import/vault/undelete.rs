@@ -7,7 +7,7 @@
 
 use super::{
     super::{
-        into::{Halt, of_server},
+        destination::{CopyError, source_error},
         report::{Outcome, Report, listed},
     },
     server::path_of,
@@ -34,7 +34,7 @@ use tokio::task::spawn_blocking;
 
 /// The journal directory.
 #[derive(Clone)]
-pub(super) struct Undeletions {
+pub(super) struct UndeleteJournal {
     folder: PathBuf,
     store: String,
 }
@@ -42,7 +42,7 @@ pub(super) struct Undeletions {
 /// A journal file: versions of one secret that may currently be undeleted.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-struct Undeleted {
+struct JournalEntry {
     /// The source server's address and the mount's path.
     store: String,
     secret: String,
@@ -57,7 +57,7 @@ impl Source {
     /// Enables copying deleted versions, after deleting what an interrupted import left undeleted.
     pub(super) async fn copy_deleted(
         &mut self,
-        undeletions: Undeletions,
+        undeletions: UndeleteJournal,
         is_dry_run: bool,
         report: &mut Report,
     ) -> Result<(), Failure> {
@@ -82,19 +82,19 @@ impl Source {
     /// Undeletes a version while `read` runs, unless the token may not delete it again.
     pub(super) async fn while_undeleted(
         &self,
-        undeletions: &Undeletions,
+        undeletions: &UndeleteJournal,
         secret: &str,
         version: u32,
-        read: impl Future<Output = Result<Plaintext, Halt>>,
-    ) -> Result<Plaintext, Halt> {
+        read: impl Future<Output = Result<Plaintext, CopyError>>,
+    ) -> Result<Plaintext, CopyError> {
         let refused = |error| match error {
             ClientError::Denied(_) => {
                 let reason = "the token may not undelete it there, and delete it again";
-                Halt::Secret(Outcome::Refused(reason.to_owned()))
+                CopyError::Secret(Outcome::Refused(reason.to_owned()))
             }
-            error => of_server(error),
+            error => source_error(error),
         };
-        let of_folder = |error: Failure| Halt::All(ClientError::Other(error.to_string()));
+        let of_folder = |error: Failure| CopyError::All(ClientError::Other(error.to_string()));
         let versions = [version];
         // The version is already deleted, so this only tests the permission.
         let tried = self.change("delete", secret, &versions).await;
@@ -107,7 +107,7 @@ impl Source {
         };
         if let Err(error) = self.change("delete", secret, &versions).await {
             let reason = format!("{secret}: version {version} could not be deleted again: {error}");
-            return Err(Halt::All(ClientError::Unavailable(reason)));
+            return Err(CopyError::All(ClientError::Unavailable(reason)));
         }
         undeletions.end(&undeleted).map_err(of_folder)?;
         value
@@ -122,7 +122,7 @@ impl Source {
     }
 }
 
-impl Undeletions {
+impl UndeleteJournal {
     /// Opens the journal for a mount, and creates its directory if necessary.
     pub(super) fn open(folder: &Path, store: String) -> Result<Self, Failure> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
@@ -135,7 +135,7 @@ impl Undeletions {
 
     /// Reports the versions that are still undeleted. It uses standard error, because standard output may be
     /// what failed.
-    pub(super) fn tell_left(&self, format: Format) -> Result<(), Failure> {
+    pub(super) fn report_leftovers(&self, format: Format) -> Result<(), Failure> {
         for left in self.left()? {
             format.print_to(Stream::Error, &json!({"undeleted": left}), || {
                 let (secret, versions) = (&left.secret, listed(&left.versions));
@@ -148,7 +148,7 @@ impl Undeletions {
     }
 
     /// The versions that an interrupted import left undeleted.
-    fn left(&self) -> Result<Vec<Undeleted>, Failure> {
+    fn left(&self) -> Result<Vec<JournalEntry>, Failure> {
         let mut left = Vec::new();
         for entry in fs::read_dir(&self.folder).map_err(|error| failed(&self.folder, &error))? {
             let path = entry.map_err(|error| failed(&self.folder, &error))?.path();
@@ -158,7 +158,7 @@ impl Undeletions {
             let invalid = |reason: &str| Failure::Invalid(format!("{}: {reason}", path.display()));
             let text =
                 text::read(&path, FILE_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;
-            let undeleted: Undeleted =
+            let undeleted: JournalEntry =
                 serde_json::from_str(&text).map_err(|_| invalid("no import that was broken off wrote it"))?;
             if undeleted.store != self.store {
                 let store = &undeleted.store;
@@ -172,8 +172,8 @@ impl Undeletions {
     }
 
     /// Durably records versions before they are undeleted.
-    async fn begin(&self, secret: &str, versions: &[u32]) -> Result<Undeleted, Failure> {
-        let undeleted = Undeleted {
+    async fn begin(&self, secret: &str, versions: &[u32]) -> Result<JournalEntry, Failure> {
+        let undeleted = JournalEntry {
             store: self.store.clone(),
             secret: secret.to_owned(),
             versions: versions.to_owned(),
@@ -190,7 +190,7 @@ impl Undeletions {
     }
 
     /// Removes the record after the versions were deleted again.
-    fn end(&self, undeleted: &Undeleted) -> Result<(), Failure> {
+    fn end(&self, undeleted: &JournalEntry) -> Result<(), Failure> {
         let path = self.path(&undeleted.secret);
         fs::remove_file(&path).map_err(|error| failed(&path, &error))
     }
@@ -211,10 +211,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_was_broken_off_is_found_by_the_next_import_from_there() {
+    async fn next_import_finds_an_interrupted_journal() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("notes");
-        let open = |store: &str| Undeletions::open(&path, store.to_owned());
+        let open = |store: &str| UndeleteJournal::open(&path, store.to_owned());
         let first = open("there").unwrap_or_else(|error| panic!("{error}"));
         let [mut one, mut other] = [None, None];
         for (secret, undeleted) in [("a/b", &mut one), ("c", &mut other)] {

@@ -16,7 +16,7 @@ use std::{
 };
 
 /// An item found by the walk.
-pub(super) enum Found {
+pub(super) enum WalkItem {
     /// A secret with this name.
     Secret(String),
     /// A folder that the token may not list.
@@ -27,10 +27,10 @@ pub(super) enum Found {
 pub(super) fn all<'a>(
     source: &'a Source,
     is_stopped: &'a AtomicBool,
-) -> impl Stream<Item = Result<Found, ClientError>> + 'a {
+) -> impl Stream<Item = Result<WalkItem, ClientError>> + 'a {
     let begin = Walk {
         source,
-        unlisted: vec![Part::default()],
+        unlisted: vec![PendingPage::default()],
         listing: FuturesUnordered::new(),
         found: VecDeque::new(),
     };
@@ -49,23 +49,23 @@ pub(super) fn all<'a>(
 struct Walk<'a> {
     source: &'a Source,
     /// A stack of the pages that remain to be listed.
-    unlisted: Vec<Part>,
-    listing: FuturesUnordered<LocalBoxFuture<'a, Result<Listed, ClientError>>>,
-    found: VecDeque<Found>,
+    unlisted: Vec<PendingPage>,
+    listing: FuturesUnordered<LocalBoxFuture<'a, Result<Listing, ClientError>>>,
+    found: VecDeque<WalkItem>,
 }
 
 /// A page to list: the names in `folder` that sort after `after`.
 #[derive(Default)]
-struct Part {
+struct PendingPage {
     /// Empty, or with a trailing slash.
     folder: String,
     after: String,
 }
 
-struct Listed {
-    found: VecDeque<Found>,
+struct Listing {
+    found: VecDeque<WalkItem>,
     /// The subfolders, and the folder's next page.
-    unlisted: Vec<Part>,
+    unlisted: Vec<PendingPage>,
 }
 
 /// The maximum number of concurrent list requests.
@@ -74,7 +74,7 @@ const LISTS: usize = 16;
 const NAMES: usize = 1_000;
 
 impl Walk<'_> {
-    async fn next(&mut self) -> Result<Option<Found>, ClientError> {
+    async fn next(&mut self) -> Result<Option<WalkItem>, ClientError> {
         loop {
             while self.found.len() < NAMES && self.listing.len() < LISTS {
                 let Some(part) = self.unlisted.pop() else { break };
@@ -86,7 +86,7 @@ impl Walk<'_> {
                 false => self.listing.next().now_or_never().flatten(),
             };
             if let Some(listed) = listed {
-                let Listed { found, unlisted } = listed?;
+                let Listing { found, unlisted } = listed?;
                 self.found.extend(found);
                 self.unlisted.extend(unlisted);
             } else if let Some(found) = self.found.pop_front() {
@@ -98,19 +98,19 @@ impl Walk<'_> {
     }
 }
 
-async fn list(source: &Source, part: Part) -> Result<Listed, ClientError> {
-    let Part { folder, after } = part;
+async fn list(source: &Source, part: PendingPage) -> Result<Listing, ClientError> {
+    let PendingPage { folder, after } = part;
     let Some(page) = source.list(&folder, &after).await? else {
         if folder.is_empty() {
             let reason = "the token may not list the store there";
             return Err(ClientError::Denied(reason.to_owned()));
         }
-        return Ok(Listed {
-            found: [Found::Hidden(folder)].into(),
+        return Ok(Listing {
+            found: [WalkItem::Hidden(folder)].into(),
             unlisted: Vec::new(),
         });
     };
-    let mut listed = Listed {
+    let mut listed = Listing {
         found: VecDeque::new(),
         unlisted: Vec::new(),
     };
@@ -118,17 +118,17 @@ async fn list(source: &Source, part: Part) -> Result<Listed, ClientError> {
         let name = format!("{folder}{name}");
         // A folder that no URL can address is reported like a secret.
         if name.ends_with('/') && path_of(&name).is_some() {
-            listed.unlisted.push(Part {
+            listed.unlisted.push(PendingPage {
                 folder: name,
                 after: String::new(),
             });
         } else {
-            listed.found.push_back(Found::Secret(name));
+            listed.found.push_back(WalkItem::Secret(name));
         }
     }
     listed.unlisted.reverse();
     if let Some(after) = page.last {
-        listed.unlisted.insert(0, Part { folder, after });
+        listed.unlisted.insert(0, PendingPage { folder, after });
     }
     Ok(listed)
 }

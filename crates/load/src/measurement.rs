@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_of_clients_add_up() {
+    fn results_of_clients_add_up() {
         let mut whole = Measured::new(Duration::from_secs(2));
         let mut other = whole.clone();
         (1..=60).for_each(|ms| whole.succeeded(Duration::from_millis(ms)));

@@ -17,15 +17,15 @@ use std::{
 };
 
 /// A client certificate resolver that checks its files before each handshake.
-pub(super) struct OwnCertificate {
+pub(super) struct ReloadingCertificate {
     certificate: PathBuf,
     key: PathBuf,
     provider: CryptoProvider,
-    shown: Mutex<Shown>,
+    shown: Mutex<LoadedCertificate>,
 }
 
 /// The certificate that was loaded last, and the state of its files at that time.
-struct Shown {
+struct LoadedCertificate {
     files: [Option<FileState>; 2],
     certified: Arc<CertifiedKey>,
 }
@@ -33,7 +33,7 @@ struct Shown {
 /// A file's inode and modification time, which change with each write.
 type FileState = (u64, i64, i64);
 
-impl OwnCertificate {
+impl ReloadingCertificate {
     /// Loads the certificate and the key, which may be in the same file.
     pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, SettingsError> {
         let provider = default_provider();
@@ -43,12 +43,12 @@ impl OwnCertificate {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
             provider,
-            shown: Mutex::new(Shown { files, certified }),
+            shown: Mutex::new(LoadedCertificate { files, certified }),
         })
     }
 }
 
-impl ResolvesClientCert for OwnCertificate {
+impl ResolvesClientCert for ReloadingCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         let files = states(&self.certificate, &self.key);
@@ -56,7 +56,7 @@ impl ResolvesClientCert for OwnCertificate {
         if files != shown.files
             && let Ok(certified) = read(&self.certificate, &self.key, &self.provider)
         {
-            *shown = Shown { files, certified };
+            *shown = LoadedCertificate { files, certified };
         }
         Some(shown.certified.clone())
     }
@@ -66,7 +66,7 @@ impl ResolvesClientCert for OwnCertificate {
     }
 }
 
-impl fmt::Debug for OwnCertificate {
+impl fmt::Debug for ReloadingCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("OwnCertificate")
     }
@@ -102,7 +102,7 @@ mod tests {
     use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, Validity};
 
     #[test]
-    fn what_was_renewed_is_shown_next_and_half_of_it_never() {
+    fn renewed_certificate_is_used_once_its_key_matches() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = (folder.path().join("a.pem"), folder.path().join("a.key"));
         let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
@@ -120,7 +120,7 @@ mod tests {
             replace(&key, &issued.private_key_pem);
         };
         write(&issue("cn:first"));
-        let own = OwnCertificate::read(&certificate, &key).unwrap();
+        let own = ReloadingCertificate::read(&certificate, &key).unwrap();
         let shown = || own.resolve(&[], &[]).unwrap().cert[0].clone();
         let first = shown();
         let second = issue("cn:second");

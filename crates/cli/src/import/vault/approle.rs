@@ -5,14 +5,14 @@
 
 use super::{
     super::{
-        into::changed,
-        report::{Imported, Outcome, Report},
+        destination::changed,
+        report::{ImportResult, Outcome, Report},
     },
     accessors::AccessorMap,
-    here::Here,
     identity::{EntityLookup, depends_on_entity, loss_may_grant_more},
     policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier},
     server::{Mounts, Server, path_of, warnings_of},
+    target::TargetCluster,
 };
 use crate::Failure;
 use conclave_client::ClientError;
@@ -26,7 +26,7 @@ const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities:
 pub(super) async fn copy(
     there: &Server,
     mounts_there: &Mounts,
-    here: &Here,
+    here: &TargetCluster,
     is_dry_run: bool,
     report: &mut Report,
 ) -> Result<(), Failure> {
@@ -84,7 +84,7 @@ struct RoleCopier<'a> {
 
 /// An auth mount's default and maximum token TTL, in seconds.
 #[derive(Deserialize, Serialize, Clone, Copy, PartialEq, Eq, Default)]
-struct Lifetimes {
+struct MountTtls {
     default_lease_ttl: u64,
     max_lease_ttl: u64,
 }
@@ -117,7 +117,7 @@ impl Servers<'_> {
             };
             if roles.is_empty() {
                 report.note(format!("auth/{mount} was left out: it has no roles."));
-            } else if self.make_method(mount, there, report).await? {
+            } else if self.ensure_auth_mount(mount, there, report).await? {
                 approle_mounts.push(AppRoleMount {
                     name: mount.to_owned(),
                     folder,
@@ -148,7 +148,12 @@ impl Servers<'_> {
 
     /// Creates the AppRole mount with the source's TTLs, unless it exists. Returns false if it cannot be
     /// created, or if the existing mount has another type or other TTLs.
-    async fn make_method(&self, mount: &str, there: &Value, report: &mut Report) -> Result<bool, Failure> {
+    async fn ensure_auth_mount(
+        &self,
+        mount: &str,
+        there: &Value,
+        report: &mut Report,
+    ) -> Result<bool, Failure> {
         let mounts = self.here.mounts().await?;
         let (name, path) = (format!("auth/{mount}"), path_of(mount).unwrap_or_default());
         let here = mounts.auth.get(&format!("{mount}/"));
@@ -170,7 +175,7 @@ impl Servers<'_> {
             },
         };
         let is_there = outcome == Outcome::Copied;
-        report.tell(&Imported::other("login", name, outcome))?;
+        report.record(&ImportResult::other("login", name, outcome))?;
         Ok(is_there)
     }
 
@@ -181,12 +186,12 @@ impl Servers<'_> {
         path: &str,
         there: &Value,
         here: Option<&Value>,
-    ) -> Result<(Lifetimes, Option<Lifetimes>), ClientError> {
+    ) -> Result<(MountTtls, Option<MountTtls>), ClientError> {
         let in_force = format!("sys/mounts/auth/{path}/tune");
         match self.there.read(&in_force).await {
             Ok(Some(there)) if here.is_none() => Ok((there, None)),
             Ok(Some(there)) => Ok((there, self.here.read(&in_force).await?)),
-            Ok(None) | Err(ClientError::Denied(_)) => Ok((Lifetimes::said(there), here.map(Lifetimes::said))),
+            Ok(None) | Err(ClientError::Denied(_)) => Ok((MountTtls::said(there), here.map(MountTtls::said))),
             Err(error) => Err(error),
         }
     }
@@ -230,7 +235,7 @@ impl RoleCopier<'_> {
                     None => Outcome::Refused("no path leads to it".to_owned()),
                 };
                 has_copied |= outcome == Outcome::Copied;
-                report.tell(&Imported::other("role", name, outcome))?;
+                report.record(&ImportResult::other("role", name, outcome))?;
             }
         }
         if self.is_default_used && !self.default.gained.is_empty() {
@@ -238,7 +243,7 @@ impl RoleCopier<'_> {
                 "it grants more here, on {}; write the source's text here",
                 self.default.gained.join(", ")
             );
-            report.tell(&Imported::other("policy", DEFAULT, Outcome::Differs(reason)))?;
+            report.record(&ImportResult::other("policy", DEFAULT, Outcome::Differs(reason)))?;
         }
         report.not_copied(
             "permissions that these roles get from an entity or a group",
@@ -399,7 +404,7 @@ impl RoleCopier<'_> {
     }
 }
 
-impl Lifetimes {
+impl MountTtls {
     /// Reads the TTLs from a mount table entry, where 0 means the server-wide default.
     fn said(mounted: &Value) -> Self {
         Self::deserialize(&mounted["config"]).unwrap_or_default()

@@ -7,7 +7,7 @@
 //! overwritten or deleted. A difference stops the secret's copy before anything is written. The exception is
 //! a version number that a deleted secret already used, which shows only when the version is created.
 
-use super::{into::Halt, report::Outcome};
+use super::{destination::CopyError, report::Outcome};
 use conclave_client::{Client, ClientError, SecretInfo, SecretValue};
 use std::{
     collections::BTreeSet,
@@ -37,8 +37,8 @@ impl Copier {
     ) -> Result<(Vec<u32>, Outcome), ClientError> {
         let mut copied = Vec::new();
         let outcome = match self.copy_into(there, here, &mut copied).await {
-            Ok(outcome) | Err(Halt::Secret(outcome)) => outcome,
-            Err(Halt::All(error)) => return Err(error),
+            Ok(outcome) | Err(CopyError::Secret(outcome)) => outcome,
+            Err(CopyError::All(error)) => return Err(error),
         };
         copied.sort_unstable();
         Ok((copied, outcome))
@@ -49,17 +49,17 @@ impl Copier {
         there: &SecretInfo,
         here: Option<&SecretInfo>,
         copied: &mut Vec<u32>,
-    ) -> Result<Outcome, Halt> {
+    ) -> Result<Outcome, CopyError> {
         if self.is_stopped.load(Ordering::Relaxed) {
             return Ok(Outcome::Unfinished);
         }
-        let missing = missing(there, here).map_err(Halt::Secret)?;
+        let missing = missing(there, here).map_err(CopyError::Secret)?;
         for version in there.versions.iter().filter(|version| !missing.contains(version)) {
             let (old, new) = tokio::join!(
                 self.from.get(&there.name, Some(*version)),
                 self.to.get(&there.name, Some(*version)),
             );
-            if old.map_err(of_old)?.value != new.map_err(of_new)?.value {
+            if old.map_err(source_error)?.value != new.map_err(destination_error)?.value {
                 return Ok(Outcome::Differs(format!(
                     "version {version} has another value here"
                 )));
@@ -71,7 +71,7 @@ impl Copier {
         if self.is_dry_run {
             // Checks the permission to read the value without transferring it.
             let asked = self.from.get_if_changed(&there.name, there.active_version).await;
-            asked.map_err(of_old)?;
+            asked.map_err(source_error)?;
             *copied = missing;
             return Ok(Outcome::Copied);
         }
@@ -79,20 +79,24 @@ impl Copier {
             if self.is_stopped.load(Ordering::Relaxed) {
                 return Ok(Outcome::Unfinished);
             }
-            let value = self.from.get(&there.name, Some(version)).await.map_err(of_old)?;
+            let value = self
+                .from
+                .get(&there.name, Some(version))
+                .await
+                .map_err(source_error)?;
             let is_active = version == there.active_version;
             let is_made = self.create(&there.name, &value, is_active).await?;
             copied.push(version);
             if is_active && !is_made {
                 let activated = self.to.activate(&there.name, there.active_version).await;
-                activated.map_err(of_new)?;
+                activated.map_err(destination_error)?;
             }
         }
         Ok(Outcome::Copied)
     }
 
     /// Creates a version. Returns false if it already existed with this value.
-    async fn create(&self, name: &str, value: &SecretValue, activate: bool) -> Result<bool, Halt> {
+    async fn create(&self, name: &str, value: &SecretValue, activate: bool) -> Result<bool, CopyError> {
         let SecretValue { value, version } = value;
         let refused = match self.to.add_version(name, *version, value, activate).await {
             Ok(_) => return Ok(true),
@@ -106,12 +110,12 @@ impl Copier {
                 Ok(false)
             } else {
                 let reason = format!("version {version} has another value here");
-                Err(Halt::Secret(Outcome::Differs(reason)))
+                Err(CopyError::Secret(Outcome::Differs(reason)))
             };
         }
-        Err(match of_new(refused) {
-            Halt::Secret(Outcome::Refused(reason)) => {
-                Halt::Secret(Outcome::Refused(format!("version {version}: {reason}")))
+        Err(match destination_error(refused) {
+            CopyError::Secret(Outcome::Refused(reason)) => {
+                CopyError::Secret(Outcome::Refused(format!("version {version}: {reason}")))
             }
             halt => halt,
         })
@@ -144,23 +148,23 @@ fn missing(there: &SecretInfo, here: Option<&SecretInfo>) -> Result<Vec<u32>, Ou
     Ok(missing)
 }
 
-fn of_old(error: ClientError) -> Halt {
+fn source_error(error: ClientError) -> CopyError {
     match error {
-        ClientError::Denied(_) => Halt::Secret(Outcome::Unreadable),
+        ClientError::Denied(_) => CopyError::Secret(Outcome::Unreadable),
         ClientError::NotFound(_) => {
             let reason = "it was changed on the old server meanwhile: import once more".to_owned();
-            Halt::Secret(Outcome::Differs(reason))
+            CopyError::Secret(Outcome::Differs(reason))
         }
-        error => Halt::All(error),
+        error => CopyError::All(error),
     }
 }
 
-fn of_new(error: ClientError) -> Halt {
+fn destination_error(error: ClientError) -> CopyError {
     match error {
         ClientError::Denied(_) | ClientError::NotFound(_) | ClientError::Invalid(_) => {
-            Halt::Secret(Outcome::Refused(error.to_string()))
+            CopyError::Secret(Outcome::Refused(error.to_string()))
         }
-        error => Halt::All(error),
+        error => CopyError::All(error),
     }
 }
 
@@ -177,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_active_version_is_made_last() {
+    fn active_version_is_created_last() {
         let there = secret(&[1, 2, 5, 9], 2);
         assert_eq!(missing(&there, None), Ok(vec![1, 5, 9, 2]));
         // Interrupted copies: of a new secret, and of one that had an active version.
@@ -188,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_changed_here_is_no_unfinished_copy() {
+    fn changed_destination_is_not_an_unfinished_copy() {
         let there = secret(&[1, 2], 2);
         for (here, said) in [
             (secret(&[1, 2, 3], 2), "only here: version 3"),

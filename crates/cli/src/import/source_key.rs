@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_one_word_is_ever_sent() {
+    fn key_file_must_hold_a_single_token() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("token");
         let read = |text: &str| {

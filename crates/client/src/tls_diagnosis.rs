@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Which certificate was rejected, and why.
-pub(super) enum Refusal {
+pub(super) enum CertificateRejection {
     /// The client's. During a CA rotation, another node may accept it.
     Ours(String),
     /// The node's. Another node's certificate may be valid.
@@ -25,7 +25,7 @@ pub(super) enum Refusal {
 
 /// How long to wait for an alert. A node that accepts the certificate also responds immediately, with its
 /// HTTP/2 preface.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ALERT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the certificate problem behind a failed request, if any. `tls` is set if there is a client
 /// certificate.
@@ -33,7 +33,7 @@ pub(super) async fn explain(
     address: &Url,
     error: &reqwest::Error,
     tls: Option<&Arc<ClientConfig>>,
-) -> Option<Refusal> {
+) -> Option<CertificateRejection> {
     let said = match (tls_error(error), tls) {
         (Some(said), _) => Some(said),
         (None, Some(tls)) if !error.is_connect() && !error.is_timeout() => listen(address, tls.clone()).await,
@@ -41,10 +41,12 @@ pub(super) async fn explain(
     };
     let own = tls.and_then(|tls| own_certificate(tls));
     match said? {
-        TlsError::AlertReceived(alert) => what_node_says(alert, own.as_ref()).map(Refusal::Ours),
+        TlsError::AlertReceived(alert) => describe_alert(alert, own.as_ref()).map(CertificateRejection::Ours),
         TlsError::InvalidCertificate(error) => {
             let reason = certificate_problem(&error);
-            Some(Refusal::Nodes(format!("the server's certificate {reason}")))
+            Some(CertificateRejection::Nodes(format!(
+                "the server's certificate {reason}"
+            )))
         }
         _ => None,
     }
@@ -60,7 +62,7 @@ async fn listen(address: &Url, tls: Arc<ClientConfig>) -> Option<TlsError> {
         let mut stream = TlsConnector::from(tls).connect(name, stream).await?;
         stream.read_u8().await
     };
-    let error = timeout(PATIENCE, listening).await.ok()?.err()?;
+    let error = timeout(ALERT_TIMEOUT, listening).await.ok()?.err()?;
     tls_error(&error)
 }
 
@@ -71,7 +73,7 @@ fn own_certificate(tls: &ClientConfig) -> Option<CertificateDer<'static>> {
 }
 
 /// Describes an alert. Returns `None` if it is not about the client certificate.
-fn what_node_says(alert: AlertDescription, own: Option<&CertificateDer<'static>>) -> Option<String> {
+fn describe_alert(alert: AlertDescription, own: Option<&CertificateDer<'static>>) -> Option<String> {
     let own = own.map(CertificateDer::as_ref);
     let parsed = own.and_then(|own| X509Certificate::from_der(own).ok());
     let parsed = parsed.as_ref().map(|(_, parsed)| parsed);
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn each_alert_about_a_certificate_has_words() {
+    fn each_certificate_alert_has_a_description() {
         let own = certificate(Validity::days(1));
         for (alert, part) in [
             (AlertDescription::CertificateExpired, "clock"),
@@ -152,21 +154,21 @@ mod tests {
             (AlertDescription::UnsupportedCertificate, "clientAuth"),
             (AlertDescription::BadCertificate, "not taken"),
         ] {
-            let said = what_node_says(alert, Some(&own)).expect("words");
+            let said = describe_alert(alert, Some(&own)).expect("words");
             assert!(said.contains(part), "{said}");
         }
-        assert_eq!(what_node_says(AlertDescription::InternalError, Some(&own)), None);
+        assert_eq!(describe_alert(AlertDescription::InternalError, Some(&own)), None);
     }
 
     #[test]
-    fn expired_and_not_valid_yet_are_told_apart() {
+    fn distinguishes_expired_from_not_yet_valid() {
         let now = SystemTime::now();
         for (from, until, part) in [
             (now - 3 * DAY, now - DAY, "expired on"),
             (now + DAY, now + 3 * DAY, "is not valid before"),
         ] {
             let own = certificate(Validity { from, until });
-            let said = what_node_says(AlertDescription::CertificateExpired, Some(&own)).expect("words");
+            let said = describe_alert(AlertDescription::CertificateExpired, Some(&own)).expect("words");
             assert!(said.contains(part), "{said}");
         }
     }

@@ -4,8 +4,8 @@
 //! values that it already has are neither read from the source nor sent.
 
 use super::{
-    report::{Imported, Outcome},
-    room::Room,
+    memory_budget::MemoryBudget,
+    report::{ImportResult, Outcome},
 };
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{ImportSecret, ImportVersion, InBase64, SecretImported, StateThere};
@@ -25,7 +25,7 @@ pub(super) struct Destination {
     pub(super) is_stopped: AtomicBool,
     /// How many of the most recent secrets in a row were new to the cluster.
     new_in_a_row: AtomicUsize,
-    room: Room,
+    room: MemoryBudget,
 }
 
 /// After this many new secrets in a row, the next is assumed to be new too, and its values are sent before
@@ -37,7 +37,7 @@ pub(super) const ONLY_HERE: &str = "Secrets that lie only here were not looked a
                                     earlier import can be read here until you delete it.";
 
 /// Why the copy of a secret stops early.
-pub(super) enum Halt {
+pub(super) enum CopyError {
     /// Only this secret is affected.
     Secret(Outcome),
     /// One of the servers failed, so the whole import stops.
@@ -51,7 +51,7 @@ const PART_BYTES: usize = 1 << 20;
 const PART_VALUES: usize = 200;
 
 /// The state of one secret's copy.
-struct Copying<'d> {
+struct SecretCopy<'d> {
     to: &'d Destination,
     secret: ImportSecret<InBase64>,
     made: Vec<u32>,
@@ -75,7 +75,7 @@ impl Destination {
             is_dry_run,
             is_stopped: AtomicBool::new(false),
             new_in_a_row: AtomicUsize::new(0),
-            room: Room::default(),
+            room: MemoryBudget::default(),
         }
     }
 
@@ -88,9 +88,9 @@ impl Destination {
     pub(super) async fn copy(
         &self,
         secret: ImportSecret<InBase64>,
-        read: impl AsyncFn(u32) -> Result<Plaintext, Halt>,
-    ) -> Result<Imported, ClientError> {
-        let mut copying = Copying {
+        read: impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
+    ) -> Result<ImportResult, ClientError> {
+        let mut copying = SecretCopy {
             to: self,
             secret: ImportSecret {
                 mount: self.mount.clone(),
@@ -105,11 +105,11 @@ impl Destination {
             held: None,
         };
         let outcome = match copying.run(read).await {
-            Ok(outcome) | Err(Halt::Secret(outcome)) => outcome,
-            Err(Halt::All(error)) => return Err(error),
+            Ok(outcome) | Err(CopyError::Secret(outcome)) => outcome,
+            Err(CopyError::All(error)) => return Err(error),
         };
         copying.made.sort_unstable();
-        Ok(Imported {
+        Ok(ImportResult {
             name: copying.secret.secret,
             kind: None,
             versions: copying.made,
@@ -119,8 +119,11 @@ impl Destination {
     }
 }
 
-impl Copying<'_> {
-    async fn run(&mut self, read: impl AsyncFn(u32) -> Result<Plaintext, Halt>) -> Result<Outcome, Halt> {
+impl SecretCopy<'_> {
+    async fn run(
+        &mut self,
+        read: impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
+    ) -> Result<Outcome, CopyError> {
         if self.to.is_stopped.load(Ordering::Relaxed) {
             return Ok(Outcome::Unfinished);
         }
@@ -139,7 +142,7 @@ impl Copying<'_> {
             self.would_make(self.numbers());
             return Ok(Outcome::Copied);
         }
-        let mut wanted = self.foreseen();
+        let mut wanted = self.predicted_versions();
         // Each request delivers at least one value, or shows that none is needed.
         for _ in 0..self.secret.versions.len() + 2 {
             if !wanted.is_empty() {
@@ -186,7 +189,7 @@ impl Copying<'_> {
             }
         }
         let reason = "the cluster asks for the same values again and again";
-        Err(Halt::All(ClientError::Other(reason.to_owned())))
+        Err(CopyError::All(ClientError::Other(reason.to_owned())))
     }
 
     fn numbers(&self) -> Vec<u32> {
@@ -208,7 +211,7 @@ impl Copying<'_> {
     }
 
     /// The versions whose values the cluster will probably need, in the order in which it would ask for them.
-    fn foreseen(&self) -> Vec<u32> {
+    fn predicted_versions(&self) -> Vec<u32> {
         let is_known = |version: &ImportVersion<InBase64>| {
             version.version.is_some() && version.state != StateThere::Recoverable
         };
@@ -232,7 +235,7 @@ impl Copying<'_> {
     }
 
     /// Sends the secret with the values that have been read so far.
-    async fn send(&mut self) -> Result<SecretImported, Halt> {
+    async fn send(&mut self) -> Result<SecretImported, CopyError> {
         let sent = self
             .secret
             .versions
@@ -247,16 +250,16 @@ impl Copying<'_> {
             }
         }
         let is_first = !self.is_answered;
-        let answer = answer.map_err(|error| match of_cluster(error) {
+        let answer = answer.map_err(|error| match cluster_error(error) {
             // The first request may also be rejected for the secret's metadata, so only later ones blame the
             // version.
-            Halt::Secret(Outcome::Refused(reason))
+            CopyError::Secret(Outcome::Refused(reason))
                 if numbers.len() == 1 && !is_first && !reason.contains("version") =>
             {
-                Halt::Secret(Outcome::Refused(format!("version {}: {reason}", numbers[0])))
+                CopyError::Secret(Outcome::Refused(format!("version {}: {reason}", numbers[0])))
             }
-            Halt::All(ClientError::NotFound(reason)) => {
-                Halt::All(ClientError::NotFound(format!("{}: {reason}", self.secret.secret)))
+            CopyError::All(ClientError::NotFound(reason)) => {
+                CopyError::All(ClientError::NotFound(format!("{}: {reason}", self.secret.secret)))
             }
             halt => halt,
         })?;
@@ -276,8 +279,8 @@ impl Copying<'_> {
     async fn take(
         &mut self,
         wanted: &[u32],
-        read: &impl AsyncFn(u32) -> Result<Plaintext, Halt>,
-    ) -> Result<(), Halt> {
+        read: &impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
+    ) -> Result<(), CopyError> {
         let (mut bytes, mut values) = (0, 0);
         for &number in wanted {
             let versions = &mut self.secret.versions;
@@ -329,13 +332,15 @@ pub(super) fn version(number: u32, written: &str, state: StateThere) -> ImportVe
 }
 
 /// Classifies an error from the source as affecting one secret or the whole import.
-pub(super) fn of_server(error: ClientError) -> Halt {
+pub(super) fn source_error(error: ClientError) -> CopyError {
     match error {
-        ClientError::Denied(_) => Halt::Secret(Outcome::Unreadable),
-        ClientError::NotFound(_) => Halt::Secret(changed()),
+        ClientError::Denied(_) => CopyError::Secret(Outcome::Unreadable),
+        ClientError::NotFound(_) => CopyError::Secret(changed()),
         // One corrupt secret is no reason to skip the others.
-        ClientError::Invalid(_) | ClientError::Other(_) => Halt::Secret(Outcome::Refused(error.to_string())),
-        ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_) => Halt::All(error),
+        ClientError::Invalid(_) | ClientError::Other(_) => {
+            CopyError::Secret(Outcome::Refused(error.to_string()))
+        }
+        ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_) => CopyError::All(error),
     }
 }
 
@@ -344,9 +349,11 @@ pub(super) fn changed() -> Outcome {
     Outcome::Differs("it was changed there meanwhile: import once more".to_owned())
 }
 
-fn of_cluster(error: ClientError) -> Halt {
+fn cluster_error(error: ClientError) -> CopyError {
     match error {
-        ClientError::Denied(_) | ClientError::Invalid(_) => Halt::Secret(Outcome::Refused(error.to_string())),
-        error => Halt::All(error),
+        ClientError::Denied(_) | ClientError::Invalid(_) => {
+            CopyError::Secret(Outcome::Refused(error.to_string()))
+        }
+        error => CopyError::All(error),
     }
 }

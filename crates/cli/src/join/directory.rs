@@ -8,7 +8,7 @@
 //! | `device.json` | the nodes' addresses, and the device's ID and name |
 //! | `joining.key`, `renewing.key` | the key of a pending certificate request, reused across retries |
 
-use super::certificate::{Certificate, written_time};
+use super::certificate::{Certificate, format_time};
 use crate::{Failure, new_file::NewFile};
 use conclave_client::Settings;
 use conclave_files::text;
@@ -26,11 +26,11 @@ use zeroize::Zeroizing;
 
 /// The path of a device directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeviceFolder(PathBuf);
+pub struct DeviceDirectory(PathBuf);
 
 /// The content of `device.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Joined {
+pub struct Enrollment {
     /// The device ID.
     pub device: String,
     /// The device name.
@@ -43,24 +43,24 @@ pub struct Joined {
 
 /// The purpose of a certificate request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Asking {
+pub enum RequestKind {
     Joining,
     Renewing,
 }
 
 /// An exclusive lock on the directory, released on drop.
-pub struct Locked<'a> {
-    folder: &'a DeviceFolder,
+pub struct DirectoryLock<'a> {
+    folder: &'a DeviceDirectory,
     _lock: File,
 }
 
 /// The system-wide directory, used by root and by the device's service.
-const OF_THE_MACHINE: &str = "/var/lib/conclave-device";
+const SYSTEM_DIRECTORY: &str = "/var/lib/conclave-device";
 const LARGEST_BYTES: u64 = 1 << 20;
 /// How long to wait for the lock. Its holder may be waiting for a node.
-const PATIENCE: Duration = Duration::from_secs(20);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 
-impl DeviceFolder {
+impl DeviceDirectory {
     /// Returns the named directory if there is one. Otherwise root and the owner of the system-wide directory
     /// get that one, and other users get their own.
     pub fn of(named: Option<&Path>) -> Option<Self> {
@@ -68,9 +68,9 @@ impl DeviceFolder {
             return Some(Self(named.to_owned()));
         }
         let user = geteuid();
-        let is_own = || fs::metadata(OF_THE_MACHINE).is_ok_and(|folder| folder.uid() == user.as_raw());
+        let is_own = || fs::metadata(SYSTEM_DIRECTORY).is_ok_and(|folder| folder.uid() == user.as_raw());
         if user.is_root() || is_own() {
-            return Some(Self(OF_THE_MACHINE.into()));
+            return Some(Self(SYSTEM_DIRECTORY.into()));
         }
         let absolute = |variable| {
             let path = std::env::var_os(variable).map(PathBuf::from);
@@ -97,11 +97,11 @@ impl DeviceFolder {
 
     /// Reads the enrollment and the certificate. Returns `None` if the device has not joined, or was
     /// interrupted while joining.
-    pub fn joined(&self) -> Result<Option<(Joined, Certificate)>, Failure> {
+    pub fn joined(&self) -> Result<Option<(Enrollment, Certificate)>, Failure> {
         let Some(joined) = self.read("device.json")? else {
             return Ok(None);
         };
-        let joined: Joined = serde_json::from_str(&joined).map_err(|error| {
+        let joined: Enrollment = serde_json::from_str(&joined).map_err(|error| {
             let path = self.0.join("device.json");
             Failure::Invalid(format!("{}: {error}", path.display()))
         })?;
@@ -114,7 +114,7 @@ impl DeviceFolder {
     }
 
     /// The settings of a client that authenticates as this device.
-    pub fn settings(&self, joined: &Joined, timeout: Duration) -> Settings {
+    pub fn settings(&self, joined: &Enrollment, timeout: Duration) -> Settings {
         Settings {
             addresses: joined.addresses.clone(),
             authority: self.authority(),
@@ -130,7 +130,7 @@ impl DeviceFolder {
     }
 
     /// Takes the lock. Returns `None` if another process holds it.
-    pub fn try_lock(&self) -> Result<Option<Locked<'_>>, Failure> {
+    pub fn try_lock(&self) -> Result<Option<DirectoryLock<'_>>, Failure> {
         let mut options = File::options();
         let lock = options
             .create(true)
@@ -139,7 +139,7 @@ impl DeviceFolder {
             .open(self.0.join("lock"));
         let lock = lock.map_err(|error| self.failure("lock", &error))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Some(Locked {
+            Ok(()) => Ok(Some(DirectoryLock {
                 folder: self,
                 _lock: lock,
             })),
@@ -149,13 +149,13 @@ impl DeviceFolder {
     }
 
     /// Takes the lock, waiting for a limited time.
-    pub async fn lock(&self) -> Result<Locked<'_>, Failure> {
+    pub async fn lock(&self) -> Result<DirectoryLock<'_>, Failure> {
         let began = Instant::now();
         loop {
             if let Some(locked) = self.try_lock()? {
                 return Ok(locked);
             }
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > LOCK_TIMEOUT {
                 let reason = format!("{}: another `conclave join` is at work there", self.display());
                 return Err(Failure::Other(reason));
             }
@@ -180,7 +180,7 @@ impl DeviceFolder {
     }
 }
 
-impl Asking {
+impl RequestKind {
     fn file(self) -> &'static str {
         match self {
             Self::Joining => "joining.key",
@@ -189,10 +189,10 @@ impl Asking {
     }
 }
 
-impl Locked<'_> {
+impl DirectoryLock<'_> {
     /// The key pair for a certificate request. Retries get the same one until a certificate is installed for
     /// it.
-    pub fn key_pair(&self, asking: Asking) -> Result<NewKeyPair, Failure> {
+    pub fn key_pair(&self, asking: RequestKind) -> Result<NewKeyPair, Failure> {
         let kept = self.folder.read(asking.file())?;
         let in_use = self.folder.read("device.pem")?.unwrap_or_default();
         // A key that is already in use was left behind by a command that was interrupted before deleting it.
@@ -207,13 +207,13 @@ impl Locked<'_> {
     }
 
     /// Whether an unsuccessful request was made within this time.
-    pub fn asked_within(&self, asking: Asking, time: Duration) -> bool {
+    pub fn requested_within(&self, asking: RequestKind, time: Duration) -> bool {
         let asked = fs::metadata(self.folder.0.join(asking.file())).and_then(|file| file.modified());
         asked.is_ok_and(|asked| asked.elapsed().is_ok_and(|since| since < time))
     }
 
     /// Records the time of a request.
-    pub fn note_asking(&self, asking: Asking) {
+    pub fn record_request(&self, asking: RequestKind) {
         let file = File::options()
             .append(true)
             .open(self.folder.0.join(asking.file()));
@@ -222,12 +222,12 @@ impl Locked<'_> {
     }
 
     /// Installs a certificate for the key pair of the request.
-    pub fn take_up(
+    pub fn install(
         &self,
-        asking: Asking,
+        asking: RequestKind,
         pair: &NewKeyPair,
         certificate_pem: &str,
-        joined: &Joined,
+        joined: &Enrollment,
         authorities_pem: Option<&str>,
     ) -> Result<Certificate, Failure> {
         let mut identity = Zeroizing::new(certificate_pem.trim_end().to_owned());
@@ -235,15 +235,15 @@ impl Locked<'_> {
         identity.push_str(&pair.private_key_pem());
         let certificate = Certificate::read(&identity)
             .map_err(|reason| Failure::Other(format!("the node's answer cannot be used: {reason}")))?;
-        if certificate.has_ended() {
+        if certificate.has_expired() {
             // Installing it would cause an endless loop of renewals.
-            let ends = written_time(certificate.ends);
+            let ends = format_time(certificate.ends);
             return Err(Failure::Other(format!(
                 "the new certificate ends on {ends}, and by this machine's clock that is over: set the clock, and run the \
                  command again"
             )));
         }
-        self.take_up_authorities(authorities_pem)?;
+        self.store_authorities(authorities_pem)?;
         self.note(joined)?;
         // Written last: the device counts as joined only once this file exists.
         self.write("device.pem", &identity)?;
@@ -253,7 +253,7 @@ impl Locked<'_> {
 
     /// Stores the CA bundle that the nodes sent, if any, so that the device learns a new CA before it is
     /// needed.
-    pub fn take_up_authorities(&self, told: Option<&str>) -> Result<(), Failure> {
+    pub fn store_authorities(&self, told: Option<&str>) -> Result<(), Failure> {
         let Some(told) = told else { return Ok(()) };
         let kept = self.folder.read("ca.pem")?;
         if kept.is_none_or(|kept| kept.as_str() != told) {
@@ -263,7 +263,7 @@ impl Locked<'_> {
     }
 
     /// Writes `device.json`.
-    pub fn note(&self, joined: &Joined) -> Result<(), Failure> {
+    pub fn note(&self, joined: &Enrollment) -> Result<(), Failure> {
         let text = serde_json::to_string(joined).map_err(|error| Failure::Other(error.to_string()))?;
         self.write("device.json", &text).map(drop)
     }
@@ -289,8 +289,8 @@ mod tests {
     use conclave_pki::{Authority, AuthorityKind, DeviceName, RequestedKey, Validity};
     use std::os::unix::fs::PermissionsExt;
 
-    fn joined(device: &str) -> Joined {
-        Joined {
+    fn joined(device: &str) -> Enrollment {
+        Enrollment {
             device: device.to_owned(),
             name: "build-7".to_owned(),
             addresses: vec!["https://node-1:8200".to_owned()],
@@ -311,26 +311,36 @@ mod tests {
     }
 
     #[test]
-    fn a_key_pair_is_kept_over_all_tries_until_it_has_its_certificate() {
+    fn key_pair_is_reused_until_its_certificate_is_installed() {
         let place = tempfile::tempdir().unwrap();
-        let folder = DeviceFolder(place.path().join("new/device"));
+        let folder = DeviceDirectory(place.path().join("new/device"));
         folder.make().unwrap();
         assert_eq!(folder.joined().unwrap(), None);
         let locked = folder.try_lock().unwrap().expect("nobody is there");
         assert!(folder.try_lock().unwrap().is_none(), "one at a time");
         let pem = |asking| locked.key_pair(asking).unwrap().private_key_pem();
-        let first = pem(Asking::Joining);
-        assert_eq!(pem(Asking::Joining), first);
-        assert_ne!(pem(Asking::Renewing), first, "each has its own");
+        let first = pem(RequestKind::Joining);
+        assert_eq!(pem(RequestKind::Joining), first);
+        assert_ne!(pem(RequestKind::Renewing), first, "each has its own");
 
-        let pair = locked.key_pair(Asking::Joining).unwrap();
+        let pair = locked.key_pair(RequestKind::Joining).unwrap();
         let certificate = certify(&pair, "n1");
-        let taken = locked.take_up(Asking::Joining, &pair, &certificate, &joined("n1"), Some("a CA"));
+        let taken = locked.install(
+            RequestKind::Joining,
+            &pair,
+            &certificate,
+            &joined("n1"),
+            Some("a CA"),
+        );
         assert_eq!(folder.joined().unwrap(), Some((joined("n1"), taken.unwrap())));
-        assert_ne!(pem(Asking::Joining), first, "the next time it is another machine");
+        assert_ne!(
+            pem(RequestKind::Joining),
+            first,
+            "the next time it is another machine"
+        );
         // As if the command had been interrupted before it deleted the file.
         locked.write("renewing.key", &first).unwrap();
-        assert_ne!(pem(Asking::Renewing), first);
+        assert_ne!(pem(RequestKind::Renewing), first);
         for file in fs::read_dir(&folder.0).unwrap() {
             let mode = file.unwrap().metadata().unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600);
@@ -338,13 +348,13 @@ mod tests {
     }
 
     #[test]
-    fn who_was_cut_off_while_it_joined_anew_has_not_joined() {
+    fn interrupted_rejoin_counts_as_not_joined() {
         let place = tempfile::tempdir().unwrap();
-        let folder = DeviceFolder(place.path().to_owned());
+        let folder = DeviceDirectory(place.path().to_owned());
         let locked = folder.try_lock().unwrap().expect("nobody is there");
-        let pair = locked.key_pair(Asking::Joining).unwrap();
+        let pair = locked.key_pair(RequestKind::Joining).unwrap();
         let certificate = certify(&pair, "n1");
-        let taken = locked.take_up(Asking::Joining, &pair, &certificate, &joined("n1"), None);
+        let taken = locked.install(RequestKind::Joining, &pair, &certificate, &joined("n1"), None);
         assert!(taken.is_ok());
         locked.note(&joined("n2")).unwrap();
         assert_eq!(folder.joined().unwrap(), None);
@@ -354,21 +364,21 @@ mod tests {
 
     /// Otherwise a device whose clock is ahead would rejoin endlessly.
     #[test]
-    fn a_new_certificate_that_is_over_by_this_clock_is_not_taken_up() {
+    fn locally_expired_certificate_is_not_installed() {
         let place = tempfile::tempdir().unwrap();
-        let folder = DeviceFolder(place.path().to_owned());
+        let folder = DeviceDirectory(place.path().to_owned());
         let locked = folder.try_lock().unwrap().expect("nobody is there");
-        let pair = locked.key_pair(Asking::Joining).unwrap();
+        let pair = locked.key_pair(RequestKind::Joining).unwrap();
         let hour = Duration::from_secs(60 * 60);
         let over = Validity {
             until: std::time::SystemTime::now() - hour / 2,
             ..Validity::days(1)
         };
         let certificate = certify_until(&pair, "n1", over);
-        let refused = locked.take_up(Asking::Joining, &pair, &certificate, &joined("n1"), None);
+        let refused = locked.install(RequestKind::Joining, &pair, &certificate, &joined("n1"), None);
         assert!(refused.unwrap_err().to_string().contains("clock"));
         assert_eq!(folder.joined().unwrap(), None);
-        let again = locked.key_pair(Asking::Joining).unwrap();
+        let again = locked.key_pair(RequestKind::Joining).unwrap();
         assert_eq!(
             again.private_key_pem(),
             pair.private_key_pem(),

@@ -5,35 +5,35 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// A semaphore over the memory for values.
-pub(super) struct Room {
+pub(super) struct MemoryBudget {
     kib: Semaphore,
     /// The estimated size of the next secret, because sources do not report sizes in advance.
     expected_kib: AtomicU32,
 }
 
 /// The budget for the values themselves. Request and response buffers take three times as much.
-const ROOM_KIB: u32 = 32 << 10;
+const BUDGET_KIB: u32 = 32 << 10;
 
-impl Default for Room {
+impl Default for MemoryBudget {
     fn default() -> Self {
         Self {
-            kib: Semaphore::new(ROOM_KIB as usize),
-            expected_kib: AtomicU32::new(ROOM_KIB / 64),
+            kib: Semaphore::new(BUDGET_KIB as usize),
+            expected_kib: AtomicU32::new(BUDGET_KIB / 64),
         }
     }
 }
 
-impl Room {
+impl MemoryBudget {
     /// Waits until the budget allows the values of one more secret.
     pub(super) async fn enter(&self) -> SemaphorePermit<'_> {
-        let kib = self.expected_kib.load(Ordering::Relaxed).clamp(1, ROOM_KIB);
+        let kib = self.expected_kib.load(Ordering::Relaxed).clamp(1, BUDGET_KIB);
         let entered = self.kib.acquire_many(kib).await;
         entered.expect("it is never closed")
     }
 
     /// Updates the estimate with a secret's actual size.
     pub(super) fn note(&self, bytes: usize) {
-        let kib = u32::try_from(bytes >> 10).map_or(ROOM_KIB, |kib| kib.min(ROOM_KIB));
+        let kib = u32::try_from(bytes >> 10).map_or(BUDGET_KIB, |kib| kib.min(BUDGET_KIB));
         // Large secrets come in groups, so the estimate decays slowly.
         let next = |expected: u32| Some(kib.max(expected - expected.div_ceil(16)));
         let _ = self
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    fn entered(room: &Room) -> usize {
+    fn entered(room: &MemoryBudget) -> usize {
         let entered: Vec<_> = std::iter::from_fn(|| room.enter().now_or_never())
             .take(1_000)
             .collect();
@@ -55,8 +55,8 @@ mod tests {
     }
 
     #[test]
-    fn of_large_ones_fewer_are_held_at_a_time() {
-        let room = Room::default();
+    fn large_values_reduce_concurrency() {
+        let room = MemoryBudget::default();
         assert_eq!(entered(&room), 64);
         room.note(16 << 20);
         assert_eq!(entered(&room), 2);

@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_run_draws_anew() {
+    async fn each_run_samples_independently() {
         let secrets = Secrets::new("bench/", 10_000, 256);
         let reached = Arc::new(Mutex::new(BTreeSet::new()));
         // With uniform sampling, each run reaches 1 - 1/e of the secrets that were not reached before.

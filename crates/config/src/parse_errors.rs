@@ -18,14 +18,14 @@ pub struct Fault {
 }
 
 /// The maximum number of errors reported for one file.
-const MOST: usize = 50;
+const ERRORS_MAX: usize = 50;
 
 /// Returns the errors in file order.
 pub fn faults(text: &str) -> Vec<Fault> {
     let (mut document, malformed) = DeTable::parse_recoverable(text);
     let mut found: Vec<Fault> = malformed.iter().map(|error| fault(text, error)).collect();
     // Type errors in a partly recovered document would be spurious.
-    while malformed.is_empty() && found.len() < MOST {
+    while malformed.is_empty() && found.len() < ERRORS_MAX {
         let Err(error) = Config::deserialize(Deserializer::from(document.clone())) else {
             break;
         };
@@ -48,7 +48,7 @@ pub fn faults(text: &str) -> Vec<Fault> {
     found.sort_by_key(|fault| fault.line);
     // After one error the parser often reports the rest of the line as well.
     found.dedup_by_key(|fault| fault.line);
-    found.truncate(MOST);
+    found.truncate(ERRORS_MAX);
     found
 }
 
@@ -61,7 +61,7 @@ fn fault(text: &str, error: &toml::de::Error) -> Fault {
 
 fn in_grants(document: &DeTable<'_>, place: &Range<usize>) -> bool {
     let grants = document.iter().find(|(key, _)| key.get_ref() == "grants");
-    grants.is_some_and(|(_, value)| lies_in(value, place))
+    grants.is_some_and(|(_, value)| contains_span(value, place))
 }
 
 /// Removes the entry at this span, or the entry whose array contains it. Returns false if there is none.
@@ -75,20 +75,20 @@ fn remove(table: &mut DeTable<'_>, place: &Range<usize>) -> bool {
     }
     let at_place = table
         .iter()
-        .find(|(key, value)| key.span() == *place || lies_in(value, place))
+        .find(|(key, value)| key.span() == *place || contains_span(value, place))
         .map(|(key, _)| key.clone());
     at_place.is_some_and(|key| table.remove(&key).is_some())
 }
 
-fn lies_in(value: &toml::Spanned<DeValue<'_>>, place: &Range<usize>) -> bool {
+fn contains_span(value: &toml::Spanned<DeValue<'_>>, place: &Range<usize>) -> bool {
     if value.span() == *place {
         return true;
     }
     match value.get_ref() {
-        DeValue::Array(elements) => elements.iter().any(|element| lies_in(element, place)),
+        DeValue::Array(elements) => elements.iter().any(|element| contains_span(element, place)),
         DeValue::Table(table) => table
             .iter()
-            .any(|(key, value)| key.span() == *place || lies_in(value, place)),
+            .any(|(key, value)| key.span() == *place || contains_span(value, place)),
         _ => false,
     }
 }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn all_faults_are_told_and_not_only_the_first() {
+    fn all_errors_are_reported() {
         let text = r#"node_name = 7
 data_dri = "d"
 [api]
@@ -156,14 +156,14 @@ key = 1
     }
 
     #[test]
-    fn a_file_that_is_no_toml_is_told_line_by_line() {
+    fn syntax_errors_are_reported_by_line() {
         let found = lines("node_name = \ncluster_name = \"c\"\n[api\nlisten = 'x\n");
         assert!(found.contains(&1) && found.contains(&3), "{found:?}");
     }
 
     proptest! {
         #[test]
-        fn it_always_ends(text in "([a-z_.\\[\\]]{0,9}( = )?[\"a-z0-9\\[\\]{},=]{0,9}\n?){0,9}") {
+        fn error_collection_terminates(text in "([a-z_.\\[\\]]{0,9}( = )?[\"a-z0-9\\[\\]{},=]{0,9}\n?){0,9}") {
             let found = faults(&text);
             prop_assert_eq!(found.is_empty(), toml::from_str::<Config>(&text).is_ok());
         }

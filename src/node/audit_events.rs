@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 type Members = BTreeMap<RaftId, Member>;
 
 /// The maximum number of membership changes that a sealed leader buffers.
-const UNTOLD_MAX: usize = 64;
+const PENDING_CHANGES_MAX: usize = 64;
 
 /// Audits an action of this node, with the digest of the grants in effect.
 pub(super) fn record(edge: &Edge, what: &str) {
@@ -47,7 +47,7 @@ pub(super) async fn record_unsealing(edge: Arc<Edge>, stop: CancellationToken) {
 /// Audits membership changes while this node is the leader.
 pub(super) async fn record_membership(edge: Arc<Edge>) {
     let (mut status, mut seal) = (edge.cluster.status(), edge.sealer.status());
-    let (mut known, mut untold) = (Members::new(), Vec::new());
+    let (mut known, mut pending) = (Members::new(), Vec::new());
     loop {
         {
             let raft = &status.borrow_and_update().raft;
@@ -55,16 +55,16 @@ pub(super) async fn record_membership(edge: Arc<Edge>) {
             if raft.members_committed && !changes.is_empty() {
                 // The first membership that a node learns is not a change.
                 if raft.role == Role::Leader && !known.is_empty() {
-                    untold.extend(changes);
-                    untold.truncate(UNTOLD_MAX);
+                    pending.extend(changes);
+                    pending.truncate(PENDING_CHANGES_MAX);
                 }
                 known.clone_from(&raft.members);
             }
         }
         let has_keys = seal.borrow_and_update().sealed.is_none();
-        if has_keys && !untold.is_empty() {
-            record(&edge, &untold.join(", "));
-            untold.clear();
+        if has_keys && !pending.is_empty() {
+            record(&edge, &pending.join(", "));
+            pending.clear();
         }
         let changed = tokio::select! {
             changed = status.changed() => changed,
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_takes_its_own_place_again_is_followed_step_by_step() {
+    fn each_step_of_a_rejoin_is_described() {
         let steps = [
             members(&[(1, "a", true), (2, "b", true)]),
             members(&[(1, "a", true), (2, "b", true), (3, "b", false)]),

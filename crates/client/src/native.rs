@@ -62,7 +62,7 @@ impl Client {
     /// # }
     /// ```
     pub async fn status(&self) -> Result<Status, ClientError> {
-        self.look("status").await
+        self.get_json("status").await
     }
 
     /// Returns one page of audit entries. Pass the page's `next` as `cursor` to continue. Requires `audit`.
@@ -98,17 +98,17 @@ impl Client {
     /// # }
     /// ```
     pub async fn audit_list(&self, request: &AuditListRequest) -> Result<AuditList, ClientError> {
-        self.order("audit/list", request, Repetition::Harmless).await
+        self.post_json("audit/list", request, Repetition::Harmless).await
     }
 
     /// Changes the audit log's retention, and returns the settings now in effect. Requires `operate`.
     pub async fn set_audit_limit(&self, request: &AuditLimit) -> Result<AuditLimit, ClientError> {
-        self.order("audit/limit", request, Repetition::Harmless).await
+        self.post_json("audit/limit", request, Repetition::Harmless).await
     }
 
     /// Returns the public keys that sign audit checkpoints. Requires `audit`.
     pub async fn audit_key(&self) -> Result<AuditKey, ClientError> {
-        self.look("audit/key").await
+        self.get_json("audit/key").await
     }
 
     /// Returns a signed checkpoint of the current audit log. Requires `audit`.
@@ -116,7 +116,7 @@ impl Client {
         &self,
         request: &AuditCheckpointRequest,
     ) -> Result<AuditCheckpoint, ClientError> {
-        self.order("audit/checkpoint", request, Repetition::Harmless)
+        self.post_json("audit/checkpoint", request, Repetition::Harmless)
             .await
     }
 
@@ -132,13 +132,15 @@ impl Client {
 
     /// Returns one page of audit entries with their inclusion proofs. Requires `audit`.
     pub async fn audit_export(&self, request: &AuditExportRequest) -> Result<AuditExport, ClientError> {
-        self.order("audit/export", request, Repetition::Harmless).await
+        self.post_json("audit/export", request, Repetition::Harmless)
+            .await
     }
 
     /// Reports how many audit entries are archived, and returns the highest count that the cluster knows.
     /// Requires `operate`.
     pub async fn note_archived(&self, request: &AuditArchived) -> Result<AuditArchived, ClientError> {
-        self.order("audit/archived", request, Repetition::Harmless).await
+        self.post_json("audit/archived", request, Repetition::Harmless)
+            .await
     }
 
     /// Creates exactly this version, which must never have had a value. Without `activate` the active version
@@ -164,7 +166,10 @@ impl Client {
             secret: name.to_owned(),
         };
         // Not retried, because a retry would report that nothing was deleted.
-        match self.order("secrets/delete", &request, Repetition::Harmful).await {
+        match self
+            .post_json("secrets/delete", &request, Repetition::Harmful)
+            .await
+        {
             Ok(SecretDeleted { deleted }) => Ok(Some(deleted)),
             // The response was lost, or the node is too old to have the route. setec's method can be repeated.
             Err(ClientError::OutcomeUnknown(_) | ClientError::Other(_)) => {
@@ -176,34 +181,37 @@ impl Client {
 
     /// Lists the cluster's members as one node knows them. Requires `operate`.
     pub async fn members(&self) -> Result<ClusterMembers, ClientError> {
-        self.look("cluster").await
+        self.get_json("cluster").await
     }
 
     /// Returns the state machine version in effect, and the newest that each member supports. Requires
     /// `operate`.
     pub async fn cluster_versions(&self) -> Result<ClusterVersions, ClientError> {
-        self.look("cluster/versions").await
+        self.get_json("cluster/versions").await
     }
 
     /// Adds a configured node with an empty data directory as a learner. Requires `operate`. **Not
     /// idempotent.**
     pub async fn add_member(&self, request: &AddMember) -> Result<MemberChanged, ClientError> {
-        self.order("cluster/add", request, Repetition::Harmful).await
+        self.post_json("cluster/add", request, Repetition::Harmful).await
     }
 
     /// Makes a learner a voter once it has caught up. Requires `operate`. **Not idempotent.**
     pub async fn promote_member(&self, request: &MemberId) -> Result<MemberChanged, ClientError> {
-        self.order("cluster/promote", request, Repetition::Harmful).await
+        self.post_json("cluster/promote", request, Repetition::Harmful)
+            .await
     }
 
     /// Removes a member, unless the rest would have no quorum. Requires `operate`. **Not idempotent.**
     pub async fn remove_member(&self, request: &MemberId) -> Result<MemberChanged, ClientError> {
-        self.order("cluster/remove", request, Repetition::Harmful).await
+        self.post_json("cluster/remove", request, Repetition::Harmful)
+            .await
     }
 
     /// Replaces a member with the empty node of the same name. Requires `operate`. **Not idempotent.**
     pub async fn replace_member(&self, request: &MemberId) -> Result<MemberChanged, ClientError> {
-        self.order("cluster/replace", request, Repetition::Harmful).await
+        self.post_json("cluster/replace", request, Repetition::Harmful)
+            .await
     }
 
     /// Transfers leadership, and returns the new leader. Requires `operate`. **Not idempotent.**
@@ -211,52 +219,59 @@ impl Client {
         &self,
         request: &TransferLeadership,
     ) -> Result<MemberChanged, ClientError> {
-        self.order("cluster/transfer", request, Repetition::Harmful).await
+        self.post_json("cluster/transfer", request, Repetition::Harmful)
+            .await
     }
 
     /// Has every node rescan its stored state, and compares the digests. A large state needs a longer
     /// [timeout](Self::with_timeout). Requires `operate`. **Not idempotent.**
     pub async fn verify(&self) -> Result<Verification, ClientError> {
         // The nodes time out slightly before this client does, so that they can report the outcome.
-        let wait = self.timeout().saturating_sub(ANSWER_TIME).max(self.timeout() / 2);
+        let wait = self
+            .timeout()
+            .saturating_sub(RESPONSE_MARGIN)
+            .max(self.timeout() / 2);
         let request = Verify {
             timeout_ms: u64::try_from(wait.as_millis()).ok(),
         };
-        self.order("cluster/verify", &request, Repetition::Harmful).await
+        self.post_json("cluster/verify", &request, Repetition::Harmful)
+            .await
     }
 
     /// Returns one node's seal status. Requires `operate`. Choose the node with [`Self::at`].
     pub async fn seal_status(&self) -> Result<SealStatus, ClientError> {
-        self.look("seal").await
+        self.get_json("seal").await
     }
 
     /// Has one node try again to unseal with its seal key. The call also succeeds if the node stays sealed.
     /// Requires `operate`. Choose the node with [`Self::at`].
     pub async fn seal_retry(&self) -> Result<SealStatus, ClientError> {
-        self.order("seal/retry", &Nothing {}, Repetition::Harmless).await
+        self.post_json("seal/retry", &EmptyBody {}, Repetition::Harmless)
+            .await
     }
 
     /// Rotates the data key, and re-encrypts all data in the background. Requires `operate`. **Not
     /// idempotent.**
     pub async fn seal_rotate(&self) -> Result<SealStatus, ClientError> {
-        self.order("seal/rotate", &Nothing {}, Repetition::Harmful).await
+        self.post_json("seal/rotate", &EmptyBody {}, Repetition::Harmful)
+            .await
     }
 
     /// Like [`Self::seal_rotate`], and also replaces every other key that can be replaced. Requires
     /// `operate`. **Not idempotent.**
     pub async fn seal_rotate_after_leak(&self) -> Result<SealStatus, ClientError> {
-        self.order("seal/rotate-after-leak", &Nothing {}, Repetition::Harmful)
+        self.post_json("seal/rotate-after-leak", &EmptyBody {}, Repetition::Harmful)
             .await
     }
 
     /// Re-encrypts the keyring with the seal key in another file. Requires `operate`. **Not idempotent.**
     pub async fn seal_rekey(&self, request: &Rekey) -> Result<SealStatus, ClientError> {
-        self.order("seal/rekey", request, Repetition::Harmful).await
+        self.post_json("seal/rekey", request, Repetition::Harmful).await
     }
 
     /// Lists the certificates that one node has seen, and those that are revoked. Requires `operate`.
     pub async fn certificates(&self) -> Result<CertificateList, ClientError> {
-        self.look("certificates").await
+        self.get_json("certificates").await
     }
 
     /// Revokes a certificate permanently. Requires `operate`.
@@ -264,83 +279,87 @@ impl Client {
         &self,
         request: &RevokeCertificate,
     ) -> Result<CertificateRevoked, ClientError> {
-        self.order("certificates/revoke", request, Repetition::Harmless)
+        self.post_json("certificates/revoke", request, Repetition::Harmless)
             .await
     }
 
     /// Replaces the CA that signs device certificates. Requires `operate`. **Not idempotent.**
     pub async fn rotate_authority(&self, request: &RotateAuthority) -> Result<AuthorityRotated, ClientError> {
-        self.order("certificates/rotate", request, Repetition::Harmful)
+        self.post_json("certificates/rotate", request, Repetition::Harmful)
             .await
     }
 
     /// Creates a root token for the Vault API. Requires `operate`, and every other permission on all secrets.
     /// **Not idempotent.**
     pub async fn make_root_token(&self) -> Result<RootToken, ClientError> {
-        self.order("vault/root-token", &Nothing {}, Repetition::Harmful)
+        self.post_json("vault/root-token", &EmptyBody {}, Repetition::Harmful)
             .await
     }
 
     /// Lists the keys of the Scaleway and Tailscale APIs, without their secrets. Requires `operate`.
     pub async fn api_keys(&self) -> Result<ApiKeyList, ClientError> {
-        self.look("keys").await
+        self.get_json("keys").await
     }
 
     /// Creates a key for the Scaleway API. Requires `operate`, and the permissions that the key is to have.
     /// **Not idempotent.**
     pub async fn create_scaleway_key(&self, request: &CreateScalewayKey) -> Result<ScalewayKey, ClientError> {
-        self.order("keys/create-scaleway", request, Repetition::Harmful)
+        self.post_json("keys/create-scaleway", request, Repetition::Harmful)
             .await
     }
 
     /// Deletes a key that [`Self::api_keys`] lists. Requires `operate`. **Not idempotent.**
     pub async fn delete_api_key(&self, request: &DeleteApiKey) -> Result<DeletedApiKey, ClientError> {
-        self.order("keys/delete", request, Repetition::Harmful).await
+        self.post_json("keys/delete", request, Repetition::Harmful).await
     }
 
     /// Returns one page of the enrolled devices. Requires `operate`.
     pub async fn devices(&self, request: &ListDevices) -> Result<DeviceList, ClientError> {
-        self.order("devices/list", request, Repetition::Harmless).await
+        self.post_json("devices/list", request, Repetition::Harmless)
+            .await
     }
 
     /// Approves a device, or withdraws its approval. Requires `operate`.
     pub async fn approve_device(&self, request: &ApproveDevice) -> Result<DeviceEntry, ClientError> {
-        self.order("devices/approve", request, Repetition::Harmless).await
+        self.post_json("devices/approve", request, Repetition::Harmless)
+            .await
     }
 
     /// Deletes a device, which invalidates its certificate. Requires `operate`. **Not idempotent.**
     pub async fn delete_device(&self, request: &DeleteDevice) -> Result<DeviceEntry, ClientError> {
-        self.order("devices/delete", request, Repetition::Harmful).await
+        self.post_json("devices/delete", request, Repetition::Harmful)
+            .await
     }
 
     /// Creates an auth key, with which devices [join](Self::join). Requires `operate`. **Not idempotent.**
     pub async fn create_auth_key(&self, request: &CreateAuthKey) -> Result<MadeKey, ClientError> {
-        self.order("keys/create", request, Repetition::Harmful).await
+        self.post_json("keys/create", request, Repetition::Harmful).await
     }
 
     /// Creates an API key with the given scopes. Requires `operate`. **Not idempotent.**
     pub async fn create_api_key(&self, request: &CreateApiKey) -> Result<MadeKey, ClientError> {
-        self.order("keys/create-api", request, Repetition::Harmful).await
+        self.post_json("keys/create-api", request, Repetition::Harmful)
+            .await
     }
 
     /// Lists the removed Vault mounts that can still be restored. Requires `operate`.
     pub async fn removed_mounts(&self) -> Result<RemovedMounts, ClientError> {
-        self.look("mounts/removed").await
+        self.get_json("mounts/removed").await
     }
 
     /// Restores a mount that [`Self::removed_mounts`] lists. Requires `operate`. **Not idempotent.**
     pub async fn restore_mount(&self, mount: &str) -> Result<RemovedMount, ClientError> {
         let mount = mount.to_owned();
-        self.order("mounts/restore", &RestoreMount { mount }, Repetition::Harmful)
+        self.post_json("mounts/restore", &RestoreMount { mount }, Repetition::Harmful)
             .await
     }
 
-    pub(super) async fn look<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+    pub(super) async fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         self.exchange(Method::GET, path, Bytes::new(), Repetition::Harmless)
             .await
     }
 
-    pub(super) async fn order<T: DeserializeOwned>(
+    pub(super) async fn post_json<T: DeserializeOwned>(
         &self,
         path: &str,
         request: &impl Serialize,
@@ -401,13 +420,13 @@ pub(super) fn failure(status: StatusCode, body: &[u8]) -> ClientError {
 }
 
 /// The time reserved for a node to send its response after its own timeout.
-const ANSWER_TIME: Duration = Duration::from_secs(5);
+const RESPONSE_MARGIN: Duration = Duration::from_secs(5);
 
 pub(super) const ROOT: &str = "/conclave/v1";
 
 /// An empty JSON object as a request body.
 #[derive(Serialize)]
-struct Nothing {}
+struct EmptyBody {}
 
 fn refusal(code: ErrorCode, message: String) -> ClientError {
     match code {

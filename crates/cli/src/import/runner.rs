@@ -1,6 +1,6 @@
 //! Drives an import's concurrent copies until all are done, a server fails or a signal arrives.
 
-use super::report::{Imported, Report};
+use super::report::{ImportResult, Report};
 use crate::{Failure, output::Format, progress::Progress};
 use clap::builder::RangedU64ValueParser;
 use conclave_client::ClientError;
@@ -20,7 +20,7 @@ pub(super) fn at_once() -> RangedU64ValueParser<usize> {
 /// at a safe point. The inner error is why the import ended early: a server failed, or output could not be
 /// written.
 pub(super) async fn copy_all(
-    copies: impl Stream<Item = Result<Imported, ClientError>>,
+    copies: impl Stream<Item = Result<ImportResult, ClientError>>,
     is_stopped: &AtomicBool,
     report: &mut Report,
     format: Format,
@@ -44,7 +44,7 @@ pub(super) async fn copy_all(
         };
         let told = match next {
             None => return Ok(ended),
-            Some(Ok(imported)) => report.tell(&imported),
+            Some(Ok(imported)) => report.record(&imported),
             Some(Err(error)) => Err(Failure::from(error)),
         };
         if told.is_err() {

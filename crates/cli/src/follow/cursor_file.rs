@@ -13,7 +13,7 @@ use std::{
 };
 
 /// An open state file.
-pub struct Place {
+pub struct CursorFile {
     path: PathBuf,
     file: File,
     after: Option<u64>,
@@ -24,7 +24,7 @@ pub struct Place {
 /// The length of the largest `u64` and a newline.
 const LENGTH: usize = 21;
 
-impl Place {
+impl CursorFile {
     /// Opens the file, or creates an empty one.
     pub fn open(path: &Path) -> Result<Self, Failure> {
         // Reading a pipe would block, and a device stores nothing.
@@ -87,19 +87,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_kept_and_garbage_is_none() {
+    fn cursor_is_stored_and_garbage_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("state");
-        let kept = || Place::open(&path).map(|place| place.after());
+        let kept = || CursorFile::open(&path).map(|place| place.after());
         assert_eq!(kept().unwrap(), None);
-        let mut place = Place::open(&path).unwrap();
+        let mut place = CursorFile::open(&path).unwrap();
         for number in [u64::MAX, 7] {
             place.move_to(number).unwrap();
             assert_eq!(kept().unwrap(), Some(number));
         }
         // A manually written file has no padding.
         fs::write(&path, "41\n").unwrap();
-        let mut place = Place::open(&path).unwrap();
+        let mut place = CursorFile::open(&path).unwrap();
         assert_eq!(place.after(), Some(41));
         place.move_to(42).unwrap();
         assert_eq!(kept().unwrap(), Some(42));
@@ -108,9 +108,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_regular_file_keeps_a_place() {
+    fn cursor_requires_a_regular_file() {
         for path in ["/dev/null", "/tmp", "-"] {
-            let refused = Place::open(Path::new(path)).map(|_| ());
+            let refused = CursorFile::open(Path::new(path)).map(|_| ());
             assert!(matches!(refused, Err(Failure::Invalid(_))), "{path}");
         }
     }

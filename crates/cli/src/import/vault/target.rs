@@ -2,9 +2,9 @@
 //! cluster's Vault API, because only that API manages mounts, policies and roles.
 
 use super::{
-    super::report::{Imported, Outcome, Report},
+    super::report::{ImportResult, Outcome, Report},
     server::{Server, path_of, warnings_of},
-    source::{Rules, Source},
+    source::{KvSettings, Source},
 };
 use crate::Failure;
 use conclave_client::{Client, ClientError, KeyedClient};
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 /// The destination cluster, accessed with a temporary root token.
-pub(super) struct Here {
+pub(super) struct TargetCluster {
     pub(super) server: Server,
     namespace: String,
     /// The same client and token, without a namespace.
@@ -23,7 +23,7 @@ pub(super) struct Here {
 
 /// The state of the destination mount.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Store {
+pub(super) enum MountState {
     /// It already existed.
     Found,
     Made,
@@ -35,7 +35,7 @@ pub(super) enum Store {
 /// minutes.
 const TOKEN_TTL: &str = "1h";
 
-impl Here {
+impl TargetCluster {
     /// Creates a token for this import. Returns `None` if the caller is not an administrator.
     pub(super) async fn open(client: &Client, namespace: &str) -> Result<Option<Self>, Failure> {
         #[derive(Deserialize)]
@@ -75,19 +75,19 @@ impl Here {
     }
 
     /// Creates a KV mount like the source's, unless it exists.
-    pub(super) async fn make_store(
+    pub(super) async fn ensure_mount(
         &self,
         source: &Source,
         mount: &str,
         is_dry_run: bool,
         report: &mut Report,
-    ) -> Result<Store, Failure> {
-        if !self.make_namespaces(is_dry_run, report).await? {
-            return Ok(Store::Missing);
+    ) -> Result<MountState, Failure> {
+        if !self.ensure_namespaces(is_dry_run, report).await? {
+            return Ok(MountState::Missing);
         }
         let name = full_path(&self.namespace, mount);
-        let unspeakable = || ClientError::Invalid(format!("no path leads to a mount {mount:?}"));
-        let path = path_of(mount).ok_or_else(unspeakable)?;
+        let unaddressable = || ClientError::Invalid(format!("no path leads to a mount {mount:?}"));
+        let path = path_of(mount).ok_or_else(unaddressable)?;
         let version = if source.has_versions { "2" } else { "1" };
         let mounts = self.server.mounts().await?;
         let store = match mounts.secret.get(&format!("{mount}/")) {
@@ -105,16 +105,16 @@ impl Here {
                         "{name} is a store of version {version} there, and of version {here} here: its clients ask for other paths."
                     ));
                 }
-                Store::Found
+                MountState::Found
             }
             None => {
-                report.tell(&Imported::other("store", &name, Outcome::Copied))?;
+                report.record(&ImportResult::other("store", &name, Outcome::Copied))?;
                 if is_dry_run {
-                    return Ok(Store::Missing);
+                    return Ok(MountState::Missing);
                 }
                 let wanted = json!({"type": "kv", "options": {"version": version}});
                 self.server.write(&format!("sys/mounts/{path}"), &wanted).await?;
-                Store::Made
+                MountState::Made
             }
         };
         if let Some(rules) = source.rules.as_ref().filter(|_| source.has_versions) {
@@ -126,14 +126,14 @@ impl Here {
     /// Copies the KV mount's configuration, unless the destination's was already changed.
     async fn copy_rules(
         &self,
-        there: &Rules,
+        there: &KvSettings,
         name: &str,
         path: &str,
         is_dry_run: bool,
         report: &mut Report,
     ) -> Result<(), Failure> {
         let path = format!("{path}/config");
-        let here: Rules = self.server.read(&path).await?.unwrap_or_default();
+        let here: KvSettings = self.server.read(&path).await?.unwrap_or_default();
         if here.is_same(there) {
             return Ok(());
         }
@@ -147,20 +147,20 @@ impl Here {
         } else {
             Outcome::Differs("other rules for all its secrets are set here".to_owned())
         };
-        report.tell(&Imported::other("rules of", name, outcome))
+        report.record(&ImportResult::other("rules of", name, outcome))
     }
 
-    async fn make_namespaces(&self, is_dry_run: bool, report: &mut Report) -> Result<bool, Failure> {
+    async fn ensure_namespaces(&self, is_dry_run: bool, report: &mut Report) -> Result<bool, Failure> {
         let mut above = String::new();
         for part in self.namespace.split('/').filter(|part| !part.is_empty()) {
             let server = Server::new(self.http.clone(), &self.token, &above)?;
-            let unspeakable = || ClientError::Invalid(format!("no namespace is called {part:?}"));
-            let path = format!("sys/namespaces/{}", path_of(part).ok_or_else(unspeakable)?);
+            let unaddressable = || ClientError::Invalid(format!("no namespace is called {part:?}"));
+            let path = format!("sys/namespaces/{}", path_of(part).ok_or_else(unaddressable)?);
             above = full_path(&above, part);
             if server.read::<serde_json::Value>(&path).await?.is_some() {
                 continue;
             }
-            report.tell(&Imported::other("namespace", &above, Outcome::Copied))?;
+            report.record(&ImportResult::other("namespace", &above, Outcome::Copied))?;
             if is_dry_run {
                 return Ok(false);
             }
@@ -170,7 +170,7 @@ impl Here {
     }
 }
 
-impl Rules {
+impl KvSettings {
     /// Whether all settings have their defaults.
     pub(super) fn are_none(&self) -> bool {
         self.is_same(&Self::default())
