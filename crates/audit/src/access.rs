@@ -1,39 +1,40 @@
-//! Who wanted what of what, in the words of policies: the same of every record, whichever API it came by. Where somebody was
-//! asked to decide, his words count; else they follow from the rest of the record.
+//! Describes an audit entry as subject, purpose and effect, the terms of the policy decision point, whichever
+//! API it came from. If the entry records a decision, its values are used. Otherwise they are derived from
+//! the other fields.
 
 use super::{AuditEntry, PlainRecord};
 use conclave_cluster::model::{Action, OutcomeKind};
 use conclave_identity::{Decision, Effect};
 use conclave_types::name::StorePath;
 
-/// An access, as policies speak of it.
+/// The subject, purpose and effect of an audit entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Access {
-    /// Who asked.
+    /// The caller.
     pub subject: String,
-    /// What for.
+    /// The kind of operation, such as `read` or `write`.
     pub purpose: String,
-    /// Whether that was allowed.
+    /// Whether the operation was permitted.
     pub effect: Effect,
 }
 
-/// Which accesses are wanted; what is left open matches all.
+/// A filter on [`Access`]. A field that is `None` matches everything.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct AccessFilter {
-    /// Of this subject.
+    /// The subject to match.
     pub subject: Option<String>,
-    /// For this purpose.
+    /// The purpose to match.
     pub purpose: Option<String>,
-    /// With this effect.
+    /// The effect to match.
     pub effect: Option<Effect>,
 }
 
-/// What records of deletions say that can be undone: of whole secrets this alone, of versions behind [`DELETED`].
+/// The audit `detail` of a soft delete. For versions, it has the prefix `deleted, `.
 pub const RECOVERABLY: &str = "recoverably";
 const DELETED: &str = "deleted, ";
 const DELETE: &str = "delete";
 
-/// What policies call each action. Deletions that can be undone are [`DELETE`].
+/// The purpose of each action. Soft deletes are the exception: their purpose is [`DELETE`].
 const PURPOSES: [(Action, &str); Action::ALL.len()] = [
     (Action::Get, "read"),
     (Action::Info, "read_metadata"),
@@ -59,7 +60,7 @@ const PURPOSES: [(Action, &str); Action::ALL.len()] = [
 ];
 
 impl AuditEntry {
-    /// The access that it records. `None`: it is nobody's, or cannot be opened.
+    /// Returns the entry's access, or `None` if the entry has no caller or cannot be decrypted.
     pub fn access(&self) -> Option<Access> {
         let plain = self.plain()?;
         if let Some(decision) = &plain.decision {
@@ -84,9 +85,10 @@ impl AuditEntry {
         })
     }
 
-    /// The canonical URI of what it was about: the one that was asked for, where somebody decided about that; else the one by
-    /// which it is asked for now, for records name stores and not where these are mounted. `mount_of` says that. `None`: it
-    /// has none.
+    /// Returns the canonical URI of the entry's resource, if it has one.
+    ///
+    /// A recorded decision has the URI that was requested. Otherwise the URI is built from the store's
+    /// current mount path, which `mount_of` supplies, because entries record only the store.
     pub fn resource_ref(&self, mount_of: impl Fn(&StorePath) -> Option<String>) -> Option<String> {
         let plain = self.plain()?;
         if let Some(decision) = &plain.decision {
@@ -103,8 +105,8 @@ impl AuditEntry {
         self.plain.as_ref().ok()?.as_ref()
     }
 
-    /// What became of a decision: what it permitted may have been refused for another reason, as a right that was taken away
-    /// meanwhile.
+    /// Returns the final effect of a decision. A permitted request can still be denied later, for example if
+    /// a permission was revoked while it ran.
     pub fn effect_of(&self, decision: &Decision) -> Effect {
         self.effect_after(decision.effect)
     }
@@ -117,7 +119,8 @@ impl AuditEntry {
     }
 }
 
-/// Whether the record of a secret's deletion says so in our words. A user's may stand behind them, and in all other records.
+/// Whether the entry records a soft delete of a secret. Only the text before the first colon is checked, and
+/// only in entries about a secret, because users can choose the rest of a `detail`.
 fn can_be_undone(plain: &PlainRecord) -> bool {
     let detail = plain.detail.as_deref().filter(|_| plain.name.is_some());
     let verb = detail.and_then(|detail| detail.split(':').next());
@@ -125,12 +128,12 @@ fn can_be_undone(plain: &PlainRecord) -> bool {
 }
 
 impl AccessFilter {
-    /// Whether it wants everything.
+    /// Whether the filter matches every entry.
     pub fn is_open(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether it wants this record.
+    /// Whether the filter matches this entry.
     pub fn wants(&self, entry: &AuditEntry) -> bool {
         if self.is_open() {
             return true;
@@ -150,7 +153,7 @@ mod tests {
     use conclave_cluster::model::AuditKey;
     use serde_json::{Value, json};
 
-    /// A record of this action, about a secret of setec's store unless these fields say something else.
+    /// Builds an entry about a secret in the default mount. `fields` overrides the defaults.
     fn record(action: Action, fields: Value) -> AuditEntry {
         let mut plain = json!({
             "api": "vault", "format": 2, "name": "app", "namespace": "", "node": "n1", "principal": "cn:ann",

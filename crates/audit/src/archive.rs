@@ -1,9 +1,10 @@
-//! An archive: every record with its proofs, in a folder of bundles that follow one another.
+//! The audit archive: a directory of consecutive bundles that hold every audit entry with its proof.
 //!
-//! Invariant: from its first record on the folder has each record once, whoever writes into it and whatever is killed
-//! meanwhile. A bundle is named by where the one before it ends. It gets that name when it is whole, synced and verified,
-//! and only if none has it; and only then is the cluster told, which may prune what is archived. Nor is anything else in
-//! the folder believed: the last bundle is verified before another one follows it.
+//! Invariant: from its first entry on, the directory holds each entry exactly once, despite concurrent
+//! writers and crashes. A bundle is named after the end of its predecessor. It gets that name only after it
+//! is complete, synced and verified, and only if the name is free. Only then is the cluster told that it may
+//! prune those entries. Existing files are not trusted either: the last bundle is verified before another is
+//! appended.
 
 use super::{
     bundle_file::{BundleWriter, verify_bundle},
@@ -23,69 +24,70 @@ use std::{
     time::Duration,
 };
 
-/// How the record begins of what was archived.
+/// The prefix of the audit `detail` that records archive progress.
 pub const ARCHIVED: &str = "audit archived";
 
-/// An archive's folder. Everything here blocks.
+/// An archive directory. All methods block.
 #[derive(Clone, Debug)]
 pub struct Archive {
     folder: PathBuf,
     may_begin: bool,
 }
 
-/// How far an archive came.
+/// The progress of an archive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Archived {
-    /// So many records, from the log's first on.
+    /// The number of entries archived, counted from the log's first.
     pub records: u64,
-    /// These were pruned before they were archived, and are missing.
+    /// Entries that were pruned before they could be archived.
     pub missing: Option<Range<u64>>,
 }
 
-/// Where the records come from: the cluster's API, or the node itself.
+/// The source of the entries to archive: the cluster's API, or the local node.
 pub trait ArchiveSource {
-    /// Why it does not answer.
+    /// The error of a failed request.
     type Error;
 
-    /// The keys that sign checkpoints.
+    /// Returns the keys that verify checkpoints.
     fn keys(&self) -> Result<VerifierKeys, Self::Error>;
 
-    /// The newest checkpoint, and that its tree begins with that of so many records.
+    /// Returns the newest checkpoint, with a consistency proof from the tree of `previous_size` entries.
     fn checkpoint(&self, previous_size: Option<u64>) -> Result<SignedCheckpoint, Self::Error>;
 
-    /// Some of the records from this number on, proven against a tree of this size; none where they were pruned.
+    /// Returns a page of entries from leaf `first`, with inclusion proofs for the tree of `size` entries. The
+    /// page is empty if they were pruned.
     fn records(&self, first: u64, size: u64) -> Result<Vec<ProvenRecord>, Self::Error>;
 
-    /// How many records the cluster knows to be archived, in whatever folder.
+    /// Returns how many entries the cluster considers archived, in any directory.
     fn archived(&self) -> Result<u64, Self::Error>;
 
-    /// Tells the cluster that so many records, from the first on, are archived.
+    /// Reports to the cluster that the first `records` entries are archived.
     fn note_archived(&self, records: u64) -> Result<(), Self::Error>;
 }
 
-/// A checkpoint as it was signed.
+/// A signed checkpoint.
 pub struct SignedCheckpoint {
     /// The signed note.
     pub note: String,
-    /// That its tree begins with an earlier one, where that was asked.
+    /// The consistency proof from an earlier tree, if one was requested.
     pub consistency: Option<Vec<Hash>>,
 }
 
-/// Why an archive does not go on.
+/// Why archiving failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError<E> {
     #[error("{0}")]
     Source(E),
     #[error("{}: {error}", path.display())]
     File { path: PathBuf, error: io::Error },
-    /// What it says to hold may be pruned, and would then be nowhere.
+    /// The last bundle is invalid. Appending to it would let the cluster prune entries that no archive holds.
     #[error("{}: nothing can follow it: {reason}. Put back what was there, or move it away", path.display())]
     Unfollowable { path: PathBuf, reason: String },
-    /// Whoever verifies the archive cannot have it signed later.
+    /// The checkpoint's signatures do not verify. They cannot be added after the bundle is written.
     #[error("the newest checkpoint: {0}")]
     Checkpoint(#[from] CheckpointError),
-    /// Its disk may not be mounted, or it is an old copy. What only another archive has may be pruned, and would be
-    /// missing in this one.
+    /// The cluster considers more entries archived than this directory holds: its disk may be unmounted, or
+    /// it is an old copy. Entries that only another archive holds may be pruned, and would leave a gap here.
     #[error(
         "{}: it has {present} records, but {archived} are archived elsewhere: is its disk mounted, and is it the newest \
          copy? After `conclave audit archive --begin` it is the one that counts",
@@ -106,35 +108,35 @@ pub enum ArchiveError<E> {
     Unreadable(#[from] VerifyError),
 }
 
-/// A bundle ends where the number of the next record is a multiple of this, or there are no more.
+/// A bundle ends at a multiple of this entry number, or at the end of the log.
 const BUNDLE_RECORDS: u64 = 50_000;
 const BUNDLE: &str = "bundle";
-/// Digits of a bundle's name. Files with other names are nobody's.
+/// The number of digits in a bundle's file name. Files with other names are ignored.
 const NAME_DIGITS: usize = 16;
-/// So many bundles may others finish first, one after the other.
+/// How many bundles in a row another writer may finish first before this one gives up.
 const LOST_RACES_MAX: u32 = 20;
 const UNFINISHED: &str = "unfinished";
-/// Whoever writes a bundle that nobody touched for so long was killed.
+/// An unfinished bundle that was not modified for this long belongs to a writer that died.
 const ABANDONED: Duration = Duration::from_secs(60 * 60);
 
-/// A bundle under the name that it has until it is whole.
+/// A bundle under its temporary name. The file is removed on drop.
 struct Unfinished(PathBuf);
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        // At worst it is removed later, as that of somebody who was killed.
+        // If this fails, `remove_abandoned` removes the file later.
         let _ = fs::remove_file(&self.0);
     }
 }
 
-/// How an archive stands after a bundle.
+/// The result of writing one bundle.
 struct Step {
     archived: Archived,
-    /// The log had no more.
+    /// Whether the end of the log was reached.
     is_all: bool,
 }
 
-/// The last bundle of an archive, once it was verified.
+/// The last bundle of an archive, after verification.
 struct Last {
     path: PathBuf,
     leaves: Range<u64>,
@@ -142,12 +144,13 @@ struct Last {
 }
 
 impl Archive {
-    /// The archive in a folder that is there. It may go on also where another archive has more, if that is said.
+    /// Uses an existing directory. With `may_begin`, archiving continues even if another archive holds more
+    /// entries.
     pub fn new(folder: PathBuf, may_begin: bool) -> Self {
         Self { folder, may_begin }
     }
 
-    /// Archives what is not yet.
+    /// Archives all entries that are not archived yet.
     pub fn catch_up<S: ArchiveSource>(&self, source: &S) -> Result<Archived, ArchiveError<S::Error>> {
         self.remove_abandoned().map_err(self.named())?;
         let keys = source.keys().map_err(ArchiveError::Source)?;
@@ -167,7 +170,7 @@ impl Archive {
         Err(ArchiveError::Contended(self.folder.clone()))
     }
 
-    /// Its bundles in their order.
+    /// Lists the bundle files in order.
     pub fn bundles(&self) -> io::Result<Vec<PathBuf>> {
         let mut bundles = self.files(BUNDLE)?;
         bundles.retain(|path| {
@@ -178,15 +181,17 @@ impl Archive {
         Ok(bundles)
     }
 
-    /// Writes the bundle that comes after the last one, and tells the cluster. `None` if somebody else was faster: only
-    /// what continues this cluster's log counts, so that bundle is looked at like any other.
+    /// Writes the next bundle and reports it to the cluster. Returns `None` if another writer was faster. The
+    /// next call then verifies that writer's bundle like any other, because it must continue this cluster's
+    /// log.
     fn write_next<S: ArchiveSource>(
         &self,
         source: &S,
         keys: &VerifierKeys,
         known: &mut Option<Last>,
     ) -> Result<Option<Step>, ArchiveError<S::Error>> {
-        // In this order: what others write here meanwhile they note only afterwards.
+        // Query the cluster before reading the directory, because other writers report a bundle only after
+        // they have written it.
         let noted = source.archived().map_err(ArchiveError::Source)?;
         *known = self.last(keys, known.take())?;
         let last = known.as_ref();
@@ -240,7 +245,8 @@ impl Archive {
                 checkpoint: report.checkpoint,
             });
         }
-        // A power cut must not take back what the cluster may prune from here on, whoever wrote it.
+        // The cluster may prune these entries next, so the bundle must survive a power cut, whichever process
+        // wrote it.
         let synced = File::open(&self.folder).and_then(|folder| folder.sync_all());
         synced.map_err(self.named())?;
         let archived = first.max(end);
@@ -256,7 +262,7 @@ impl Archive {
         }))
     }
 
-    /// Writes and syncs a bundle under a name of its own.
+    /// Writes and syncs a bundle under a unique temporary name.
     fn write<S: ArchiveSource>(
         &self,
         source: &S,
@@ -291,7 +297,7 @@ impl Archive {
         Ok(unfinished)
     }
 
-    /// The last bundle, which may be the one that is known.
+    /// Returns the last bundle. It is verified unless it is `known`.
     fn last<E>(&self, keys: &VerifierKeys, known: Option<Last>) -> Result<Option<Last>, ArchiveError<E>> {
         let Some(path) = self.bundles().map_err(self.named())?.pop() else {
             return Ok(None);
@@ -299,7 +305,8 @@ impl Archive {
         if known.as_ref().is_some_and(|known| known.path == path) {
             return Ok(known);
         }
-        // Nodes may have new keys since, but the log's are known; and what follows has to continue this bundle.
+        // Use the log's keys, because the nodes' keys may have changed. The next bundle must still continue
+        // this one.
         let reason = match verify_bundle(&path, &keys.of_log(), None) {
             Err(VerifyError::File(error)) => return Err(ArchiveError::File { path, error }),
             Err(error) => error.to_string(),
@@ -318,7 +325,7 @@ impl Archive {
         Err(ArchiveError::Unfollowable { path, reason })
     }
 
-    /// Removes what somebody began to write and never finished.
+    /// Removes the temporary files of writers that died.
     fn remove_abandoned(&self) -> io::Result<()> {
         for path in self.files(UNFINISHED)? {
             let removed = match fs::metadata(&path).and_then(|file| file.modified()) {
@@ -326,7 +333,7 @@ impl Archive {
                 looked => looked.map(drop),
             };
             match removed {
-                // Somebody else did, or finished it.
+                // Another writer removed or finished it.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 removed => removed?,
             }
@@ -353,7 +360,8 @@ impl Archive {
     }
 }
 
-/// What keeps a bundle out of an archive. What nobody can open, or is forged, is archived as it was recorded.
+/// Returns the first fault that disqualifies a bundle from the archive. Undecryptable and forged entries do
+/// not: they are archived as they were recorded.
 fn unsound(report: &Report) -> Option<&Fault> {
     let mut faults = report.faults.iter();
     faults.find(|fault| !matches!(fault, Fault::Unopened { .. } | Fault::Forged { .. }))
@@ -363,7 +371,7 @@ fn has_ending(path: &Path, ending: &str) -> bool {
     path.extension().is_some_and(|found| found == ending)
 }
 
-/// Where the bundle that begins with this record ends, of so many.
+/// Returns the exclusive end of the bundle that starts at `first`, in a log of `size` entries.
 fn end_of_bundle(first: u64, size: u64) -> u64 {
     size.min((first / BUNDLE_RECORDS + 1) * BUNDLE_RECORDS)
 }

@@ -1,4 +1,4 @@
-//! Bundles as files: written and verified line by line, so that nobody holds a whole one.
+//! Writes and verifies audit bundle files. Both stream line by line, so a bundle is never held in memory.
 
 use super::{
     checkpoint::Checkpoint,
@@ -15,30 +15,30 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A record has a few names beside its proof.
+/// The longest accepted line. An entry has only a few names in addition to its proof.
 const LINE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// A bundle that is being written.
+/// Writes a bundle as JSON lines.
 pub struct BundleWriter<W: Write> {
     file: BufWriter<W>,
     records: u64,
 }
 
 impl<W: Write> BundleWriter<W> {
-    /// Begins one.
+    /// Writes the header line.
     pub fn begin(file: W, beginning: &Beginning) -> io::Result<Self> {
         let mut file = BufWriter::new(file);
         write_line(&mut file, beginning)?;
         Ok(Self { file, records: 0 })
     }
 
-    /// Writes the next record.
+    /// Writes the next entry.
     pub fn add(&mut self, record: &ProvenRecord) -> io::Result<()> {
         self.records += 1;
         write_line(&mut self.file, record)
     }
 
-    /// Ends it. Answers the file, which is not synced, and how many records it has.
+    /// Writes the trailer. Returns the file, which is not synced, and the number of entries.
     pub fn finish(mut self) -> io::Result<(W, u64)> {
         let records = self.records;
         write_line(&mut self.file, &End { records })?;
@@ -46,8 +46,8 @@ impl<W: Write> BundleWriter<W> {
     }
 }
 
-/// Verifies the bundles in a file, one after the other. `previous` is a checkpoint that their log must continue; what the
-/// cluster says to have pruned is a fault unless that is allowed.
+/// Verifies the consecutive bundles in a file. Their log must continue the checkpoint `previous`. Pruned
+/// entries are a fault unless `allow_pruned` is set.
 pub fn verify_bundles(
     path: &Path,
     keys: &[String],
@@ -71,7 +71,7 @@ pub fn verify_bundles(
     Ok(reports)
 }
 
-/// As [`verify_bundles`], of a file with one.
+/// Like [`verify_bundles`], for a file with exactly one bundle.
 pub fn verify_bundle(
     path: &Path,
     keys: &[String],
@@ -84,8 +84,8 @@ pub fn verify_bundle(
     }
 }
 
-/// The root that the log had when it was of this size, by the records of bundles that follow one another. `None` if one
-/// of its first records is in none of them. Whether they were recorded so is for [`verify_bundles`] to say.
+/// Computes the Merkle root of the log's first `size` entries from consecutive bundles. Returns `None` if one
+/// of those entries is missing. This does not verify the entries; use [`verify_bundles`] for that.
 pub fn root_by_records(bundles: &[PathBuf], size: u64) -> Result<Option<[u8; HASH_BYTES]>, VerifyError> {
     let mut tree = GrowingTree::default();
     for bundle in bundles {
@@ -108,7 +108,7 @@ fn write_line(file: &mut impl Write, line: &impl Serialize) -> io::Result<()> {
     file.write_all(b"\n")
 }
 
-/// The next line, without its end, and without the mark that editors put before a file's first.
+/// Reads the next line, without its line ending or a byte order mark.
 fn next_line(lines: &mut impl BufRead) -> Result<Option<String>, VerifyError> {
     let mut line = String::new();
     let read = lines.take(LINE_BYTES_MAX).read_line(&mut line)?;

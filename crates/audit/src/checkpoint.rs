@@ -1,25 +1,26 @@
-//! Checkpoints: the roots of the audit's tree and of the map of places, signed, in C2SP's formats
-//! (tlog-checkpoint and signed-note), so that existing verifiers and witnesses can read them.
+//! Audit checkpoints: the signed roots of the audit log's Merkle tree and of the Merkle map of name keys.
+//! They use C2SP's tlog-checkpoint and signed-note formats, so that existing verifiers and witnesses can read
+//! them.
 //!
 //! ```text
-//! conclave/0123456789abcdef0123456789abcdef     the log: the id of its keyring, or of the cluster after a restore
-//! 4711                                          how many records
+//! conclave/0123456789abcdef0123456789abcdef     origin: the keyring's ID, or the cluster's after a restore
+//! 4711                                          number of audit entries
 //! <root of the tree, base64>
-//! entry 1234                                    the log's entry after which it was so
-//! time_ms 1797600000000                         that entry's time, in milliseconds since 1970
-//! places <root of the map of places, base64>
-//! first 300                                     the first record that is left
-//! gone_until_ms 1797000000000                   until then records were pruned, or are older than the tree; 0: none
-//! backup <SHA-256, base64>                      only at the end of a backup: the hash of all before
-//! continues conclave/89abcdef…:4000             only after a restore: it begins with so many records of that log
+//! entry 1234                                    Raft log index of the checkpoint
+//! time_ms 1797600000000                         time of that Raft entry, in Unix milliseconds
+//! places <root of the map of name keys, base64>
+//! first 300                                     first audit entry that is not pruned
+//! gone_until_ms 1797000000000                   entries up to then are pruned or predate the tree; 0: none
+//! backup <SHA-256, base64>                      only at the end of a backup: hash of the preceding bytes
+//! continues conclave/89abcdef…:4000             only after a restore: an earlier log and the entries in common
 //!
 //! — conclave/0123456789abcdef0123456789abcdef <signature>
 //! — conclave/0123456789abcdef0123456789abcdef/node-1 <signature>
 //! — conclave/0123456789abcdef0123456789abcdef/node-2 <signature>
 //! ```
 //!
-//! The log itself signs first, as C2SP wants it, with a key that follows from the keyring, and then each node with a
-//! key of its own. Only the nodes' keys tell one unsealed node from a majority.
+//! The log signs first, as C2SP requires, with a key derived from the keyring. Then each node signs with its
+//! own key. Only the nodes' keys distinguish a quorum from a single unsealed node.
 
 use super::log::{Continued, Log, log_name};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -30,18 +31,18 @@ use signed_note::{Note, NoteError, Signature, StandardVerifier, Verifier, Verifi
 use std::collections::BTreeSet;
 use tlog_tiles::{Checkpoint as TreeHead, Hash};
 
-/// A tree that somebody signed.
+/// The content of an audit checkpoint, without its signatures.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Checkpoint {
-    /// Which log it is of.
+    /// The name of the log.
     pub origin: String,
-    /// The entry after which it was so.
+    /// The index of the Raft entry after which the roots were taken.
     pub entry: u64,
-    /// Sizes and hashes.
+    /// The tree's size and the root hashes.
     pub roots: KeptRoots,
-    /// SHA-256 of the backup of that moment, where it was signed at its end.
+    /// The SHA-256 of the backup, if the checkpoint was signed at the end of one.
     pub backup: Option<[u8; 32]>,
-    /// The logs that it goes on from.
+    /// The earlier logs that this log continues.
     pub continues: Vec<Continued>,
 }
 
@@ -51,30 +52,30 @@ pub struct CheckpointKey {
     key: SigningKey,
 }
 
-/// Why a checkpoint is not believed.
+/// Why a checkpoint was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
-    /// It is not written as a checkpoint is.
+    /// The text is not a checkpoint.
     #[error("it is no checkpoint of a Conclave cluster")]
     Malformed,
-    /// A key is not written as verifier keys are.
+    /// A verifier key is malformed.
     #[error("{0:?} is no verifier key, as `conclave audit key` prints it")]
     Key(String),
-    /// No key is one of its log.
+    /// None of the keys belongs to the checkpoint's log.
     #[error(
         "it is of the log {origin:?}, and the key {key:?} is not; after a restore a log has a new name and new keys"
     )]
     OtherLog { origin: String, key: String },
-    /// Too few of those signed it whose keys are given.
+    /// No majority of the given keys signed the checkpoint.
     #[error("{signed} of the {known} whose keys are given signed it; a majority must")]
     Unsigned { signed: usize, known: usize },
-    /// A signature is not that of the key which it names.
+    /// A signature does not verify under the key that it names.
     #[error("a signature is wrong: {0}")]
     Forged(String),
 }
 
 impl Checkpoint {
-    /// What a cluster has to sign after an entry.
+    /// Builds the checkpoint to sign after the Raft entry with index `entry`.
     pub fn new(log: &Log, entry: u64, roots: KeptRoots) -> Self {
         Self {
             origin: log.name.clone(),
@@ -85,26 +86,28 @@ impl Checkpoint {
         }
     }
 
-    /// The same at the end of a backup of that moment, of which all before has this SHA-256.
+    /// Binds the checkpoint to a backup. `sha256` covers all bytes of the backup that precede it.
     pub fn of_backup(self, sha256: [u8; 32]) -> Self {
         let backup = Some(sha256);
         Self { backup, ..self }
     }
 
-    /// Reads a note that a majority of the nodes signed whose verifier keys are given. Those of other logs do not count:
-    /// whoever verifies what was signed before a restore and since has the keys of both. Several keys of one name stand
-    /// for one node, which got a new one. The log's own key counts only where it is given alone: every node has it.
+    /// Parses a signed note and checks that a majority of the nodes in `keys` signed it.
+    ///
+    /// Keys of other logs are ignored, so one list can verify checkpoints from before and after a restore.
+    /// Several keys with one name count as one node whose key was replaced. The log's own key counts only if
+    /// it is the only key given, because every node has it.
     pub fn open(note: &str, keys: &[String]) -> Result<Self, CheckpointError> {
         let note = Note::from_bytes(note.as_bytes()).map_err(|_| CheckpointError::Malformed)?;
         let checkpoint = Self::read(note.text()).ok_or(CheckpointError::Malformed)?;
-        // As files and programs hand them over, with an empty last line.
+        // Key lists from files and commands often end with an empty line.
         let keys: BTreeSet<&str> = keys.iter().map(|key| key.trim()).collect();
         let keys = keys.into_iter().filter(|key| !key.is_empty());
         let (mut known, mut other) = (BTreeSet::new(), None);
         let mut verifiers: Vec<Box<dyn Verifier>> = Vec::new();
         for key in keys {
             let verifier = StandardVerifier::new(key).map_err(|_| CheckpointError::Key(key.to_owned()))?;
-            // Else whoever signs could name any signer as the log, which is left out below.
+            // Otherwise the signer could name any key as the origin, which is excluded from the count below.
             if log_of(verifier.name()) != checkpoint.origin {
                 other = Some(verifier.name().to_owned());
                 continue;
@@ -136,7 +139,7 @@ impl Checkpoint {
         Ok(checkpoint)
     }
 
-    /// Reads a note whoever signed it: for what needs no trust.
+    /// Parses a signed note without checking its signatures.
     pub fn read_unverified(note: &str) -> Result<Self, CheckpointError> {
         let note = Note::from_bytes(note.as_bytes()).map_err(|_| CheckpointError::Malformed)?;
         Self::read(note.text()).ok_or(CheckpointError::Malformed)
@@ -178,13 +181,13 @@ impl Checkpoint {
         })
     }
 
-    /// The note with these signatures.
+    /// Formats the checkpoint as a signed note with these signatures.
     pub fn note(&self, signatures: &[Signature]) -> String {
         let note = Note::new(&self.text(), signatures).expect("the text is short and well-formed");
         String::from_utf8(note.to_bytes()).expect("a note is text")
     }
 
-    /// What is signed.
+    /// The bytes that signatures cover.
     pub(super) fn text(&self) -> Vec<u8> {
         let KeptRoots {
             time_ms,
@@ -212,18 +215,18 @@ impl Checkpoint {
 }
 
 impl CheckpointKey {
-    /// The key of the log with this name. Every unsealed node has it, with the keyring.
+    /// Derives the key of the named log from the keyring. Every unsealed node can do this.
     pub fn of_log(keyring: &Keyring, log: &str) -> Self {
         Self::from_seed(keyring, log, keyring.checkpoint_seed())
     }
 
-    /// Those that signed as the log before their keys leaked and were replaced.
+    /// Derives the log's former keys, which were replaced after a leak.
     pub fn former_of_log(keyring: &Keyring, log: &str) -> Vec<Self> {
         let seeds = keyring.former_checkpoint_seeds().into_iter();
         seeds.map(|seed| Self::from_seed(keyring, log, seed)).collect()
     }
 
-    /// No key signs for two logs.
+    /// Derives a different key for each log name, so that no key signs for two logs.
     fn from_seed(keyring: &Keyring, log: &str, seed: Key) -> Self {
         let seed = if log == log_name(keyring) {
             seed
@@ -233,20 +236,20 @@ impl CheckpointKey {
         Self::new(log.to_owned(), &seed)
     }
 
-    /// The key that follows from a seed. The name has neither spaces nor a plus.
+    /// Creates a key from a seed. The name must contain no space or plus sign.
     pub fn new(name: String, seed: &Key) -> Self {
         let key = SigningKey::from_bytes(seed.as_bytes());
         Self { name, key }
     }
 
-    /// What a verifier is given.
+    /// Returns the public key in signed-note format.
     pub fn verifier_key(&self) -> String {
         signed_note::new_ed25519_verifier_key(&self.name, &self.key.verifying_key())
     }
 
     /// Signs a checkpoint.
     pub fn sign(&self, checkpoint: &Checkpoint) -> Signature {
-        /// Ed25519, in signed notes.
+        /// The identifier of Ed25519 in signed notes.
         const ALGORITHM: u8 = 1;
         let key = [&[ALGORITHM][..], self.key.verifying_key().as_bytes()].concat();
         let id = signed_note::key_id(&self.name, &key);
@@ -255,12 +258,12 @@ impl CheckpointKey {
     }
 }
 
-/// The name of a node's key in a log with this name.
+/// Returns the name of a node's key for the given log.
 pub(super) fn node_key_name(log: &str, node: &str) -> String {
     format!("{log}/{node}")
 }
 
-/// The log that a key's name belongs to: its own, or that of one of its nodes.
+/// Returns the log that a key belongs to. The key can be the log's own or a node's.
 fn log_of(key_name: &str) -> &str {
     let end = key_name.match_indices('/').nth(1);
     end.map_or(key_name, |(end, _)| &key_name[..end])
@@ -340,11 +343,11 @@ mod tests {
         };
         assert!(open(&signed_by(&all), &all).is_ok());
         assert!(open(&signed_by(&[&one, &three]), &all).is_ok());
-        // Whoever controls one node has the log's key and that node's.
+        // An attacker who controls one node has the log's key and that node's.
         assert_eq!(unsigned(open(&signed_by(&[&log, &one]), &all)), (1, 3));
         assert_eq!(unsigned(open(&signed_by(&[&log]), &all)), (0, 3));
 
-        // Two nodes lost their disks. All keys together verify what was signed before and since.
+        // Two nodes lost their disks. The old and new keys together verify checkpoints from before and after.
         let (new_two, new_three) = (of_node("two"), of_node("three"));
         let since = signed_by(&[&log, &one, &new_two, &new_three]);
         assert_eq!(unsigned(open(&since, &all)), (1, 3));
@@ -352,7 +355,8 @@ mod tests {
         assert!(open(&since, &ever).is_ok() && open(&signed_by(&all), &ever).is_ok());
     }
 
-    /// A node that names another one as the log would have the log's key, which it has too, count in its place.
+    /// If a node could name another node as the origin, the log's key, which it also has, would count as that
+    /// node's signature.
     #[test]
     fn nobody_else_passes_for_the_log() {
         let keyring = Keyring::generate();
@@ -380,7 +384,7 @@ mod tests {
         }
     }
 
-    /// A history that one node made up: what the others signed of their own cannot be carried over.
+    /// A node that forges a history cannot reuse the other nodes' signatures of the real one.
     #[test]
     fn another_history_gathers_no_majority() {
         let keyring = Keyring::generate();
@@ -404,8 +408,7 @@ mod tests {
         assert!(matches!(forged, Err(CheckpointError::Forged(_))), "{forged:?}");
     }
 
-    /// Whoever verifies what was signed before a restore and since has the keys of both logs, whatever the nodes are
-    /// called.
+    /// A verifier can hold the keys from before and after a restore, even if the nodes have the same names.
     #[test]
     fn keys_of_a_log_from_before_a_restore_do_not_count() {
         let keyring = Keyring::generate();

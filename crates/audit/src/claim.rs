@@ -1,9 +1,11 @@
-//! What a command does, as far as its audit record shows it in clear. A digest of that is committed to with who asks: so
-//! whoever has a node's certificate and no keys cannot have anything else done in the caller's name without its showing.
+//! Binds an audit entry's encrypted caller details to the command that they were written for. The details
+//! include a digest of the command's unencrypted fields. So an attacker who has a node certificate but no
+//! keys cannot attach them to another command undetected.
 //!
-//! The digest is the first 16 bytes of a SHA-256, in hexadecimal digits. It is over fields of the record's preimage
-//! (`docs/audit.md`), so that it is compared without keys: place, version, node, principal and attempts, as they stand
-//! there. Where the command named no version and the record has one, which is what it led to, 0 stands for that.
+//! The digest is the first 16 bytes of a SHA-256, in hex. It covers these fields of the entry's preimage, so
+//! it can be checked without keys: place, version, node, principal and attempts (see
+//! `docs/reference/audit-formats.md`). If the command named no version, the digest uses 0, even though the
+//! entry records the resolved version.
 
 use conclave_cluster::{
     command::{Expected, Named, Operation},
@@ -12,7 +14,7 @@ use conclave_cluster::{
 use conclave_raft::identity::RaftId;
 use sha2::{Digest, Sha256};
 
-/// Why what a record says of its caller does not belong to it.
+/// Evidence that an audit entry's caller details belong to a different request.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Doubt {
     #[error("its caller asked for something else: {0}")]
@@ -29,7 +31,7 @@ pub enum Doubt {
     Repeated(AuditKey),
 }
 
-/// What a command does, who proposes it, and for whom.
+/// The fields that the digest covers: a command's target, its proposing node and its principal.
 #[derive(Clone, Copy)]
 pub(super) struct Claim {
     place: Option<Place>,
@@ -40,7 +42,8 @@ pub(super) struct Claim {
 }
 
 impl Claim {
-    /// Of an operation. `None` where it names its secret by id: where that lies shows only when it is done.
+    /// Builds the claim for an operation. Returns `None` if it addresses the secret by ID, because the name
+    /// key is then known only at apply.
     pub(super) fn of(operation: &Operation, node: RaftId, principal: Token) -> Option<Self> {
         let Named {
             at,
@@ -61,7 +64,7 @@ impl Claim {
         })
     }
 
-    /// What is committed to.
+    /// Returns the digest that goes into the committed details.
     pub(super) fn digest(&self) -> String {
         let hash = Sha256::new()
             .chain_update(self.place.map_or([0; 48], |place| place.to_key()))
@@ -74,7 +77,7 @@ impl Claim {
         format!("{:032x}", u128::from_be_bytes(*digest))
     }
 
-    /// Whether a record can be that of the command which this digest was made of.
+    /// Whether `record` can have resulted from the command with this digest.
     pub(super) fn fits(record: &AuditRecord, digest: &str) -> bool {
         let named = Self {
             place: record.place,
@@ -96,7 +99,7 @@ mod tests {
     use super::*;
     use conclave_cluster::command::Refusing;
 
-    /// Exports have it: whoever verifies them computes it so.
+    /// Exports contain the digest, and external verifiers recompute it.
     #[test]
     fn the_digest_is_fixed() {
         let place = Place {

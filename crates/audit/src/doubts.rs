@@ -1,8 +1,9 @@
-//! Finds records that stand in the name of somebody who did not ask for it.
+//! Detects forged audit entries, which are attributed to a caller who did not make the request.
 //!
-//! What a record says of its caller is sealed and committed to, and nobody without keys can make it up. But whoever has a
-//! node's certificate sees everybody's records in the log, and can have a command of his own recorded with the sealed
-//! part of another. Such a record is shown with a doubt, and never left out: something did happen.
+//! An entry's caller details are encrypted and committed to, so they cannot be invented without keys. But an
+//! attacker with a node certificate sees all entries in the Raft log, and can attach one entry's encrypted
+//! details to their own command. Such an entry is flagged with a [`Doubt`] and never hidden, because the
+//! command did run.
 
 use super::{claim::Doubt, plain_record::PlainRecord};
 use conclave_cluster::{
@@ -18,34 +19,34 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// The commitments of records that were read lately, each with the first record that had it. Clones share them.
+/// A bounded cache from recently read commitments to the first entry that had each. Clones share the cache.
 #[derive(Clone, Default)]
 pub struct Commitments(Arc<Mutex<Generations>>);
 
-/// Half of them is forgotten at once.
+/// Two generations of the cache. When the young one is full, the old one is dropped.
 #[derive(Default)]
 struct Generations {
     young: HashMap<[u8; 32], AuditKey>,
     old: HashMap<[u8; 32], AuditKey>,
 }
 
-/// Looks through some records.
+/// Checks a batch of entries for forgery.
 pub(super) struct Doubts<'a> {
     keyring: &'a Keyring,
     commitments: &'a Commitments,
-    /// The names of the members.
+    /// The members' names by Raft ID.
     nodes: BTreeMap<u64, String>,
 }
 
 impl<'a> Doubts<'a> {
-    /// Of these records of a state.
+    /// Prepares to check `records`.
     pub(super) fn about(
         view: &StateView,
         keyring: &'a Keyring,
         commitments: &'a Commitments,
         records: &[(AuditKey, AuditRecord)],
     ) -> io::Result<Self> {
-        // All before the first is looked at: they may be read backwards.
+        // Record all commitments before checking any entry, because entries can be read newest first.
         commitments.note(records);
         let membership = view.membership()?;
         let membership = membership.and_then(|(_, membership)| decode_membership(&membership).ok());
@@ -57,7 +58,7 @@ impl<'a> Doubts<'a> {
         })
     }
 
-    /// What speaks against a record.
+    /// Returns evidence that the entry is forged, if there is any.
     pub(super) fn of(&self, key: AuditKey, record: &AuditRecord, plain: &PlainRecord) -> Option<Doubt> {
         let RaftId(node) = record.node;
         let is_other_node = |name: &String| *name != plain.node;
@@ -67,7 +68,7 @@ impl<'a> Doubts<'a> {
         if let Some(doubt) = plain.doubt(record) {
             return Some(doubt);
         }
-        // The digest covers both, where there is one.
+        // If the entry has a digest, that already covers the caller and the secret.
         if plain.operation.is_none() {
             if self.token_of_caller(plain) != Some(record.principal) {
                 return Some(Doubt::OtherCaller);
@@ -89,12 +90,12 @@ impl<'a> Doubts<'a> {
 }
 
 impl Commitments {
-    /// So many are remembered, and up to as many again.
+    /// The capacity of each of the two generations.
     const REMEMBERED: usize = 32_768;
 
     fn note(&self, records: &[(AuditKey, AuditRecord)]) {
         let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // What the cluster writes itself commits to nothing.
+        // Entries that the cluster writes itself have no commitment.
         for (key, record) in records.iter().filter(|(_, record)| record.commitment != [0; 32]) {
             generations.note(record.commitment, *key);
         }

@@ -11,33 +11,34 @@ use conclave_cluster::{
 use conclave_seal::Keyring;
 use std::io;
 
-/// One record, opened. It holds names and actors in clear: for callers with `audit` only.
+/// A decrypted audit entry. It has names and principals in plaintext, so only callers with the `audit`
+/// permission may see it.
 pub struct AuditEntry {
-    /// Where its command lies in the log.
+    /// The position of its command in the Raft log.
     pub key: AuditKey,
     /// State time in milliseconds.
     pub time_ms: u64,
-    /// What was asked for.
+    /// The requested action.
     pub action: Action,
-    /// How it ended.
+    /// The result of the request.
     pub outcome: OutcomeKind,
-    /// The version, where one was meant or found.
+    /// The version that was requested or resolved, if any.
     pub version: Option<Version>,
-    /// The lease that it is about.
+    /// The lease that the entry concerns, if any.
     pub lease: Option<LeaseId>,
-    /// The Raft id of the node whose edge proposed it.
+    /// The Raft ID of the node that proposed the command.
     pub node_id: u64,
-    /// How many attempts it stands for.
+    /// The number of requests that the entry represents.
     pub attempts: u32,
-    /// The sealed part, opened and checked against its commitment; or why that failed. `None` in
-    /// records that the cluster itself wrote (of a gap where the oldest were pruned).
+    /// The decrypted details, checked against their commitment, or the error. `None` for entries that the
+    /// cluster wrote itself, such as one that records pruning.
     pub plain: Result<Option<PlainRecord>, String>,
-    /// Why that is not to be believed of this record.
+    /// Evidence that the details belong to a different request.
     pub doubt: Option<Doubt>,
 }
 
 impl AuditEntry {
-    /// Opens records of a state, and looks whether what each says of its caller belongs to it.
+    /// Decrypts entries and checks each for forgery.
     pub fn open_all(
         view: &StateView,
         keyring: &Keyring,

@@ -1,13 +1,13 @@
-//! The id of an audit entry as text, which is also the cursor of listings.
+//! The text form of an audit entry's ID, which is also the cursor of listings.
 
 use conclave_cluster::model::AuditKey;
 
-/// Where a record lies, as text: its id.
+/// Formats an entry's key as `index-position-step`.
 pub fn written(key: &AuditKey) -> String {
     format!("{}-{}-{}", key.index, key.position, key.step)
 }
 
-/// The inverse.
+/// Parses an entry ID.
 pub fn read(text: &str) -> Option<AuditKey> {
     let mut parts = text.split('-');
     let key = AuditKey {

@@ -1,4 +1,4 @@
-//! Records with their proofs, for a bundle.
+//! Reads pages of audit entries with their inclusion proofs, for export as a bundle.
 
 use super::{
     plain_record::PlainRecord,
@@ -13,45 +13,46 @@ use conclave_proto::bundle::{Hash, Opening, Preimage, ProvenRecord};
 use conclave_seal::{Keyring, OpenError};
 use std::io;
 
-/// Which records are wanted, with the proofs that they are in a tree.
+/// A query for audit entries with inclusion proofs.
 #[derive(Clone, Copy, Debug)]
 pub struct AuditExport {
-    /// How many leaves that tree has.
+    /// The size of the tree that the proofs refer to.
     pub size: u64,
-    /// About this place, or all.
+    /// Selects the entries of this name key. `None` selects all.
     pub place: Option<Place>,
-    /// State time in milliseconds, included.
+    /// The start in state time, in milliseconds, inclusive.
     pub since_ms: Option<u64>,
-    /// State time in milliseconds, excluded.
+    /// The end in state time, in milliseconds, exclusive.
     pub until_ms: Option<u64>,
-    /// From this leaf on.
+    /// The first leaf to export.
     pub first: Option<u64>,
     /// Where the page starts: an [`ExportPage::next`].
     pub cursor: Option<AuditKey>,
 }
 
-/// One page.
+/// One page of an export.
 pub struct ExportPage {
-    /// In order. Before the first page's and after the last page's stands the neighbour of what was asked for,
-    /// unopened, if there is one: so nobody can leave out the first or the last.
+    /// The entries in log order. The first page starts with the entry just before the time range and the last
+    /// page ends with the entry just after it, if they exist. These neighbours prove that nothing was omitted
+    /// at either end. They are decrypted only in the export of one secret.
     pub records: Vec<ProvenRecord>,
     /// Where the next page starts; `None` at the end.
     pub next: Option<AuditKey>,
-    /// Of the records about a place, the last that was pruned.
+    /// The preimage of the name key's last pruned entry.
     pub pruned: Option<Preimage>,
 }
 
 impl AuditExport {
-    /// Records of a page.
+    /// The number of entries per page.
     const PAGE: usize = 1000;
 
-    /// Runs it on the local state, opens what it finds and proves it.
+    /// Reads one page from the local state, decrypts the entries and adds their proofs.
     pub fn run(&self, view: &StateView, keyring: &Keyring) -> io::Result<ExportPage> {
         let tree = view.audit_tree()?;
         let pruned = self.place.map(|place| view.last_pruned(&place)).transpose()?;
         let pruned = pruned.flatten().map(|pruned| Preimage(pruned.0.to_vec()));
         let mut records = Vec::new();
-        // Of a secret's neighbours the name has to be shown as well.
+        // In the export of one secret, the neighbours are decrypted too, to prove that they have its name.
         let of_neighbours = self.place.map(|_| keyring);
         let filter = AuditFilter {
             place: self.place,
@@ -73,7 +74,7 @@ impl AuditExport {
         let start = match (self.cursor, self.first) {
             (None, Some(first)) => match tree.record_of(first)? {
                 Some(first) => Some(first),
-                // It was pruned.
+                // The first leaf was pruned.
                 None => {
                     return Ok(ExportPage {
                         records,
@@ -87,7 +88,8 @@ impl AuditExport {
         let page = view.audit(&wanted, start, Self::PAGE, false)?;
         let found = self.prove((view, &tree), Some(keyring), &page.records)?;
         let last = page.records.last();
-        // What was recorded since, the reading of earlier pages above all, is not in that tree.
+        // Stop at the end of the tree. Later entries, such as those for reading the earlier pages, are not in
+        // it.
         let is_after = match last {
             Some((key, _)) => tree.leaf_of(*key)?.is_some_and(|leaf| leaf >= self.size),
             None => true,
@@ -109,7 +111,8 @@ impl AuditExport {
         })
     }
 
-    /// Those of the records that are in the tree, opened with the keyring if one is given.
+    /// Adds proofs to the entries that are in the tree, and drops the rest. Decrypts them if `keyring` is
+    /// given.
     fn prove(
         &self,
         (view, tree): (&StateView, &AuditTree<'_, StateView>),
@@ -142,8 +145,8 @@ impl AuditExport {
     }
 }
 
-/// Opens a record. `None` if nobody can: whoever has a node's certificate but no keys can have such records written,
-/// and must not keep anybody from reading the others.
+/// Decrypts an entry. Returns `None` if no node can: an attacker with a node certificate but no keys can
+/// write such entries, and they must not block the export.
 fn open(view: &StateView, keyring: &Keyring, record: &AuditRecord) -> io::Result<Option<Opening>> {
     match PlainRecord::open_text(keyring, &record.sealed, &record.commitment) {
         Ok((salt, plain)) => Ok(Some(Opening {

@@ -1,11 +1,11 @@
-//! The root of a log's tree, from the hashes of its leaves one after the other (RFC 9162, section 2.1).
+//! Computes a Merkle root incrementally from a stream of leaf hashes (RFC 9162, section 2.1).
 //!
-//! Kept are the roots of its full subtrees, each smaller than the one before it: one for each bit of the size.
+//! Only the roots of the full subtrees are stored, largest first: one for each set bit of the size.
 
 use conclave_cluster::audit::HASH_BYTES;
 use tlog_tiles::{Hash, node_hash};
 
-/// A tree that grows.
+/// An append-only Merkle tree that stores no leaves.
 #[derive(Default)]
 pub(super) struct GrowingTree {
     size: u64,
@@ -13,27 +13,27 @@ pub(super) struct GrowingTree {
 }
 
 impl GrowingTree {
-    /// How many leaves it has.
+    /// Returns the number of leaves.
     pub(super) fn size(&self) -> u64 {
         self.size
     }
 
     /// Adds the next leaf.
     pub(super) fn add(&mut self, leaf: [u8; HASH_BYTES]) {
-        // Two subtrees of one size become one, as bits are carried.
+        // Subtrees of equal size merge, like the carry in binary addition.
         let carried = self.size.trailing_ones() as usize;
         let left = self.subtrees.split_off(self.subtrees.len() - carried);
         self.subtrees.push(root(left.into_iter().chain([Hash(leaf)])));
         self.size += 1;
     }
 
-    /// Its root; `None` while it is empty.
+    /// Returns the root hash, or `None` if the tree is empty.
     pub(super) fn root(&self) -> Option<[u8; HASH_BYTES]> {
         (self.size > 0).then(|| root(self.subtrees.iter().copied()).0)
     }
 }
 
-/// What subtrees beside one another have as their root, each at most as large as the one before it.
+/// Combines the roots of adjacent subtrees, each at most as large as its predecessor.
 fn root(subtrees: impl DoubleEndedIterator<Item = Hash>) -> Hash {
     let joined = subtrees.rev().reduce(|right, left| node_hash(left, right));
     joined.expect("there is always one subtree")
@@ -43,7 +43,7 @@ fn root(subtrees: impl DoubleEndedIterator<Item = Hash>) -> Hash {
 mod tests {
     use super::*;
 
-    /// As the RFC defines it.
+    /// Computes the root by the RFC's recursive definition.
     fn defined(leaves: &[Hash]) -> Hash {
         if let [leaf] = leaves {
             return *leaf;

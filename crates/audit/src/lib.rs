@@ -1,33 +1,35 @@
-//! Audit records in clear: who asked, from where, by which API, about which name.
+//! The plaintext side of the audit log: building, reading, signing, exporting and verifying entries.
 //!
-//! The core keeps what it knows itself in clear and ours sealed. Ours is canonical JSON (RFC 8785)
-//! under a commitment made before the outcome is known, so that a record can later be proven without
-//! being opened to everyone.
+//! An entry has two parts. The state machine stores what it knows itself, such as the action and the outcome,
+//! unencrypted. This crate adds the encrypted details: caller, address, API and secret name. They are
+//! canonical JSON (RFC 8785) under a commitment that is computed before the outcome is known, so an entry can
+//! be proven without revealing them. Many type names call an entry a record, and a name key a place.
 //!
-//! | file             | idea                                                                       |
-//! |------------------|----------------------------------------------------------------------------|
-//! | `plain_record`   | what the edge says of a caller, committed to and sealed                    |
-//! | `claim`          | that it belongs to the command beside which it stands                      |
-//! | `doubts`         | finds records in the name of somebody who did not ask for it               |
-//! | `shared_records` | records that stand for many requests                                       |
-//! | `shared_looks`   | the same for equal looks at metadata                                       |
-//! | `anonymous_budget` | one budget for the entries of all unauthenticated callers                |
-//! | `entry`          | one entry, decrypted and checked                                           |
-//! | `query`          | reading the audit                                                          |
-//! | `words`          | actions and outcomes in words                                              |
-//! | `checkpoint`     | the signed roots of the audit's tree                                       |
-//! | `log`            | which log they are of                                                      |
-//! | `node_key`       | the key with which one node signs them                                     |
-//! | `signatures`     | what each node signed, as the cluster stores it                            |
-//! | `bundle`         | records in plain with their proofs, as a file                              |
-//! | `bundle_file`    | writes and reads one line by line                                          |
-//! | `export`         | makes them                                                                 |
-//! | `verify`         | verifies them, without a cluster                                           |
-//! | `growing_tree`   | the tree's root from the hashes of its leaves                              |
-//! | `archive`        | all records, in a folder of bundles that follow one another                |
-//! | `mirror`         | the tree in a folder, for whoever verifies without asking the cluster      |
-//! | `tile_path`      | where tiles lie, in that folder and in the API                             |
-//! | `room`           | how much room is left, and for how long                                    |
+//! | module | purpose |
+//! |---|---|
+//! | `plain_record` | an entry's details, with their commitment and encryption |
+//! | `claim` | the digest that binds the details to their command |
+//! | `forged_records` | detection of entries that are attributed to the wrong caller |
+//! | `aggregated_entries` | aggregation of repeated denials |
+//! | `aggregated_reads` | aggregation of repeated metadata reads |
+//! | `anonymous_budget` | one budget for the entries of all unauthenticated callers |
+//! | `entry`, `entry_id` | a decrypted entry, and its ID as text |
+//! | `wire_entry` | conversion of an entry to its JSON form |
+//! | `access` | an entry's subject, purpose and effect |
+//! | `query` | filtered listing of entries |
+//! | `action_names` | the names of actions and outcomes |
+//! | `checkpoint` | signed roots of the Merkle tree |
+//! | `log` | the log's name, and the logs that it continues |
+//! | `node_key` | a node's key for signing checkpoints |
+//! | `signatures` | storage and collection of the nodes' signatures |
+//! | `export` | entries with their inclusion proofs |
+//! | `bundle_file` | streaming writer and reader of bundle files |
+//! | `verify` | offline verification of a bundle |
+//! | `incremental_tree` | a Merkle root from a stream of leaf hashes |
+//! | `archive` | a directory of consecutive bundles |
+//! | `mirror` | a copy of the Merkle tree as static files |
+//! | `tile_path` | the paths of tiles, in a mirror and in the API |
+//! | `capacity` | forecast of when the audit log is full |
 //!
 //! May depend on `conclave-identity`, `conclave-seal` and the crates below them.
 

@@ -1,37 +1,37 @@
-//! Which log of records a cluster signs.
+//! The identity of a cluster's audit log: its name, and the earlier logs that it continues.
 //!
-//! Witnesses and monitors know a log by its name, and take two histories of one name for a fraud. A cluster that was
-//! founded on the state of another, by a restore or a recovery, may have lost records that were signed, and makes others
-//! in their place. So its log has a name of its own, and each of its checkpoints says which logs it goes on from, and
-//! after how many records: whoever kept a checkpoint of one of those can prove that this one begins with it.
+//! Witnesses and monitors identify a log by name, and treat two histories under one name as fraud. A restored
+//! or recovered cluster may have lost signed entries, and writes new ones at their positions. So its log gets
+//! a new name, and each checkpoint lists the logs that it continues and how many entries it shares with them.
+//! An old checkpoint can then still be proven to be a prefix of the new log.
 
 use conclave_cluster::state::StateView;
 use conclave_seal::Keyring;
 use std::io;
 
-/// A log that a cluster signs.
+/// The name and ancestry of an audit log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Log {
-    /// What C2SP calls its origin.
+    /// The log's name, which C2SP calls its origin.
     pub name: String,
-    /// The logs that it goes on from, the oldest first.
+    /// The logs that this one continues, oldest first.
     pub continues: Vec<Continued>,
 }
 
-/// A log that another one begins with.
+/// An earlier log that a restored or recovered log continues.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Continued {
-    /// Its name.
+    /// The earlier log's name.
     pub log: String,
-    /// The two have so many records in common.
+    /// The number of entries that the two logs share.
     pub records: u64,
 }
 
 impl Log {
-    /// So many that it goes on from are named, the newest.
+    /// The maximum number of earlier logs to list. The newest are retained.
     const CONTINUED: usize = 16;
 
-    /// That of a cluster which was founded on no other.
+    /// Returns the log of a cluster that was never restored or recovered.
     pub fn first(keyring: &Keyring) -> Self {
         Self {
             name: log_name(keyring),
@@ -39,7 +39,7 @@ impl Log {
         }
     }
 
-    /// That of a state.
+    /// Reads the log's identity from the state.
     pub fn of(view: &StateView, keyring: &Keyring) -> io::Result<Self> {
         let mut log = Self::first(keyring);
         for founded in view.renamed_logs()? {
@@ -55,7 +55,7 @@ impl Log {
     }
 }
 
-/// The first name of a cluster's log of records, which its streams keep.
+/// Returns the original name of a cluster's audit log. Streams keep this name after a restore.
 pub fn log_name(keyring: &Keyring) -> String {
     format!("conclave/{}", hex::encode(keyring.id()))
 }

@@ -1,9 +1,9 @@
-//! A mirror of the log: a folder with the newest checkpoint and the tree in tiles, as C2SP's tlog-tiles has them.
-//! Any static web server can serve it, and whoever verifies with it asks the cluster nothing.
+//! A mirror of the audit log's Merkle tree: a directory with the newest checkpoint and the tiles, in C2SP's
+//! tlog-tiles layout. Any static web server can serve it, and verifying against it needs no cluster.
 //!
-//! The invariant: the checkpoint is replaced last, and only by one that continues it. By then every tile that its
-//! tree needs, and the cluster still has, is on the disk, and was checked against the one above it. What a run that
-//! was cut off left behind is checked again by the next.
+//! Invariant: the checkpoint is replaced last, and only by one that continues it. By then every tile that its
+//! tree needs and the cluster still has is on disk, and was checked against its parent tile. Files left by an
+//! interrupted run are checked again by the next run.
 
 use super::{
     Checkpoint, CheckpointError, no_later_one,
@@ -20,21 +20,21 @@ use std::{
 };
 use tlog_tiles::{Hash, HashReader, Tile};
 
-/// A folder that is one, or becomes one.
+/// A mirror directory, which need not exist yet.
 pub struct Mirror {
     folder: PathBuf,
 }
 
-/// What a mirror was brought up to.
+/// The result of updating a mirror.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct Mirrored {
-    /// How many records the log has.
+    /// The number of entries in the log.
     pub size: u64,
-    /// How many tiles are new.
+    /// The number of tiles written.
     pub new_tiles: u64,
 }
 
-/// Why a mirror stays as it is, or cannot be used.
+/// Why a mirror cannot be updated or read.
 #[derive(Debug, thiserror::Error)]
 pub enum MirrorError {
     #[error(transparent)]
@@ -63,36 +63,36 @@ pub enum MirrorError {
     NotContinued { mirrored: String, offered: String },
 }
 
-/// A checkpoint as it was signed, and what it says.
+/// A signed note and its parsed content.
 struct Signed {
     note: String,
     says: Checkpoint,
 }
 
-/// The tiles of [`ends`], each checked against a root of the tree.
+/// The tiles that [`ends`] selects, verified against the checkpoint's root.
 struct Ends {
     size: u64,
     tiles: HashMap<Tile, Vec<u8>>,
 }
 
-/// Levels of tiles that a tree can have.
+/// The maximum number of tile levels.
 const LEVELS: u8 = (u64::BITS / TILE_HEIGHT as u32) as u8;
-/// Tiles that are fetched at once.
+/// The number of tiles fetched concurrently.
 const FETCHED_AT_ONCE: usize = 16;
 
 const CHECKPOINT: &str = "checkpoint";
 const LOCK: &str = ".lock";
-/// Files are written here, and put in their place when they are whole.
+/// The temporary file that is renamed into place when it is complete.
 const UNFINISHED: &str = ".unfinished";
 
 impl Mirror {
-    /// The mirror in this folder.
+    /// Uses this directory as a mirror.
     pub fn new(folder: PathBuf) -> Self {
         Self { folder }
     }
 
-    /// Brings it up to the log as it is now, if a majority of the nodes signed that whose verifier keys are given.
-    /// `fetch` gets a part of the log by its path.
+    /// Updates the mirror to the log's current checkpoint, which a majority of the nodes in `keys` must have
+    /// signed. `fetch` downloads a tile or the checkpoint by its path.
     pub async fn update<E: From<MirrorError>>(
         self,
         keys: &[String],
@@ -113,7 +113,7 @@ impl Mirror {
         for (tile, hashes) in &ends.tiles {
             new_tiles += u64::from(self.write(tile, hashes)?);
         }
-        // From the top, so that the tile above is there.
+        // Go top down, so that each tile's parent exists.
         for level in (0..LEVELS).rev() {
             let gone = if level == 0 { now.says.roots.first } else { 0 };
             let first = full_tiles(old_size.max(gone), level);
@@ -132,8 +132,8 @@ impl Mirror {
         Ok(Mirrored { size, new_tiles })
     }
 
-    /// The root that the log had when it was of this size, by a mirror whose checkpoint a majority of the given
-    /// verifier keys signed.
+    /// Computes the root of the log's first `size` entries. A majority of `keys` must have signed the
+    /// mirror's checkpoint.
     pub fn root(&self, size: u64, keys: &[String]) -> Result<[u8; HASH_BYTES], MirrorError> {
         let signed = self.checkpoint()?.ok_or(MirrorError::Empty)?;
         let mirrored = Checkpoint::open(&signed.note, keys)?.roots;
@@ -153,7 +153,7 @@ impl Mirror {
         Ends::check(&mirrored, tiles?)?.root(size)
     }
 
-    /// A full tile, unless it is there. One that a run left behind that was cut off may be there in part.
+    /// Fetches a full tile unless a correct copy exists. An interrupted run can leave a partial file.
     async fn fetch_missing<E: From<MirrorError>>(
         &self,
         tile: Tile,
@@ -176,7 +176,7 @@ impl Mirror {
         }
     }
 
-    /// The hash that the tile above has of a full one.
+    /// Reads a full tile's hash from its parent tile.
     fn hash_above(&self, tile: &Tile, size: u64) -> Result<Vec<u8>, MirrorError> {
         let above = tile.parent(1, size).ok_or(MirrorError::WrongTiles)?;
         let hashes = fs::read(self.folder.join(tile_path(&above)))?;
@@ -184,7 +184,7 @@ impl Mirror {
         Ok(hash.to_vec())
     }
 
-    /// Its checkpoint, once a run has ended.
+    /// Reads the mirror's checkpoint. There is none until the first run completes.
     fn checkpoint(&self) -> Result<Option<Signed>, MirrorError> {
         match fs::read(self.folder.join(CHECKPOINT)) {
             Ok(note) => Signed::read(note).map(Some),
@@ -193,7 +193,7 @@ impl Mirror {
         }
     }
 
-    /// One run at a time fills it.
+    /// Takes the lock that allows one update at a time.
     fn lock(&self) -> Result<File, MirrorError> {
         fs::create_dir_all(&self.folder)?;
         let lock = File::create(self.folder.join(LOCK))?;
@@ -204,8 +204,8 @@ impl Mirror {
         }
     }
 
-    /// Writes a tile that was checked, unless it is there: of the checkpoint's tree nothing is touched. Answers
-    /// whether it was written.
+    /// Writes a verified tile unless the same content exists, so that the current checkpoint's tiles are
+    /// never touched. Returns whether it wrote the tile.
     fn write(&self, tile: &Tile, hashes: &[u8]) -> Result<bool, MirrorError> {
         let path = self.folder.join(tile_path(tile));
         if fs::read(&path).is_ok_and(|present| present == hashes) {
@@ -220,11 +220,11 @@ impl Mirror {
         Ok(true)
     }
 
-    /// Makes the mirror that of another checkpoint, once all of its tiles are on the disk.
+    /// Syncs all tiles, then replaces the checkpoint atomically.
     fn replace_checkpoint(&self, note: &str) -> Result<(), MirrorError> {
         let (folder, unfinished) = (File::open(&self.folder)?, self.folder.join(UNFINISHED));
         fs::write(&unfinished, note)?;
-        // All at once: there may be a million tiles, and folders of them.
+        // Sync the whole file system, because there can be a million tiles and their directories.
         rustix::fs::syncfs(&folder).map_err(io::Error::from)?;
         fs::rename(unfinished, self.folder.join(CHECKPOINT))?;
         Ok(folder.sync_all()?)
@@ -232,8 +232,8 @@ impl Mirror {
 }
 
 impl Ends {
-    /// Checks those at the right end by the root that follows from them, and each full one by the one above it.
-    /// (The library's `TileHashReader` leaves some full ones unchecked, as Go's did: CVE-2026-56865.)
+    /// Checks the tiles at the right edge against the root, and each full tile against its parent. The
+    /// library's `TileHashReader` leaves some full tiles unchecked, as Go's did (CVE-2026-56865).
     fn check(roots: &KeptRoots, tiles: HashMap<Tile, Vec<u8>>) -> Result<Self, MirrorError> {
         let size = roots.size;
         let ends = Self { size, tiles };
@@ -249,7 +249,7 @@ impl Ends {
         }
     }
 
-    /// The root that the tree had when it was of the earlier size, or has now.
+    /// Computes the root at `size`, which must be the old or the current size.
     fn root(&self, size: u64) -> Result<[u8; HASH_BYTES], MirrorError> {
         let root = tlog_tiles::tree_hash(size, self);
         root.map(|root| root.0).map_err(|_| MirrorError::WrongTiles)
@@ -273,7 +273,7 @@ impl HashReader for Ends {
 }
 
 impl Signed {
-    /// Who verifies with the mirror looks at the signatures.
+    /// Parses a note. The caller checks its signatures where that is needed.
     fn read(note: Vec<u8>) -> Result<Self, MirrorError> {
         let note = String::from_utf8(note).map_err(|_| CheckpointError::Malformed)?;
         let says = Checkpoint::read_unverified(&note)?;
@@ -285,7 +285,7 @@ impl Signed {
     }
 }
 
-/// That the log as it is now begins with what is mirrored.
+/// Checks that the mirrored log is a prefix of the current one.
 fn check_continuation(before: Option<Signed>, now: &Signed, ends: &Ends) -> Result<(), MirrorError> {
     let Some(before) = before else {
         return Ok(());
@@ -302,19 +302,19 @@ fn check_continuation(before: Option<Signed>, now: &Signed, ends: &Ends) -> Resu
     }
 }
 
-/// The hash that the tile above, which has these, has of a full one.
+/// Finds a full tile's hash among the hashes of its parent tile.
 fn hash_of<'h>(tile: &Tile, above: &'h [u8]) -> Option<&'h [u8]> {
     let from = (tile.level_index() % TILE_HASHES) as usize * HASH_BYTES;
     above.get(from..from + HASH_BYTES)
 }
 
-/// How many tiles of a level are full.
+/// Returns the number of full tiles at a level.
 fn full_tiles(size: u64, level: u8) -> u64 {
     (size >> (level * TILE_HEIGHT)) / TILE_HASHES
 }
 
-/// The tiles at the right end of the tree, from which its root follows; and those in which it ended when it was of an
-/// earlier size, with those above them, from which the root follows that it had then.
+/// Selects the tiles needed to compute two roots: those at the right edge of the tree for `size`, and those
+/// in which the tree ended at `old_size`, with their ancestors.
 fn ends(old_size: u64, size: u64) -> impl Iterator<Item = Tile> {
     let tile_of = move |record: u64, level: u8| {
         let number = full_tiles(record, level);
@@ -339,11 +339,11 @@ mod tests {
     use std::{cell::RefCell, path::Path};
     use tempfile::TempDir;
 
-    /// A log as a cluster serves it.
+    /// A mock of the log that a cluster serves.
     struct Log {
         keyring: Keyring,
         leaves: Vec<[u8; HASH_BYTES]>,
-        /// The first record that is left.
+        /// The first entry that is not pruned.
         first: u64,
         asked: RefCell<Vec<String>>,
     }
@@ -405,7 +405,7 @@ mod tests {
             mirror.update(&keys, async |path| self.serve(path).await).await
         }
 
-        /// That the folder alone shows each leaf, and every root that there was.
+        /// Asserts that the directory alone proves each leaf and every past root.
         #[track_caller]
         fn check(&self, folder: &Path) {
             let (size, keys) = (self.leaves.len(), [self.verifier_key()]);
@@ -423,7 +423,7 @@ mod tests {
         }
     }
 
-    /// RFC 9162, section 2.1.1, as it stands there.
+    /// The definition in RFC 9162, section 2.1.1.
     fn root(leaves: &[[u8; HASH_BYTES]]) -> [u8; HASH_BYTES] {
         match leaves {
             [leaf] => *leaf,
@@ -459,7 +459,8 @@ mod tests {
         assert_eq!(mirrored.new_tiles, 1);
         let asked = log.asked.take();
         assert_eq!(asked, [CHECKPOINT, "tile/0/002.p/189", "tile/1/000.p/2"]);
-        // Of pruned records only the tile in which the mirrored log ended, which shows that it is continued.
+        // Of the pruned entries, only the tile in which the mirrored log ended is fetched. It proves the
+        // continuation.
         log.grow(3_000, "record");
         log.first = 2_000;
         log.mirror(folder.path()).await.expect("it grows");
@@ -498,7 +499,7 @@ mod tests {
                 assert!(now == before, "it is replaced last");
             }
             log.check(folder.path());
-            // As a power cut may leave it.
+            // Simulate a power cut.
             fs::write(folder.path().join(CHECKPOINT), &before).expect("it is written");
             fs::write(folder.path().join("tile/0/003"), "part").expect("it is written");
         }
@@ -530,7 +531,7 @@ mod tests {
         log.check(folder.path());
     }
 
-    /// By a tile that is not the log's, shown once, with the hashes that the mirror has.
+    /// The server returns a forged tile once, with the hashes that the mirror already has.
     #[tokio::test]
     async fn a_fork_is_not_hidden_by_a_forged_tile() {
         let (mut log, folder) = (Log::new(200), folder());

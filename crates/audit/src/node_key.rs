@@ -1,8 +1,9 @@
-//! The key with which one node signs checkpoints: a file in its data directory, made there and never sent anywhere.
+//! A node's key for signing audit checkpoints. It is generated in the data directory and never leaves it.
 //!
-//! It is sealed with the keyring, so that a stolen disk signs nothing. Beside the key stands the last tree that it
-//! signed: it signs one history only, whatever state the node was given since. That each tree begins with the one
-//! before is proven, not looked up: rows of a state that somebody made up need not fit together.
+//! The file is encrypted with the keyring, so a stolen disk cannot sign. It also stores the last tree that
+//! the key signed, so the node signs only one history, whatever state it receives later. Each new tree is
+//! checked with a consistency proof instead of a lookup, because the rows of a forged state need not agree
+//! with each other.
 
 use super::{
     checkpoint::{Checkpoint, CheckpointKey, node_key_name},
@@ -24,7 +25,7 @@ use zeroize::Zeroizing;
 
 const LOG_TARGET: &str = "conclave::audit::node_key";
 
-/// A node's own key.
+/// A node's signing key and the last tree that it signed.
 pub struct NodeKey {
     data_dir: PathBuf,
     seed: Key,
@@ -35,13 +36,13 @@ pub struct NodeKey {
 /// Why nothing was signed.
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
-    /// The log does not begin with what was signed before.
+    /// The log does not continue the last signed tree.
     #[error("the audit's first {size} records are not those that this node knew")]
     AnotherHistory { size: u64 },
-    /// So long ago was it signed that nothing shows any more whether the log begins with it.
+    /// The last signed tree is so old that the hashes for a consistency proof were pruned.
     #[error("the cluster has forgotten what shows that it continues an audit of {size} records")]
     Forgotten { size: u64 },
-    /// The file, or the state, cannot be read or written.
+    /// The key file or the state cannot be read or written.
     #[error(transparent)]
     Unusable(#[from] io::Error),
 }
@@ -59,17 +60,16 @@ const BINDING: Binding = Binding {
 };
 
 impl NodeKey {
-    /// Its name in the data directory.
+    /// The name of the key file in the data directory.
     pub const FILE: &str = "audit.key";
 
-    /// Opens the key with which the node of this name signs a log. Where there is none, or none that opens, it gets a
-    /// new one.
+    /// Loads the node's key. Generates a new one if the file is missing or cannot be decrypted.
     pub fn open(data_dir: &Path, log: &Log, node: &str, keyring: &Keyring) -> io::Result<Self> {
         let path = data_dir.join(Self::FILE);
         let (seed, last) = match fs::read(&path) {
             Ok(bytes) => match read(keyring, &bytes) {
                 Ok((seed, last)) => (Some(seed), last),
-                // The keyring that has it is on its way.
+                // This node has not loaded the newer keyring yet.
                 Err(error @ OpenError::UnknownTerm(_)) => return Err(io::Error::other(error)),
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "this node's audit key is replaced");
@@ -93,21 +93,22 @@ impl NodeKey {
         Ok(key)
     }
 
-    /// What a verifier is given.
+    /// Returns the public key in signed-note format.
     pub fn verifier_key(&self) -> String {
         self.key.verifier_key()
     }
 
-    /// Removes a node's key, so that it gets a new one.
+    /// Deletes the key file, so that the node generates a new key.
     pub fn discard(data_dir: &Path) -> io::Result<()> {
         fs::remove_file(data_dir.join(Self::FILE))
     }
 
-    /// Signs checkpoints, the oldest first. The node's tree has `size` records; `prove` proves by it that the second
-    /// number of records begins with the first.
+    /// Signs checkpoints, which are given oldest first. The node's tree has `size` entries. `prove(old, new)`
+    /// returns a consistency proof between two sizes of that tree.
     ///
     /// # Errors
-    /// The tree does not continue what this key signed before, or these checkpoints do not continue each other.
+    /// Fails if the tree does not continue what this key signed before, or the checkpoints do not continue
+    /// each other.
     pub fn sign(
         &mut self,
         keyring: &Keyring,
@@ -121,10 +122,10 @@ impl NodeKey {
                 last.check_continuation(&tree, size, &prove)
                     .inspect_err(|_| self.last = before)?;
             }
-            // After a crash some are signed again that are older than the last.
+            // After a crash, checkpoints older than the last signed one can be signed again.
             self.last = self.last.filter(|last| last.size > tree.size).or(Some(tree));
         }
-        // On disk before anybody sees a signature.
+        // Persist the last tree before any signature is released.
         if !checkpoints.is_empty() {
             self.write(keyring)?;
         }
@@ -154,7 +155,7 @@ impl SignedTree {
         }
     }
 
-    /// That the smaller of two trees is the beginning of the other.
+    /// Checks that the smaller of two trees is a prefix of the larger.
     fn check_continuation(
         &self,
         other: &Self,
@@ -180,7 +181,8 @@ impl SignedTree {
     }
 }
 
-/// What lies in the file: a seed, and the size and root of the last tree that was signed; no records: none was.
+/// Decrypts the key file: a seed, then the size and root of the last signed tree. Size 0 means that nothing
+/// was signed.
 fn read(keyring: &Keyring, bytes: &[u8]) -> Result<(Key, Option<SignedTree>), OpenError> {
     let sealed: Sealed = codec::decode(bytes).map_err(|_| OpenError::Malformed)?;
     let plain = keyring.open(&BINDING, &sealed)?;
@@ -214,7 +216,7 @@ mod tests {
     }
 
     impl Log {
-        /// A history of so many records.
+        /// Builds a log of `size` entries. Each value of `history` gives different entries.
         fn new(history: u8, size: u64) -> Self {
             let mut log = Self(Vec::new());
             for number in 0..size {
@@ -255,7 +257,7 @@ mod tests {
         assert_eq!(mode & 0o777, 0o600);
 
         let (ours, other) = (Log::new(1, 12), Log::new(2, 12));
-        // Roots and proofs come from rows that somebody may have made up, each from others.
+        // Roots and proofs can come from different rows of a forged state.
         let sign = |roots: &Log, proofs: Option<&Log>, size, sizes: &[u64]| {
             let mut key = open();
             assert_eq!(key.verifier_key(), verifier_key);
@@ -277,7 +279,7 @@ mod tests {
         };
         let another = |size| SignError::AnotherHistory { size }.to_string();
         assert_eq!(sign(&ours, Some(&ours), 5, &[3, 5]), "signed");
-        // Again after a crash, and one that is new.
+        // Sign old checkpoints again, as after a crash, and a new one.
         assert_eq!(sign(&ours, Some(&ours), 7, &[3, 5, 7]), "signed");
         for proofs in [&ours, &other] {
             assert_eq!(sign(&other, Some(proofs), 9, &[9]), another(7));
@@ -303,7 +305,7 @@ mod tests {
         assert_ne!(first, lost);
         let next = keyring.with_next_term();
         assert_eq!(open(&next).unwrap(), first);
-        // What was sealed under a term that is not known yet is not thrown away.
+        // A key that is encrypted under a term that is not known yet must not be replaced.
         let mut key = NodeKey::open(folder.path(), &super::Log::first(&next), "n1", &next).unwrap();
         let checkpoint = Log::new(1, 1).checkpoint(&next, 1);
         key.sign(&next, &[checkpoint], 1, |_, _| Ok(None)).unwrap();

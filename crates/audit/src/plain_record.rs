@@ -1,4 +1,5 @@
-//! What the edge says of a caller, how it is committed to and sealed, and how it is opened again.
+//! The details of an audit entry that only the API layer can read, with their commitment, encryption and
+//! decryption.
 
 use super::{Doubt, claim::Claim, words::action_word};
 use conclave_cluster::{
@@ -15,95 +16,97 @@ use std::{borrow::Cow, fmt::Write};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// Who asked, from where, by which API, about what. Written as canonical JSON (RFC 8785): its fields stand
-/// here in the order of their names, and numbers are whole and small. Fields that do not
-/// apply are absent. A new one borrows its texts: each request has one.
+/// The plaintext details of an audit entry: caller, address, API and subject.
+///
+/// They are serialized as canonical JSON (RFC 8785), so the fields must stay in alphabetical order, and
+/// numbers must be small integers. Fields that do not apply are omitted. A [`NewRecord`] borrows its strings,
+/// because every request builds one.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlainRecord<Text = String> {
-    /// What was asked for, in the words of the clear part; absent in format 1.
+    /// The requested action, named as in the entry's unencrypted part. Absent in format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<Text>,
-    /// By which API.
+    /// The API that received the request.
     pub api: Text,
-    /// What was asked for in the words of that API, where it has paths.
+    /// The request in that API's own terms, if the API has paths.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked: Option<AskedPath>,
-    /// For how many looks it stands, where that is not in clear.
+    /// The number of aggregated metadata reads, if the unencrypted part does not have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
-    /// Who decided about the call, and how, where somebody was asked.
+    /// The authorization decision and who made it, if one was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decision: Option<Decision>,
-    /// What was done, where the action alone does not say it.
+    /// What was done, if the action alone does not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detail: Option<Text>,
-    /// The tailnet node that it called from.
+    /// The tailnet node that the request came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub device: Option<Text>,
-    /// Format of this record: 2. Of format 1 were those that do not say what was asked for.
+    /// The format of these details, which is 2. Format 1 has no `action` or `operation`.
     pub format: u32,
     /// The secret's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<Text>,
-    /// The namespace of what it was about; empty for the root.
+    /// The subject's namespace; empty for the root namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<Text>,
-    /// Name of the node that it called.
+    /// The name of the node that received the request.
     pub node: Text,
-    /// A digest of what the command names and who proposes it, as [`Claim`] makes it; absent in format 1.
+    /// The digest of the command's [`Claim`]. Absent in format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<Text>,
     /// The caller, as `type:name`.
     pub principal: Text,
-    /// The connection's other end, `address:port`.
+    /// The client's `address:port`.
     pub remote: Text,
-    /// The request's id.
+    /// The request ID.
     pub request_id: Text,
-    /// The store of what it was about.
+    /// The subject's store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<Text>,
 }
 
-/// One that is to be sealed.
+/// The details of a new entry, before encryption.
 pub type NewRecord<'a> = PlainRecord<Cow<'a, str>>;
 
-/// What a record is about.
+/// What an audit entry is about.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Subject<'a> {
     /// One secret.
     Secret(&'a FullName),
     /// A whole store.
     Store(&'a StorePath),
-    /// Something else, in words that name no secret.
+    /// Anything else, described by text that contains no secret name.
     Other(&'a str),
-    /// Several of these, which share one record.
+    /// Several subjects, in an aggregated entry.
     Several,
 }
 
-/// A [`Subject`] that outlives its request.
+/// An owned [`Subject`].
 #[derive(Clone, PartialEq, Eq)]
 pub enum KeptSubject {
     /// One secret.
     Secret(FullName),
     /// A whole store.
     Store(StorePath),
-    /// Something else, in words that name no secret.
+    /// Anything else, described by text that contains no secret name.
     Other(String),
-    /// Several of these.
+    /// Several subjects, in an aggregated entry.
     Several,
 }
 
-/// Bytes of the salt, which stands before the record where both are sealed.
+/// The length of the salt, which precedes the JSON in the plaintext.
 const SALT_BYTES: usize = 32;
-/// Room for a salt and most records, so that the buffer seldom moves.
+/// A capacity that fits the salt and most entries, so that the buffer is rarely reallocated.
 const SALTED_BYTES: usize = 1024;
-/// The longest address with its port, an IPv6 one with a scope.
+/// The maximum length of `address:port`, reached by an IPv6 address with a scope.
 const ADDRESS_BYTES: usize = 58;
-/// The detail of a version that was made and left inactive by choice.
+/// The `detail` of a put that deliberately left the new version inactive.
 const NOT_ACTIVATED: &str = "not activated";
 
 impl<'a> NewRecord<'a> {
-    /// The record of what `caller` asks of the node with this name.
+    /// Builds the details of a request by `caller` to the named node.
     pub fn new(caller: &'a Caller, node: &'a str, subject: Subject<'a>) -> Self {
         let (namespace, store) = match subject {
             Subject::Secret(FullName { namespace, store, .. })
@@ -139,14 +142,15 @@ impl<'a> NewRecord<'a> {
         }
     }
 
-    /// The same for so many looks.
+    /// Sets the number of metadata reads that the entry represents.
     pub fn standing_for(self, attempts: u32) -> Self {
         let attempts = Some(attempts);
         Self { attempts, ..self }
     }
 
-    /// The step that does this in the caller's name. What is sealed says what that is, so that nobody without keys can
-    /// have something else done in the same name. `node` is the Raft id of the node that proposes it.
+    /// Builds the step that runs `operation` and audits it for the caller. The encrypted details include a
+    /// digest of the operation, so that they cannot be reused for another one without keys. `node` is the
+    /// Raft ID of the proposing node.
     pub fn step(
         mut self,
         keyring: &Keyring,
@@ -173,7 +177,7 @@ impl<'a> NewRecord<'a> {
         }
     }
 
-    /// Commits to it under a fresh salt and seals both.
+    /// Commits to the details under a fresh salt, and encrypts the salt and the details.
     fn seal(&self, keyring: &Keyring, action: Action, principal: Token) -> AuditStub {
         let mut committed = [0; 32];
         let sealed = keyring.seal_salted(&BINDING, |salt| {
@@ -193,13 +197,13 @@ impl<'a> NewRecord<'a> {
 }
 
 impl PlainRecord {
-    /// Opens a record and checks it against its commitment.
+    /// Decrypts the details and checks them against their commitment.
     pub fn open(keyring: &Keyring, sealed: &Sealed, committed: &[u8; 32]) -> Result<Self, OpenError> {
         let (_, json) = Self::open_text(keyring, sealed, committed)?;
         serde_json::from_str(&json).map_err(|_| OpenError::Malformed)
     }
 
-    /// The same as it was committed to: the salt, and the canonical JSON.
+    /// Like [`Self::open`], but returns the salt and the canonical JSON that the commitment covers.
     pub fn open_text(
         keyring: &Keyring,
         sealed: &Sealed,
@@ -217,7 +221,8 @@ impl PlainRecord {
         Ok((*salt, json.to_owned()))
     }
 
-    /// Why this is not what the record says of its caller, as far as that shows without keys. Of format 1 nothing does.
+    /// Returns evidence that these details do not belong to `record`. It needs no keys, and finds nothing in
+    /// format 1.
     pub(super) fn doubt(&self, record: &AuditRecord) -> Option<Doubt> {
         let is_other = |action: &&String| action.as_str() != action_word(record.action);
         if let Some(action) = self.action.as_ref().filter(is_other) {
@@ -230,18 +235,18 @@ impl PlainRecord {
             .then_some(Doubt::OtherRequest)
     }
 
-    /// Whether a version was made that was not to become active, whatever the action's name suggests.
+    /// Whether the request created a version without activating it, whatever the action's name suggests.
     pub fn leaves_inactive(&self) -> bool {
         self.detail.as_deref() == Some(NOT_ACTIVATED)
     }
 
-    /// The name of the secret that it is about, if it is about one.
+    /// Returns the full name of the subject, if that is a secret.
     pub fn full_name(&self) -> Option<FullName> {
         let name = SecretName::new(self.name.as_deref()?).ok()?;
         Some(self.store_path()?.secret(name))
     }
 
-    /// The store that it is about, or in which its secret lies.
+    /// Returns the store that is the subject or contains it.
     pub fn store_path(&self) -> Option<StorePath> {
         Some(StorePath {
             namespace: NamespacePath::new(self.namespace.as_deref()?).ok()?,
@@ -249,7 +254,7 @@ impl PlainRecord {
         })
     }
 
-    /// Whether it is about this secret.
+    /// Whether the subject is this secret.
     pub fn is_about(&self, name: &FullName) -> bool {
         self.name.as_deref() == Some(name.name.as_str())
             && self.store.as_deref() == Some(name.store.as_str())
@@ -258,7 +263,7 @@ impl PlainRecord {
 }
 
 impl KeptSubject {
-    /// As a record takes it.
+    /// Borrows the subject.
     pub fn subject(&self) -> Subject<'_> {
         match self {
             Self::Secret(name) => Subject::Secret(name),
@@ -280,14 +285,15 @@ impl From<Subject<'_>> for KeptSubject {
     }
 }
 
-/// A record belongs to no secret: it may be about none, and stays when its secret goes.
+/// The associated data has no secret ID: an entry may be about no secret, and it outlives its secret.
 const BINDING: Binding = Binding {
     secret: SecretId([0; 16]),
     kind: Kind::AuditRecord,
     sealed_revision: None,
 };
 
-/// HMAC-SHA-256 with the salt as its key: it binds, and without the salt reveals nothing.
+/// Computes the commitment: HMAC-SHA-256 keyed with the salt. It is binding, and hides the details from
+/// anyone without the salt.
 pub(super) fn commitment(salt: [u8; SALT_BYTES], json: &[u8]) -> [u8; 32] {
     mac_once(&salt, json)
 }
@@ -325,7 +331,7 @@ mod tests {
             serde_json::to_string(&record).unwrap(),
             r#"{"action":"get","api":"setec","format":2,"name":"prod/db","namespace":"","node":"n1","operation":"00ff","principal":"email:alice@example.org","remote":"192.0.2.7:4711","request_id":"r-1","store":"secret"}"#
         );
-        // As it was made before.
+        // Format 1 still parses.
         let first = r#"{"api":"setec","format":1,"name":"prod/db","namespace":"","node":"n1","principal":"email:alice@example.org","remote":"192.0.2.7:4711","request_id":"r-1","store":"secret"}"#;
         let first: PlainRecord = serde_json::from_str(first).unwrap();
         assert!(first.is_about(&name) && first.action.is_none());
@@ -388,7 +394,8 @@ mod tests {
         assert!(PlainRecord::open(&Keyring::generate(), &stub.sealed, &stub.commitment).is_err());
     }
 
-    /// As another program computes it: HMAC-SHA-256 with the salt as key over the canonical record.
+    /// The expected value comes from another program: HMAC-SHA-256 of the canonical JSON, keyed with the
+    /// salt.
     #[test]
     fn the_commitment_is_fixed() {
         let made = commitment([7; SALT_BYTES], br#"{"format":1}"#);

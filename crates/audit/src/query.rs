@@ -1,4 +1,4 @@
-//! Reading the audit log.
+//! Filtered, paginated listing of audit entries.
 
 use super::{AccessFilter, AuditEntry, doubts::Commitments};
 use conclave_cluster::{
@@ -9,24 +9,24 @@ use conclave_seal::Keyring;
 use conclave_types::{grants::Principal, name::FullName};
 use std::io;
 
-/// Which records are wanted; what is left open matches all.
+/// A query for audit entries. A filter that is not set matches everything.
 #[derive(Clone, Debug, Default)]
 pub struct AuditQuery {
-    /// State time in milliseconds, included.
+    /// The start in state time, in milliseconds, inclusive.
     pub since_ms: Option<u64>,
-    /// State time in milliseconds, excluded.
+    /// The end in state time, in milliseconds, exclusive.
     pub until_ms: Option<u64>,
-    /// Records about this secret's place.
+    /// Selects entries with this secret's name key.
     pub name: Option<FullName>,
-    /// Records of this caller.
+    /// Selects entries of this caller.
     pub principal: Option<Principal>,
-    /// Records of these actions; empty: all.
+    /// Selects entries with one of these actions. Empty selects all.
     pub actions: Vec<Action>,
-    /// Records with this outcome.
+    /// Selects entries with this outcome.
     pub outcome: Option<OutcomeKind>,
-    /// Records of these accesses. That is sealed: each record is opened to see it.
+    /// Selects entries by access. This has no index: each candidate is decrypted.
     pub access: AccessFilter,
-    /// At most so many; 1 to [`Self::LIMIT`].
+    /// The page size, from 1 to [`Self::LIMIT`].
     pub limit: usize,
     /// Where the page starts: an [`AuditPage::next`].
     pub cursor: Option<AuditKey>,
@@ -35,12 +35,13 @@ pub struct AuditQuery {
 }
 
 impl AuditQuery {
-    /// The most records of a page.
+    /// The maximum page size.
     pub const LIMIT: usize = 1000;
-    /// As many are opened for a page at most: it may have few then, or none, and others follow.
+    /// The maximum number of entries decrypted for one page. A page can therefore be short or empty and still
+    /// have a successor.
     const LOOKED_AT_MAX: usize = 20_000;
 
-    /// Runs it on the local state and opens what it finds.
+    /// Reads one page from the local state and decrypts it.
     pub fn run(
         &self,
         view: &StateView,
@@ -71,7 +72,7 @@ impl AuditQuery {
                     continue;
                 }
                 if entries.len() == limit {
-                    // It begins the next page.
+                    // This entry starts the next page.
                     next = Some(entry.key);
                     return Ok(AuditPage { entries, next });
                 }
@@ -84,9 +85,9 @@ impl AuditQuery {
     }
 }
 
-/// One page.
+/// One page of audit entries.
 pub struct AuditPage {
-    /// In the order asked for.
+    /// The entries, in the requested order.
     pub entries: Vec<AuditEntry>,
     /// Where the next page starts; `None` at the end.
     pub next: Option<AuditKey>,

@@ -1,5 +1,5 @@
-//! How much room the audit has left, and for how long. It is reckoned here from what is stored, so that operators
-//! hear of it long before values are refused.
+//! Forecasts when the audit log reaches its size limit. The forecast uses only stored state, and warns
+//! operators long before secret reads are rejected.
 
 use conclave_cluster::{
     command::AtAuditLimit,
@@ -8,35 +8,36 @@ use conclave_cluster::{
 };
 use std::io;
 
-/// How the audit stands.
+/// The audit log's usage and capacity forecast.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AuditRoom {
-    /// How many records were made, pruned ones included.
+    /// The number of entries ever written, including pruned ones.
     pub records: u64,
-    /// So many of them, from the first on, are archived.
+    /// The number of entries archived, counted from the first.
     pub archived: u64,
-    /// So many bytes of records must not be pruned now.
+    /// The bytes of entries that may not be pruned now.
     pub staying_bytes: u64,
-    /// In how many milliseconds values are refused, if records go on to come as they did on average and none is
-    /// archived any more. `None`: never, for the oldest are pruned, or the archive keeps up.
+    /// Milliseconds until secret reads are rejected, at the average write rate and with no further archiving.
+    /// `None` if that does not happen, because old entries are pruned or the archive keeps up.
     pub full_in_ms: Option<u64>,
-    /// For so many milliseconds there is room for records, if they go on to come as they did lately: then the oldest go,
-    /// archived or not. `None`: none goes for want of room that is archived nowhere, or its age ends it before.
+    /// How long an entry is retained at the recent write rate before the size limit prunes it, archived or
+    /// not, in milliseconds. `None` if the size limit prunes no unarchived entries, or the age limit prunes
+    /// them first.
     pub kept_ms: Option<u64>,
 }
 
-/// An archive keeps up while less than this part of the limit is not archived.
+/// The archive keeps up while the unarchived bytes are below the size limit divided by this.
 const PART_ON_ITS_WAY: u64 = 8;
 
-/// How fast records came lately is seen by this part of them, and by no fewer than these: so it shows before much of the
-/// audit is pushed out.
+/// The recent write rate is measured over the newest 1/16 of the entries, and at least `RECENT_ENTRIES_MIN`.
+/// So a surge shows before it has pushed out much of the log.
 const LATELY: u64 = 16;
 const LATELY_RECORDS_MIN: u64 = 1000;
-/// What came faster than this is taken to have come in so long: a short burst fills nothing.
+/// The rate is averaged over at least this long, so that a short burst does not distort the forecast.
 const LATELY_MS_MIN: u64 = 60 * 60 * 1000;
 
 impl AuditRoom {
-    /// Of a state.
+    /// Computes the forecast from the state.
     pub fn of(view: &StateView) -> io::Result<Self> {
         let (audit, retention) = (view.meta().audit, view.meta().retention);
         let records = view.audit_tree()?.size();
@@ -45,7 +46,7 @@ impl AuditRoom {
         let oldest = view.audit(&AuditFilter::default(), None, 1, false)?.records;
         let since_ms = oldest.first().map_or(0, |(_, oldest)| oldest.time_ms);
         let bytes_per_ms = audit.bytes as f64 / view.time_ms().saturating_sub(since_ms).max(1) as f64;
-        // What is archived makes room when that is needed.
+        // The fraction that may not be pruned. Archived entries are pruned when space is needed.
         let staying = match retention.at_limit {
             AtAuditLimit::PruneOldest => None,
             AtAuditLimit::RefuseDisclosures => Some(1.0),
@@ -61,7 +62,7 @@ impl AuditRoom {
         let staying_bytes = staying.map_or(0, |part| (part * audit.bytes as f64) as u64);
         let is_never_full = match retention.at_limit {
             AtAuditLimit::PruneOldest => true,
-            // They are too old before.
+            // The age limit prunes entries before the size limit is reached.
             AtAuditLimit::RefuseDisclosures => keeping
                 .keep_ms
                 .is_some_and(|keep_ms| bytes_per_ms * (keep_ms as f64) < retention.limit_bytes as f64),
@@ -91,7 +92,8 @@ impl AuditRoom {
     }
 }
 
-/// How many bytes of records came in a millisecond lately. While nothing is recorded, the state's time stands still.
+/// Returns the recent write rate in bytes per millisecond. It uses the wall clock too, because state time
+/// does not advance while nothing is written.
 fn bytes_per_ms_lately(view: &StateView) -> io::Result<f64> {
     let (audit, tree) = (view.meta().audit, view.audit_tree()?);
     let lately = (audit.records / LATELY)

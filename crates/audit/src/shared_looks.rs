@@ -1,13 +1,13 @@
-//! Equal looks of one caller that share a record: at one secret's metadata, or one store's list, from one address and
-//! device, by one API. The first few get a record each. What is beyond is counted, and shares one record every ten
-//! seconds.
+//! Aggregates the audit entries of repeated, identical metadata reads. Reads are identical if they have the
+//! same target (a secret's metadata or a store's listing), principal, address, device and API. The first few
+//! get an entry each. The rest are counted and share one entry every ten seconds.
 //!
-//! The invariant: no look is answered before the cluster has recorded that this caller looked at this from there. So a
-//! look is only counted where an equal one was recorded within the window, and is recorded alone where none was. Whoever
-//! looks with somebody else's certificate from elsewhere leaves records of his own.
+//! Invariant: no read is served before the cluster has logged that this caller read this target from this
+//! address. So a read is aggregated only if an identical one was logged within the window. An attacker who
+//! uses a stolen certificate from another address gets separate entries.
 //!
-//! Shared records have a budget that fills slowly, as those of refusals: who looks at one thing for days is recorded
-//! every five minutes in the end.
+//! Aggregated entries have a slowly refilling budget, as those of denials do. A caller who repeats one read
+//! for days ends up with one entry every five minutes.
 
 use super::{SharedRecord, SharedRecords, Subject, Verdict, shared_records::Budget};
 use conclave_cluster::model::{Action, Place};
@@ -21,11 +21,11 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Counts looks per caller and what they are at.
+/// Counts metadata reads per caller and target.
 #[derive(Default)]
 pub struct SharedLooks(BTreeMap<(Looker, Place), Looked>);
 
-/// What a record says of its caller, but for what differs with each connection and request.
+/// The caller's details, without those that change with each connection or request.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Looker {
     principal: Principal,
@@ -34,29 +34,30 @@ struct Looker {
     api: Dialect,
 }
 
-/// Looks that share a record.
+/// Metadata reads that share one audit entry.
 pub struct SharedLook {
-    /// What all of them were at.
+    /// The name key of their target.
     pub place: Place,
-    /// Who looked, and how often.
+    /// The caller and the number of reads.
     pub record: SharedRecord,
 }
 
 struct Looked {
     own: Budget,
     shared: Budget,
-    /// When it was last certain that the cluster has a record of an equal look. `None`: it has none that counts.
+    /// When an identical read was last known to be logged. `None` if the next read needs its own entry.
     recorded: Option<Instant>,
-    /// Since when looks are counted together, and which.
+    /// The start of the current window, and the reads counted in it.
     pending: Option<(Instant, SharedRecord)>,
 }
 
 impl SharedLooks {
-    /// Equal looks that get a record of their own at once; one more does in each five minutes.
+    /// The burst of identical reads that get an entry each. It refills by one every five minutes.
     const OWN: u32 = 10;
     const WINDOW: Duration = SharedRecords::WINDOW;
 
-    /// Counts a look, unless it has to be recorded alone. Then [`Self::note_recorded`] is to be told once it was.
+    /// Counts a read, or returns [`Verdict::Record`] if it needs its own entry. In that case, call
+    /// [`Self::note_recorded`] after the entry is committed.
     pub fn count(
         &mut self,
         caller: &Caller,
@@ -64,7 +65,7 @@ impl SharedLooks {
         (subject, place): (Subject<'_>, Place),
         now: Instant,
     ) -> Verdict {
-        // Whoever decided about it looks for that very decision.
+        // An external decision point must be able to find each of its decisions in the log.
         let is_decided_elsewhere = |decision: &Arc<Decision>| decision.is_of_others();
         if caller.decision.as_ref().is_some_and(is_decided_elsewhere) {
             return Verdict::Record;
@@ -85,14 +86,14 @@ impl SharedLooks {
         Verdict::Counted
     }
 
-    /// The cluster has recorded that this caller looked there.
+    /// Notes that the cluster has logged this caller's read of `place`.
     pub fn note_recorded(&mut self, caller: &Caller, place: Place, now: Instant) {
         if let Some(looked) = self.0.get_mut(&(Looker::of(caller), place)) {
             looked.recorded = Some(now);
         }
     }
 
-    /// Takes what is to be written of windows that have ended.
+    /// Removes and returns the entries whose windows have ended.
     pub fn take_ended(&mut self, now: Instant) -> Vec<SharedLook> {
         let mut taken = Vec::new();
         self.0.retain(|(_, place), looked| {
@@ -106,7 +107,7 @@ impl SharedLooks {
         taken
     }
 
-    /// Takes all that is to be written, before the node stops.
+    /// Removes and returns all pending entries, at shutdown.
     pub fn take_all(&mut self) -> Vec<SharedLook> {
         let looks = std::mem::take(&mut self.0).into_iter();
         let pending = looks.filter_map(|((_, place), looked)| {
@@ -116,8 +117,8 @@ impl SharedLooks {
         pending.collect()
     }
 
-    /// Puts back what could not be written, to be tried with the next. Until something is recorded again, each look is
-    /// recorded alone, or not answered.
+    /// Requeues an entry that could not be written. Until a write succeeds, each read needs its own entry and
+    /// fails without one.
     pub fn put_back(&mut self, SharedLook { place, record }: SharedLook, now: Instant) {
         let key = (Looker::of(&record.caller), place);
         let looked = self.0.entry(key).or_insert_with(|| Looked::new(now));
@@ -129,7 +130,7 @@ impl SharedLooks {
         }
     }
 
-    /// How many looks are counted and not yet recorded.
+    /// Returns the number of reads that are counted but not yet logged.
     pub fn attempts(&self) -> u64 {
         let pending = self.0.values().filter_map(|looked| looked.pending.as_ref());
         pending.map(|(_, record)| u64::from(record.attempts)).sum()
@@ -157,7 +158,7 @@ impl Looked {
         }
     }
 
-    /// Whether an equal look was recorded within the window, which is open as long as looks are counted.
+    /// Whether an identical read was logged within the window. The window stays open while reads are pending.
     fn is_recorded(&self, now: Instant) -> bool {
         self.recorded.is_some_and(|recorded| {
             self.pending.is_some() || now.saturating_duration_since(recorded) < SharedLooks::WINDOW
@@ -170,12 +171,12 @@ impl Looked {
         if !has_ended || !self.shared.take(now) {
             return None;
         }
-        // The next window follows this one: its record is one of an equal look as well.
+        // The next window starts now, and this aggregated entry serves as its logged read.
         self.recorded = self.recorded.map(|_| now);
         self.pending.take().map(|(_, record)| record)
     }
 
-    /// Nothing of it is worth remembering.
+    /// Whether this state equals a new one, so that it can be dropped.
     fn rests(&mut self, now: Instant) -> bool {
         !self.is_recorded(now) && self.pending.is_none() && self.own.is_full(now) && self.shared.is_full(now)
     }
@@ -188,7 +189,7 @@ mod tests {
     use conclave_seal::Keyring;
     use conclave_types::name::FullName;
 
-    /// One caller who looks at one secret.
+    /// One caller who reads one secret's metadata.
     struct Alice {
         looks: SharedLooks,
         caller: Caller,
@@ -220,7 +221,7 @@ mod tests {
             }
         }
 
-        /// Looks once; what has to be recorded alone is.
+        /// Reads once, and simulates writing the entry if the read needs its own.
         fn look(&mut self) -> Verdict {
             let subject = (Subject::Secret(&self.name), self.place);
             let verdict = self.looks.count(&self.caller, Action::Info, subject, self.now);
@@ -237,7 +238,7 @@ mod tests {
         let alone = (0..100).filter(|_| alice.look() == Verdict::Record).count();
         assert_eq!((alone as u32, alice.looks.attempts()), (SharedLooks::OWN, 90));
 
-        // What could not be written is kept, and nothing is answered for its sake.
+        // An entry that could not be written is retained, but allows no further read to be aggregated.
         alice.now += SharedLooks::WINDOW;
         let unwritten = alice.looks.take_ended(alice.now).pop().unwrap();
         assert_eq!(unwritten.record.attempts, 90);
@@ -283,7 +284,7 @@ mod tests {
             assert_eq!(alice.look(), Verdict::Record);
             while alice.look() == Verdict::Record {}
         }
-        // Only the port is another with each connection.
+        // The port changes with each connection, so it is ignored.
         alice.caller = hers;
         alice.caller.remote.set_port(4712);
         assert_eq!(alice.look(), Verdict::Counted);
@@ -293,7 +294,7 @@ mod tests {
         let mut attempts: Vec<u32> = unwritten.iter().map(|look| look.record.attempts).collect();
         attempts.sort_unstable();
         assert_eq!(attempts, [1, 1, 1, 2]);
-        // Put back, each stands for its own again.
+        // Requeued entries stay separate.
         for look in unwritten {
             alice.looks.put_back(look, alice.now);
         }

@@ -1,10 +1,10 @@
-//! Audit records that stand for many requests of one caller. Of refusals, the first few get a record
-//! each; what is beyond is counted, and shares one record per caller and action after ten seconds. Looks
-//! at the status that could not be recorded when they were served are counted likewise.
+//! Aggregates the audit entries of repeated denials. A caller's first few denials get an entry each. The rest
+//! are counted and share one entry per caller and action every ten seconds. Status requests that could not be
+//! logged when they were served are counted in the same way.
 //!
-//! Both kinds of records have a budget that fills slowly, per caller and action. So a caller who hammers
-//! writes few entries, with the right count, and one who goes on for days cannot push everybody else's
-//! records over the audit's limit: once the budget is spent, one shared record stands for five minutes.
+//! Individual and aggregated entries each have a slowly refilling budget per caller and action. So a flood
+//! writes few entries with an exact count, and even a flood that lasts for days cannot push other entries out
+//! of the log. Once the budget is spent, one aggregated entry covers five minutes.
 
 use super::{KeptSubject, Subject};
 use conclave_cluster::model::Action;
@@ -22,35 +22,35 @@ pub struct SharedRecords {
     callers: BTreeMap<(Principal, Action), Counted>,
 }
 
-/// What is to be done about a request.
+/// How a request is to be audited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// It gets a record of its own.
+    /// The request needs its own entry.
     Record,
-    /// It was counted, and will be in a shared record.
+    /// The request was counted and will be part of an aggregated entry.
     Counted,
 }
 
-/// Requests that share a record.
+/// Requests that share one audit entry.
 pub struct SharedRecord {
-    /// The caller, as of its first request.
+    /// The caller's details from the first request.
     pub caller: Caller,
-    /// What was asked for.
+    /// The requested action.
     pub action: Action,
-    /// What all of them were about.
+    /// The subject of the requests.
     pub subject: KeptSubject,
-    /// How many there were.
+    /// The number of requests.
     pub attempts: u32,
 }
 
 struct Counted {
     own: Budget,
     shared: Budget,
-    /// Since when requests are counted together, and which.
+    /// The start of the current window, and the requests counted in it.
     pending: Option<(Instant, SharedRecord)>,
 }
 
-/// Records that may be written now.
+/// A token bucket of audit entries.
 pub(super) struct Budget {
     most: u32,
     left: u32,
@@ -58,17 +58,17 @@ pub(super) struct Budget {
 }
 
 impl SharedRecords {
-    /// How long requests are counted together, at least.
+    /// The minimum length of an aggregation window.
     pub const WINDOW: Duration = Duration::from_secs(10);
-    /// In so long a budget gains one record.
+    /// The time in which a budget gains one entry.
     const REFILL: Duration = Duration::from_secs(300);
-    /// Shared records of one caller and action at once: five minutes of windows.
+    /// The burst of aggregated entries per caller and action: five minutes of windows.
     pub(super) const SHARED: u32 = 30;
-    /// Callers and actions that are counted at once. Beyond, a refusal is recorded alone, which
-    /// the limits per caller bound.
+    /// The maximum number of tracked pairs of caller and action. Beyond it, each denial gets its own entry,
+    /// bounded only by the per-caller limits.
     pub(super) const LIMIT: usize = 16_384;
 
-    /// With so many records of their own for each caller and action at once.
+    /// `own_records` is the burst of individual entries per caller and action.
     pub fn new(own_records: u32) -> Self {
         Self {
             own_records,
@@ -76,7 +76,7 @@ impl SharedRecords {
         }
     }
 
-    /// Counts one request, unless it gets a record of its own.
+    /// Counts a request, or returns [`Verdict::Record`] if it needs its own entry.
     pub fn count(&mut self, caller: &Caller, action: Action, subject: Subject<'_>, now: Instant) -> Verdict {
         let Some(counted) = self.counted(caller, action, now) else {
             return Verdict::Record;
@@ -88,7 +88,7 @@ impl SharedRecords {
         Verdict::Counted
     }
 
-    /// Counts one request in any case. False: too many callers are counted already.
+    /// Counts a request without ever giving it its own entry. Returns false if too many callers are tracked.
     #[must_use]
     pub fn share(&mut self, caller: &Caller, action: Action, subject: Subject<'_>, now: Instant) -> bool {
         let counted = self.counted(caller, action, now);
@@ -105,7 +105,7 @@ impl SharedRecords {
         counted.is_some_and(|counted| counted.pending.is_some())
     }
 
-    /// Takes what is to be written of windows that have ended.
+    /// Removes and returns the entries whose windows have ended.
     pub fn take_ended(&mut self, now: Instant) -> Vec<SharedRecord> {
         let mut taken = Vec::new();
         self.callers.retain(|_, counted| {
@@ -115,14 +115,14 @@ impl SharedRecords {
         taken
     }
 
-    /// Takes all that is to be written, before the node stops.
+    /// Removes and returns all pending entries, at shutdown.
     pub fn take_all(&mut self) -> Vec<SharedRecord> {
         let callers = std::mem::take(&mut self.callers);
         let pending = callers.into_values().filter_map(|counted| counted.pending);
         pending.map(|(_, shared)| shared).collect()
     }
 
-    /// Puts back what could not be written, to be tried with the next.
+    /// Requeues an entry that could not be written.
     pub fn put_back(&mut self, unwritten: SharedRecord, now: Instant) {
         let key = (unwritten.caller.principal.clone(), unwritten.action);
         let own_records = self.own_records;
@@ -137,7 +137,7 @@ impl SharedRecords {
         }
     }
 
-    /// How many requests are counted and not yet recorded.
+    /// Returns the number of requests that are counted but not yet logged.
     pub fn attempts(&self) -> u64 {
         let pending = self
             .callers
@@ -181,7 +181,7 @@ impl Counted {
         }
     }
 
-    /// Nothing of it is worth remembering.
+    /// Whether this state equals a new one, so that it can be dropped.
     fn rests(&mut self, now: Instant) -> bool {
         self.pending.is_none() && self.own.is_full(now) && self.shared.is_full(now)
     }
@@ -224,10 +224,10 @@ impl Budget {
 }
 
 impl SharedRecord {
-    /// Of one request.
+    /// Starts an aggregated entry with one request.
     pub(super) fn of(caller: &Caller, action: Action, subject: Subject<'_>) -> Self {
         Self {
-            // What else it was judged by is its call's alone.
+            // Authorization preconditions apply only to the original request.
             caller: Caller {
                 basis: Basis::default(),
                 ..caller.clone()
@@ -243,7 +243,7 @@ impl SharedRecord {
         self.caller.asked = None;
         if self.subject.subject() != subject {
             self.subject = KeptSubject::Several;
-            // It was about the first alone.
+            // The decision covered only the first subject.
             self.caller.decision = None;
         }
     }
@@ -296,7 +296,7 @@ mod tests {
     fn a_flood_of_days_writes_little_more_and_a_pause_gives_little_back() {
         const DAYS: u64 = 2;
         let mallory = caller("cn:mallory");
-        // Every ten seconds twenty attempts; without a break, and with one after each ten seconds.
+        // Twenty attempts per ten-second window: first in every window, then in every second one.
         for pause_windows in [1, 2] {
             let mut refusals = SharedRecords::new(10);
             let (began, mut records, mut attempts) = (Instant::now(), 0_u64, 0_u64);
@@ -317,7 +317,7 @@ mod tests {
             let refilled = DAYS * 86_400 / SharedRecords::REFILL.as_secs();
             let most = 10 + u64::from(SharedRecords::SHARED) + 2 * refilled;
             assert!(records <= most && most < asked / 100, "{records} of {asked}");
-            // Who rests is forgotten, and has all of it again.
+            // An idle caller is dropped and regains the full budget.
             let rested = began + Duration::from_secs((DAYS + 1) * 86_400);
             refusals.take_ended(rested);
             refusals.take_ended(rested + SharedRecords::REFILL);
@@ -364,7 +364,7 @@ mod tests {
         assert_eq!((all.len(), all[0].attempts), (1, 3));
         assert!(all[0].subject.subject() == Subject::Other("status"));
 
-        // Only as many callers as are remembered.
+        // The number of tracked callers is bounded.
         for number in 0..SharedRecords::LIMIT {
             assert!(looks.share(
                 &caller(&format!("cn:{number}")),

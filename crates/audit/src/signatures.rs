@@ -1,8 +1,8 @@
-//! What each node's key signed, as the cluster stores it: one secret for each node in the system's namespace, which
-//! that node alone writes.
+//! Stores and collects the nodes' signatures of audit checkpoints. Each node has one secret in the system
+//! namespace, which only it writes.
 //!
-//! A signature is believed for what it is over, not for where it lies: it counts only where this node's own tree has
-//! the root that was signed.
+//! Being stored there does not make a signature trusted. It counts only if it verifies against the root of
+//! this node's own tree.
 
 use super::{
     checkpoint::{Checkpoint, CheckpointKey, node_key_name},
@@ -24,39 +24,39 @@ use signed_note::{Signature, StandardVerifier, Verifier};
 use std::{collections::BTreeSet, io, slice, time::Duration};
 use tokio::time::{Instant, sleep_until};
 
-/// What a node signed last, and with which key.
+/// A node's public key and its latest signatures.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeSignatures {
-    /// What verifiers are given.
+    /// The public key in signed-note format.
     pub key: String,
-    /// Signatures of the newest checkpoints, each with the checkpoint's entry, the oldest first.
+    /// Signatures of the newest checkpoints, each with the checkpoint's Raft index, oldest first.
     pub signatures: Vec<(u64, Bytes)>,
 }
 
-/// The keys that sign checkpoints, as verifiers want them.
+/// The public keys that verify checkpoints, in signed-note format.
 pub struct VerifierKeys {
-    /// The log's, which every unsealed node has.
+    /// The log's key. Every unsealed node has its private half.
     pub log: String,
-    /// Those of the logs that it goes on from, after a restore.
+    /// The keys of the logs that this one continues after a restore.
     pub former_logs: Vec<String>,
-    /// Each node's own.
+    /// Each node's own key.
     pub nodes: Vec<String>,
-    /// The log's before they leaked and were replaced.
+    /// The log's former keys, which were replaced after a leak.
     pub former: Vec<String>,
 }
 
-/// Who signed a checkpoint.
+/// The members' signatures of one checkpoint.
 #[derive(Default)]
 pub struct Cosigned {
-    /// The signatures of nodes.
+    /// The valid signatures.
     pub signatures: Vec<Signature>,
     /// The members whose signature is missing.
     pub unsigned_by: Vec<String>,
-    /// Those of them that signed something else instead.
+    /// The members in `unsigned_by` that signed a different checkpoint for the same Raft index.
     pub contradicted_by: Vec<String>,
 }
 
-/// How a node's signature of a checkpoint stands.
+/// Whether a node has signed a checkpoint.
 #[derive(PartialEq, Debug)]
 enum Standing {
     Signed(Signature),
@@ -64,16 +64,18 @@ enum Standing {
     Contradicts,
 }
 
-/// How often it is looked who signed.
+/// The interval at which signatures are polled.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Nodes that run sign within this: nobody waits longer for one that does not.
+/// How long to wait for all members. A running node signs within this time.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 impl NodeSignatures {
-    /// So many signatures are kept: of checkpoints that are asked for at the same time, each is looked for.
+    /// The number of signatures retained, so that concurrent requests for different checkpoints each find
+    /// theirs.
     pub const KEPT: usize = 16;
 
-    /// What the node with this name signed; `None` where there is nothing that a holder of the keyring wrote.
+    /// Reads the named node's signatures. Returns `None` if there are none, or they were not written with the
+    /// keyring.
     pub fn read(view: &StateView, keyring: &Keyring, node: &str) -> io::Result<Option<Self>> {
         let Some(secret) = view.place(&place(node))?.and_then(|place| place.secret) else {
             return Ok(None);
@@ -99,14 +101,14 @@ impl NodeSignatures {
         self.signatures.drain(..excess);
     }
 
-    /// The operation that stores this in place of what is there.
+    /// Builds the operation that replaces the node's stored signatures with these.
     pub fn put(&self, view: &StateView, keyring: &Keyring, node: &str) -> io::Result<Operation> {
         let place = place(node);
         let present = view.place(&place)?.and_then(|place| place.secret);
         let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
         let (value, digest) = keyring.seal_value(secret, &Plaintext::new(codec::encode(self)));
         let create = Create {
-            // The place says all: there is no name to hide.
+            // The name key identifies the record, so it needs no encrypted name.
             name: Sealed::nothing(),
             metadata: None,
             settings: SecretSettings {
@@ -151,14 +153,14 @@ impl NodeSignatures {
 }
 
 impl VerifierKeys {
-    /// Those of a cluster.
+    /// Reads a cluster's keys.
     pub fn read(cluster: &Cluster, keyring: &Keyring) -> io::Result<Self> {
         let view = cluster.view();
         let log = Log::of(&view, keyring)?;
         let mut nodes = Vec::new();
         for node in members(cluster) {
             let stored = NodeSignatures::read(&view, keyring, &node)?;
-            // After a restore there are those of before.
+            // Skip keys that were stored before a restore.
             let name = format!("{}+", node_key_name(&log.name, &node));
             let stored = stored.filter(|stored| stored.key.starts_with(&name));
             nodes.extend(stored.map(|stored| stored.key));
@@ -180,20 +182,20 @@ impl VerifierKeys {
         })
     }
 
-    /// All that ever signed as the log, or as one that it goes on from.
+    /// Returns every key that ever signed as this log, or as a log that it continues.
     pub fn of_log(&self) -> Vec<String> {
         [slice::from_ref(&self.log), &self.former, &self.former_logs].concat()
     }
 
-    /// As whoever verifies is given them: the log's first, and none that leaked.
+    /// Returns the keys to give to verifiers: the log's, then the nodes'. Leaked keys are excluded.
     pub fn all(&self) -> Vec<String> {
         [slice::from_ref(&self.log), &self.nodes].concat()
     }
 }
 
 impl Cosigned {
-    /// Waits until every member signed a checkpoint, and tells who did. After [`PATIENCE`] a majority is enough, and at
-    /// the deadline whatever there is.
+    /// Waits until every member has signed the checkpoint. After [`ALL_SIGNATURES_TIMEOUT`] a quorum is
+    /// enough, and at the deadline it returns whatever it has.
     pub async fn collect(
         cluster: &Cluster,
         keyring: &Keyring,
@@ -213,7 +215,7 @@ impl Cosigned {
         }
     }
 
-    /// The checkpoint with the log's signature and these.
+    /// Formats the signed note, with the log's signature followed by the nodes'.
     pub fn note(&self, keyring: &Keyring, checkpoint: &Checkpoint) -> String {
         let of_log = CheckpointKey::of_log(keyring, &checkpoint.origin).sign(checkpoint);
         checkpoint.note(&[&[of_log][..], &self.signatures].concat())
@@ -243,7 +245,7 @@ impl Cosigned {
     }
 }
 
-/// The names of the cluster's members, in order.
+/// Returns the names of the cluster's members.
 pub fn members(cluster: &Cluster) -> BTreeSet<String> {
     let name = |member: &Member| member.record.name.clone();
     cluster
@@ -256,7 +258,8 @@ pub fn members(cluster: &Cluster) -> BTreeSet<String> {
         .collect()
 }
 
-/// Where a node's signatures lie. The core knows the names of nodes: there is nothing to hide.
+/// Returns the name key of a node's signatures. A plain hash is enough, because the state machine knows the
+/// nodes' names.
 fn place(node: &str) -> Place {
     let hash = Sha256::digest(node);
     let mut name = [0; 16];
@@ -306,7 +309,7 @@ mod tests {
         assert_eq!(stored.standing(&other, "n1"), Standing::Contradicts);
     }
 
-    /// What an earlier build stored is read, where it lay.
+    /// The stored bytes and the name key must not change, so that existing data stays readable.
     #[test]
     fn the_stored_form_is_fixed() {
         let stored = NodeSignatures {

@@ -1,19 +1,19 @@
-//! Where C2SP's tlog-tiles has a tile: `tile/LEVEL/NUMBER`, the number in groups of three digits, and `.p/WIDTH`
-//! after it where the tile is not full.
+//! Tile paths in C2SP's tlog-tiles layout: `tile/LEVEL/NUMBER`, with the number in groups of three digits,
+//! followed by `.p/WIDTH` for a partial tile.
 
 use conclave_cluster::audit::{TILE_HASHES, TILE_HEIGHT};
 use tlog_tiles::Tile;
 
-/// Hashes of a full tile.
+/// The number of hashes in a full tile.
 pub const FULL_WIDTH: u32 = TILE_HASHES as u32;
 
 /// The path of a tile.
 pub fn tile_path(tile: &Tile) -> String {
-    // The library names the height too, as Go's checksum database does.
+    // The library's path includes the height, as Go's checksum database does.
     tile.path().replacen(&format!("tile/{TILE_HEIGHT}/"), "tile/", 1)
 }
 
-/// The tile at a path; `None` where none can be. (The library's own reader panics at some paths.)
+/// Parses a tile path, or returns `None` if it is invalid. The library's own parser panics on some paths.
 pub fn tile_at(path: &str) -> Option<Tile> {
     let (level, rest) = path.strip_prefix("tile/")?.split_once('/')?;
     let (number, width) = match rest.split_once(".p/") {
@@ -29,7 +29,7 @@ pub fn tile_at(path: &str) -> Option<Tile> {
         return None;
     }
     let tile = Tile::new(TILE_HEIGHT, level, digits.parse().ok()?, width, false);
-    // Each has one path only.
+    // Accept only the canonical spelling.
     (tile_path(&tile) == path).then_some(tile)
 }
 

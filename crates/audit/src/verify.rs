@@ -1,8 +1,8 @@
-//! Verifies a bundle without a cluster: against a checkpoint that the given keys signed, record by record.
+//! Verifies an audit bundle offline, entry by entry, against a checkpoint that the given keys signed.
 //!
-//! The invariant: a bundle without a fault holds every record of what it says to be about, as it was written. Each
-//! record has a proof of its own, so that a wrong one is named and the others still count. What a bundle is about
-//! is no part of any proof: whoever verifies has to look whether it is what they asked for.
+//! Invariant: a bundle without faults holds every entry in its declared scope, unaltered. Each entry has its
+//! own proof, so a bad entry is identified and the others stay valid. No proof covers the scope itself, so
+//! the user must check that it is the one they requested.
 
 use super::{
     PlainRecord,
@@ -25,48 +25,49 @@ use std::{
 };
 use tlog_tiles::Hash;
 
-/// Reads a bundle line by line.
+/// Verifies a bundle line by line.
 pub struct Verifier {
     beginning: Beginning,
     checkpoint: Checkpoint,
     secret: Option<FullName>,
-    /// Numbers in the tree; in a bundle about one secret, the running count of its records.
+    /// The positions seen: leaf indexes or, in a bundle about one secret, that secret's sequence numbers.
     positions: BTreeSet<u64>,
-    /// What records commit to, of which none stands twice: the beginnings, which are enough.
+    /// The first 128 bits of each commitment, which suffice to detect duplicates.
     commitments: HashSet<u128>,
     first: Option<Seen>,
     last: Option<Seen>,
-    /// Records from before and from after the time that was asked for: one of each at most, as neighbours.
+    /// The number of entries before and after the requested time range. One neighbour is allowed on each
+    /// side.
     neighbours: [u64; 2],
-    /// Leaf and claimed position of records that are not in the tree.
+    /// The leaf index and claimed position of each entry whose proof failed.
     altered: Vec<(u64, Option<u64>)>,
     faults: Vec<Fault>,
     has_ended: bool,
 }
 
-/// What a bundle turned out to be.
+/// The result of verifying a bundle.
 #[derive(Debug)]
 pub struct Report {
-    /// The tree that it was proven against.
+    /// The checkpoint that the entries were verified against.
     pub checkpoint: Checkpoint,
-    /// What it says to be about: all records, or those about a secret, of a time.
+    /// The secret that the bundle claims to cover. `None` means all entries.
     pub secret: Option<String>,
-    /// In milliseconds since 1970.
+    /// The start of the claimed time range, in Unix milliseconds.
     pub since_ms: Option<u64>,
-    /// In milliseconds since 1970, excluded.
+    /// The exclusive end of the claimed time range, in Unix milliseconds.
     pub until_ms: Option<u64>,
-    /// Numbers in the tree, where it is a part of an archive.
+    /// The range of leaves, if the bundle is part of an archive.
     pub leaves: Option<Range<u64>>,
-    /// How many records it has, without their neighbours.
+    /// The number of entries, not counting the neighbours of the time range.
     pub records: u64,
-    /// What was pruned, where that is allowed.
+    /// The gap left by pruning, if pruning was allowed.
     pub allowed: Option<Fault>,
-    /// What is wrong with it; nothing, if all of it is proven.
+    /// The faults found. Empty if the whole bundle is proven.
     pub faults: Vec<Fault>,
 }
 
-/// What is wrong with a bundle. A position is a record's number in the tree, or, in a bundle about one secret, the
-/// running count of its records.
+/// A defect in a bundle. A position is a leaf index or, in a bundle about one secret, that secret's sequence
+/// number.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fault {
     #[error("line {line} is not part of a bundle: {reason}")]
@@ -137,7 +138,7 @@ pub enum VerifyError {
     Checkpoint(#[from] CheckpointError),
 }
 
-/// So many faults are named.
+/// The maximum number of faults reported.
 const FAULTS_MAX: usize = 1000;
 
 #[derive(Clone, Copy)]
@@ -146,12 +147,12 @@ struct Seen {
     time_ms: u64,
     place: Option<Place>,
     leaf_hash: [u8; HASH_BYTES],
-    /// Of the record before it about the same place.
+    /// The leaf hash of the previous entry with the same name key.
     previous_leaf: [u8; HASH_BYTES],
 }
 
 impl Verifier {
-    /// Begins with the first line. `previous` is a checkpoint that the log must continue.
+    /// Parses the header line and verifies its checkpoint. The log must continue the checkpoint `previous`.
     pub fn begin(line: &str, keys: &[String], previous: Option<&Checkpoint>) -> Result<Self, VerifyError> {
         let beginning: Beginning = serde_json::from_str(line).map_err(|error| no_bundle(&error))?;
         if beginning.conclave_audit_bundle != FORMAT {
@@ -161,7 +162,7 @@ impl Verifier {
         Self::of(beginning, checkpoint, previous)
     }
 
-    /// Begins without a look at who signed, for whoever writes a bundle and wants to know whether it is whole.
+    /// Starts without checking signatures, so that a bundle's writer can check that it is complete.
     pub fn of_own(beginning: Beginning) -> Result<Self, VerifyError> {
         let checkpoint = Checkpoint::read_unverified(&beginning.checkpoint)?;
         Self::of(beginning, checkpoint, None)
@@ -195,11 +196,11 @@ impl Verifier {
         })
     }
 
-    /// Reads the next line, which has this number.
+    /// Verifies the next line. `number` is its line number.
     pub fn read(&mut self, number: u64, line: &str) {
         let malformed = |reason: &str| Fault::Malformed {
             line: number,
-            // It has words of whoever wrote the line.
+            // The reason can quote untrusted input.
             reason: reason.escape_debug().to_string(),
         };
         if self.has_ended {
@@ -215,22 +216,24 @@ impl Verifier {
         }
     }
 
-    /// Whether the last line was read.
+    /// Whether the trailer was read.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
 
-    /// The last record was added.
+    /// Marks the bundle as complete, in place of a trailer line.
     pub fn end(&mut self) {
         self.has_ended = true;
     }
 
-    /// Ends after the last line. What the cluster says to have pruned is a fault unless that is allowed.
+    /// Checks for missing entries and returns the report. Pruned entries are a fault unless `allow_pruned` is
+    /// set.
     pub fn finish(mut self, allow_pruned: bool) -> Report {
         if !self.has_ended {
             self.fault(Fault::CutOff);
         }
-        // Beside the real one an altered record was added; else it stands in the real one's place.
+        // An entry with a bad proof was inserted if the real one is present too. Otherwise it replaced the
+        // real one.
         for (leaf, position) in mem::take(&mut self.altered) {
             let is_added = position.is_some_and(|position| !self.positions.insert(position));
             self.fault(if is_added {
@@ -256,7 +259,7 @@ impl Verifier {
             (false, Some(end), Some(last)) if last + 1 < end => {
                 self.fault(Fault::Missing(last + 1..=end - 1))
             }
-            // An altered one stands there.
+            // An altered entry is in the last position and was already reported.
             (false, Some(end), Some(last)) if last + 1 == end => {}
             (false, ..) => self.fault(Fault::EndUnproven),
         }
@@ -272,7 +275,7 @@ impl Verifier {
         }
     }
 
-    /// Adds the next record.
+    /// Verifies the next entry.
     pub fn add(&mut self, line: &ProvenRecord) {
         let (leaf, size) = (line.leaf, self.checkpoint.roots.size);
         if leaf >= size {
@@ -320,8 +323,8 @@ impl Verifier {
         }
     }
 
-    /// What it says of its caller is said of nobody else's record. (Somebody with a node's certificate and no keys can
-    /// have that of another record written beside his own command.)
+    /// Checks that the entry's caller details belong to it and to no other entry. An attacker with a node
+    /// certificate but no keys can attach another entry's details to their own command.
     fn check_caller(&mut self, line: &ProvenRecord, record: &AuditRecord) {
         let leaf = line.leaf;
         let plain = line.opening.as_ref();
@@ -335,13 +338,13 @@ impl Verifier {
         }
     }
 
-    /// What stands beside the proven bytes, to be read, says what they say.
+    /// Checks that the human-readable fields match the proven preimage.
     fn check_what_is_shown(&mut self, line: &ProvenRecord, record: &AuditRecord) {
         let leaf = line.leaf;
         let is_opened = match &line.opening {
             Some(opening) => commitment(opening.salt.0, opening.plain.as_bytes()) == record.commitment,
             None => {
-                // What the cluster writes itself has nothing sealed.
+                // Entries that the cluster writes itself have no encrypted details.
                 if record.commitment != [0; HASH_BYTES] && self.outside(record.time_ms).is_none() {
                     self.fault(Fault::Unopened { leaf });
                 }
@@ -360,7 +363,7 @@ impl Verifier {
         }
     }
 
-    /// Only neighbours are from another time.
+    /// Checks that only the two neighbours are outside the time range.
     fn check_time(&mut self, leaf: u64, time_ms: u64) {
         let Some(side) = self.outside(time_ms) else {
             return;
@@ -371,7 +374,8 @@ impl Verifier {
         }
     }
 
-    /// By its name, which only its opening shows, and by its place, which is the same for all.
+    /// Whether the entry has the secret's name in its decrypted details, and the same name key as the other
+    /// entries.
     fn is_about_the_secret(&self, line: &ProvenRecord, record: &AuditRecord) -> bool {
         let plain = line.opening.as_ref();
         let plain = plain.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
@@ -381,7 +385,7 @@ impl Verifier {
         is_named && is_at_place && record.place.is_some()
     }
 
-    /// Each position once, one after the other. Answers whether this one is new.
+    /// Checks that positions are unique and ascending. Returns whether this one is new.
     fn check_order(&mut self, leaf: u64, seen: Seen) -> bool {
         let is_new = self.positions.insert(seen.position);
         if self.last.is_none_or(|last| last.position < seen.position) {
@@ -399,12 +403,12 @@ impl Verifier {
         is_new
     }
 
-    /// What the bundle is about, and lies before its first record.
+    /// Returns a fault if entries in the bundle's scope precede its first entry.
     fn missing_before(&self, first: &Seen) -> Option<Fault> {
         let roots = &self.checkpoint.roots;
         let until_ms = roots.gone_until_ms;
         let since_ms = self.beginning.since_ms.unwrap_or(0);
-        // An altered one may stand before it.
+        // An altered entry can precede the first valid one.
         let position = self
             .positions
             .first()
@@ -428,7 +432,7 @@ impl Verifier {
         }
     }
 
-    /// When the record about the same secret was made that came before this one, if it was pruned.
+    /// Returns the time of the secret's previous entry, if that was pruned.
     fn pruned_before(&self, first: &Seen) -> Option<u64> {
         let Preimage(pruned) = self.beginning.pruned.as_ref()?;
         let (_, record) = read_preimage(pruned).filter(|_| leaf_hash(pruned) == first.previous_leaf)?;
@@ -442,7 +446,8 @@ impl Verifier {
         }
     }
 
-    /// Where a bundle about all records has to end, if that does not depend on their times.
+    /// Returns the exclusive leaf index at which the bundle must end, unless that depends on a secret or an
+    /// end time.
     fn signed_end(&self) -> Option<u64> {
         let Beginning { leaves, until_ms, .. } = &self.beginning;
         let end = leaves
@@ -451,7 +456,7 @@ impl Verifier {
         (self.secret.is_none() && until_ms.is_none()).then_some(end)
     }
 
-    /// Whether nothing that the bundle is about can lie after this record.
+    /// Whether it is proven that no entry in the bundle's scope follows this one.
     fn is_the_end(&self, last: &Seen) -> bool {
         if self
             .beginning
@@ -472,7 +477,7 @@ impl Verifier {
         proof.root(path) == Some(roots.places)
     }
 
-    /// On which side a time lies of the one that was asked for: 0 before, 1 after.
+    /// Returns 0 if the time is before the requested range, 1 if it is after, and `None` if it is inside.
     fn outside(&self, time_ms: u64) -> Option<usize> {
         let Beginning {
             since_ms, until_ms, ..
@@ -492,7 +497,7 @@ impl Verifier {
 }
 
 impl Report {
-    /// That of a part of an archive, together with that of the part that comes next.
+    /// Merges this report on an archive bundle with the report on the next bundle.
     pub fn followed_by(mut self, next: Self) -> Self {
         let parts = self.leaves.zip(next.leaves.clone());
         self.faults.extend(parts.as_ref().and_then(|(leaves, following)| {
@@ -516,12 +521,11 @@ impl Report {
 }
 
 fn no_bundle(reason: &serde_json::Error) -> VerifyError {
-    // It has words of whoever wrote the line.
+    // The reason can quote untrusted input.
     VerifyError::NoBundle(reason.to_string().escape_debug().to_string())
 }
 
-/// What is wrong, if a checkpoint cannot be a later one of the same log, or of one that goes on from it, whatever the
-/// records are.
+/// Returns a fault if the names and sizes alone show that `now` cannot continue `previous`.
 pub fn no_later_one(now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
     let goes_on = |before: &Continued| before.log == previous.origin && previous.roots.size <= before.records;
     if previous.origin != now.origin && !now.continues.iter().any(goes_on) {
@@ -533,7 +537,7 @@ pub fn no_later_one(now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
     }
 }
 
-/// What is wrong, if it is not shown that the log continues an earlier checkpoint.
+/// Returns a fault unless the bundle proves that its log continues `previous`.
 fn broken_continuation(beginning: &Beginning, now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
     if let Some(fault) = no_later_one(now, previous) {
         return Some(fault);
@@ -550,7 +554,7 @@ fn broken_continuation(beginning: &Beginning, now: &Checkpoint, previous: &Check
     checked.is_err().then_some(Fault::NotContinued)
 }
 
-/// A time in milliseconds since 1970, for people.
+/// Formats a time in Unix milliseconds for display.
 pub fn written(time_ms: u64) -> String {
     timestamp(time_ms).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
 }

@@ -22,7 +22,7 @@ impl From<&crate::AuditEntry> for AuditEntry {
             remote: plain.map(|plain| plain.remote.clone()),
             api: plain.map(|plain| plain.api.clone()),
             asked: plain.and_then(|plain| {
-                // Which token it was the principal says.
+                // The principal already identifies the token.
                 let mut asked = plain.asked.clone()?;
                 (asked.token, asked.policies) = (None, Vec::new());
                 Some(asked)

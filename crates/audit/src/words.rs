@@ -1,4 +1,4 @@
-//! Actions and outcomes in the words that people read and write.
+//! The names of audit actions and outcomes, as used in output and filters.
 
 use conclave_cluster::model::{Action, OutcomeKind};
 
@@ -34,22 +34,22 @@ const OUTCOMES: [(OutcomeKind, &str); OutcomeKind::ALL.len()] = [
     (OutcomeKind::Abandoned, "abandoned"),
 ];
 
-/// The word for an action.
+/// Returns the name of an action.
 pub fn action_word(action: Action) -> &'static str {
     word(&ACTIONS, action)
 }
 
-/// The word for an outcome.
+/// Returns the name of an outcome.
 pub fn outcome_word(outcome: OutcomeKind) -> &'static str {
     word(&OUTCOMES, outcome)
 }
 
-/// The action that a word names.
+/// Parses the name of an action.
 pub fn action_named(word: &str) -> Option<Action> {
     named(&ACTIONS, word)
 }
 
-/// The outcome that a word names.
+/// Parses the name of an outcome.
 pub fn outcome_named(word: &str) -> Option<OutcomeKind> {
     named(&OUTCOMES, word)
 }
