@@ -1,4 +1,4 @@
-//! Names below a folder of a store, from one name on, so many at a time.
+//! A resumable scan over the secret names of a store that have a given prefix.
 
 use super::{
     shelf::Shelf,
@@ -6,38 +6,38 @@ use super::{
 };
 use conclave_types::name::SecretName;
 
-/// How far down a folder is looked into.
+/// Whether a listing is recursive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Depth {
-    /// What lies directly in it: names without the folder's, and folders with a `/` at their end. A name that ends in `/`
-    /// shows only as a folder.
+    /// Direct children only, relative to the folder. Subfolders end in `/`. A name that ends in `/` appears
+    /// only as a folder.
     Folder,
-    /// Each name below it, without the folder's.
+    /// All descendants, relative to the folder.
     All,
 }
 
-/// What lies below a folder of a store, in byte order.
+/// The state of a scan over names, in byte order.
 ///
-/// It takes as long as there are entries asked for, and names that are not shown.
+/// Its cost is proportional to the entries returned plus the names filtered out.
 pub struct Below<'f> {
-    /// What all names begin with that are looked at.
+    /// The prefix of all scanned names.
     prefix: &'f str,
-    /// What entries do not repeat of them.
+    /// The part that is stripped from each result.
     folder: &'f str,
     depth: Depth,
     /// Whether names with a `/` after the prefix are skipped.
     skips_subfolders: bool,
-    /// The next name to look at is this or a later one.
+    /// The inclusive lower bound of the next name to scan.
     from: String,
-    /// What was found so far.
+    /// The results so far.
     pub entries: Vec<String>,
 }
 
 impl<'f> Below<'f> {
-    /// Nothing yet of a folder, which is empty or ends in `/`: what comes behind the entry `after`.
+    /// Starts a scan of `folder`, which is empty or ends in `/`, after the entry `after`.
     pub fn new(folder: &'f str, depth: Depth, after: &str) -> Self {
         let from = match after.split_once('/') {
-            // Whatever lies in that folder is behind it, and not shown again.
+            // The cursor is in a subfolder that was already returned, so skip all of it.
             Some((passed, _)) if depth == Depth::Folder => behind_folder(&format!("{folder}{passed}/")),
             _ if after.is_empty() => folder.to_owned(),
             _ => behind(&format!("{folder}{after}")),
@@ -52,7 +52,7 @@ impl<'f> Below<'f> {
         }
     }
 
-    /// Nothing yet of all names that begin so: what comes behind the name `after`.
+    /// Starts a scan of all names with this prefix, after the name `after`.
     pub fn beginning(prefix: &'f str, after: &str) -> Self {
         Self {
             prefix,
@@ -64,7 +64,7 @@ impl<'f> Below<'f> {
         }
     }
 
-    /// The same without the names in subfolders of the prefix. Each subfolder costs one lookup, whatever its size.
+    /// Skips the names in subfolders of the prefix. Each subfolder costs one lookup, whatever its size.
     pub fn without_subfolders(self) -> Self {
         Self {
             skips_subfolders: true,
@@ -72,7 +72,8 @@ impl<'f> Below<'f> {
         }
     }
 
-    /// Goes on until so many entries are found or so many names looked at. Answers whether anything may be left.
+    /// Continues until there are `entries_max` results or `names_max` names were scanned. Returns whether
+    /// more may remain.
     pub fn look(
         &mut self,
         shelf: &Shelf,
@@ -89,7 +90,7 @@ impl<'f> Below<'f> {
                 }
                 let rest = &name[self.folder.len()..];
                 if names_max == 0 {
-                    // This one was not looked at.
+                    // Resume at this name.
                     name.clone_into(&mut self.from);
                     return true;
                 }
@@ -206,7 +207,7 @@ mod tests {
         Shelf::of(&entries.collect::<Vec<_>>())
     }
 
-    /// Everything, looked for by ever so many names at once.
+    /// Scans to the end in steps of a limited number of names.
     fn all_below(
         names: &Shelf,
         folder: &str,
@@ -226,7 +227,7 @@ mod tests {
     }
 
     proptest! {
-        /// All entries, in byte order, and from each on the same ones.
+        /// All entries are returned in byte order, and resuming after any of them returns the rest.
         #[test]
         fn pages_follow_one_another(
             texts in prop::collection::btree_set("[a/é0-]{1,6}", 0..30),

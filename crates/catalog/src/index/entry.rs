@@ -1,4 +1,4 @@
-//! A secret, as the index has it: little, for there may be millions.
+//! One secret's entry in the name index. It is compact, because there can be millions.
 
 use super::HeldVersions;
 use crate::metadata::Removal;
@@ -6,62 +6,62 @@ use conclave_cluster::model::{SecretId, SecretSettings};
 use conclave_types::name::{SecretName, StorePath};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A secret that has a name. It never changes but for what is remembered of its versions.
+/// An indexed secret. It is immutable except for the cache of its versions.
 pub struct Entry {
-    /// Its id.
+    /// The secret's ID.
     pub secret: SecretId,
-    /// Where it lies, or lay before it was deleted.
+    /// The store that holds the secret, or held it before its soft delete.
     pub store: Arc<StorePath>,
-    /// Its name there.
+    /// The name within the store.
     pub name: SecretName,
-    /// State time in milliseconds when it was made.
+    /// The creation time in state time, in milliseconds.
     pub made_ms: u64,
-    /// Nothing is said of most.
+    /// Boxed, because most secrets have no metadata.
     said: Option<Box<Said>>,
-    /// Most are never listed.
+    /// Boxed, because most secrets are never listed.
     seen: Mutex<Option<Box<Seen>>>,
 }
 
-/// What is said of a secret, as far as listings show it or look for it.
+/// The metadata that listings show or filter by.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Said {
-    /// In words.
+    /// A free-form description.
     pub description: Box<str>,
-    /// By which it is found.
+    /// The tags that listings can filter by.
     pub tags: Box<[Box<str>]>,
-    /// What kind of secret a dialect takes it for.
+    /// The secret's type in an API that has types.
     pub kind: Box<str>,
     /// The products that own it in Scaleway's API.
     pub used_by: Box<[Box<str>]>,
-    /// State time in milliseconds when a caller last changed this, or its name; 0: never.
+    /// When a caller last changed the metadata or the name, in state time milliseconds; 0 if never.
     pub changed_ms: u64,
-    /// Whether it is protected, and how its versions end by themselves; nothing else.
+    /// Only the protection flag and the default expiry of versions are set.
     pub settings: SecretSettings,
-    /// Set while it is deleted recoverably.
+    /// Set while the secret is soft-deleted.
     pub deletion: Option<Removal>,
 }
 
-/// What was read of a secret's versions.
+/// A cached summary of a secret's versions.
 #[derive(Clone, Default)]
 pub struct Seen {
-    /// Which there are.
+    /// The existing versions.
     pub versions: HeldVersions,
-    /// How many are not destroyed.
+    /// The number of versions that are not destroyed.
     pub count: u32,
-    /// State time in milliseconds from which it has to be read again, also if nobody writes the secret.
+    /// When this summary becomes stale even without a write, in state time milliseconds.
     pub until_ms: u64,
-    /// How many entries of the log were in the state that it was read from.
+    /// The number of Raft entries applied to the state that it was read from.
     pub entries: u64,
 }
 
 #[cfg(test)]
 thread_local! {
-    /// How often a test looked at what an entry says: what listings cost.
+    /// Counts accesses to entries, so that tests can measure the cost of a listing.
     pub static LOOKS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
 impl Entry {
-    /// One of whose versions nothing was read yet.
+    /// Creates an entry with no cached versions.
     pub fn new(secret: SecretId, store: Arc<StorePath>, name: SecretName, made_ms: u64, said: Said) -> Self {
         Self {
             secret,
@@ -73,7 +73,7 @@ impl Entry {
         }
     }
 
-    /// Whether another says the same of the same secret.
+    /// Whether two entries are equal, apart from their cached versions.
     pub fn is_same_as(&self, other: &Self) -> bool {
         self.secret == other.secret
             && self.name == other.name
@@ -82,26 +82,26 @@ impl Entry {
             && self.said == other.said
     }
 
-    /// What is said of it, unless that is nothing.
+    /// Returns the metadata, or `None` if it is empty.
     pub fn said(&self) -> Option<&Said> {
         #[cfg(test)]
         LOOKS.set(LOOKS.get() + 1);
         self.said.as_deref()
     }
 
-    /// Its deletion, while that can be undone.
+    /// Returns the soft delete, if the secret is soft-deleted.
     pub fn deletion(&self) -> Option<Removal> {
         self.said()?.deletion
     }
 
-    /// State time in milliseconds when a caller last changed anything but its versions.
+    /// When a caller last changed anything but the versions, in state time milliseconds.
     pub fn updated_ms(&self) -> u64 {
         let said = self.said();
         let deleted_ms = said.and_then(|said| Some(said.deletion?.since_ms));
         deleted_ms.unwrap_or_else(|| said.map_or(0, |said| said.changed_ms).max(self.made_ms))
     }
 
-    /// The folder that it lies in, which is empty or ends in `/`, and its name there.
+    /// Splits the name into its folder, which is empty or ends in `/`, and its last segment.
     pub fn path(&self) -> (&str, &str) {
         #[cfg(test)]
         LOOKS.set(LOOKS.get() + 1);
@@ -110,12 +110,12 @@ impl Entry {
         name.split_at(slash.map_or(0, |slash| slash + 1))
     }
 
-    /// What was last read of its versions, if anything was.
+    /// Returns the cached summary of the versions, if any.
     pub fn seen(&self) -> Option<Seen> {
         self.lock().as_deref().cloned()
     }
 
-    /// Notes what was read of its versions, unless something newer is noted.
+    /// Caches a summary of the versions, unless a newer one is cached.
     pub fn note(&self, seen: &Seen) {
         let mut noted = self.lock();
         if noted.as_ref().is_none_or(|noted| noted.entries <= seen.entries) {
@@ -129,7 +129,7 @@ impl Entry {
 }
 
 impl Said {
-    /// Whether versions end by themselves, unless they say otherwise.
+    /// Whether new versions expire by default, by time or by number of reads.
     pub fn is_ephemeral(&self) -> bool {
         self.settings.default_lifetime_ms.is_some() || self.settings.default_disclosures.is_some()
     }

@@ -1,4 +1,6 @@
-//! What the index costs: `cargo test --release --workspace --lib index::figures -- --ignored --nocapture`
+//! Measures the name index's memory per secret and time per page.
+//!
+//! Run it with `cargo test --release --workspace --lib index::figures -- --ignored --nocapture`.
 
 use super::{
     OrderBy, Part, Selection,
@@ -96,7 +98,7 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
     take("an exact name", one);
 }
 
-/// The memory of this process that is in use.
+/// Returns the resident set size of this process.
 fn resident_bytes() -> u64 {
     let status = fs::read_to_string("/proc/self/status").expect("Linux has it");
     let line = status

@@ -1,13 +1,13 @@
-//! Folders and tags of a store: what secrets are found by.
+//! Lists the folders and the tags of a store.
 
 use super::{entry::Entry, paths::Paths, selection::Sight, sorted::behind};
 
-/// So many secrets of a folder are passed one by one before it is looked for the next one.
+/// After this many secrets in one subfolder, the scan seeks to the next subfolder.
 const STEPS: usize = 16;
 
 impl Paths {
-    /// The folders directly in a folder, which is empty or ends in `/`, in byte order: those in which a wanted secret lies,
-    /// however far down.
+    /// Returns, in byte order, the direct subfolders of `folder` that contain a matching secret at any depth.
+    /// `folder` is empty or ends in `/`.
     pub fn folders(&self, folder: &str, mut is_wanted: impl FnMut(&Entry) -> bool) -> Vec<String> {
         let mut folders: Vec<String> = Vec::new();
         let mut from = behind(folder);
@@ -35,12 +35,12 @@ impl Paths {
                 None => break,
             }
         }
-        // They lie in the order of their paths, where a slash follows each: `a-/` is before `a/`.
+        // The scan finds them in the order of their paths, which end in a slash: `a-/` sorts before `a/`.
         folders.sort_unstable();
         folders
     }
 
-    /// The tags of what the caller sees, in byte order.
+    /// Returns the tags of the secrets that the caller may see, in byte order.
     pub fn tags_seen(&self, sight: &mut Sight<'_>) -> Vec<String> {
         let tags = self.tags();
         let seen = tags.filter(|(_, entries)| entries.entries().any(|entry| sight.shows(entry)));
@@ -81,7 +81,7 @@ mod tests {
         }
     }
 
-    /// A folder of many is passed in one step.
+    /// A large folder is skipped with one seek.
     #[test]
     fn a_folder_costs_the_same_however_much_is_in_it() {
         let entries = (0_u32..5_000).map(|number| {

@@ -1,5 +1,5 @@
-//! What a listing shows of a secret's versions, in little memory: there may be millions of secrets, and of nearly all the
-//! versions follow one another.
+//! A secret's version numbers, stored as ranges. There can be millions of secrets, and nearly all have
+//! consecutive versions.
 
 use conclave_cluster::{
     model::{NumberRanges, Version},
@@ -7,17 +7,17 @@ use conclave_cluster::{
 };
 use std::{slice, sync::Arc};
 
-/// Which versions a secret holds, and which of them is active.
+/// A secret's existing versions and its active version.
 #[derive(Clone, Default)]
 pub struct HeldVersions {
     active: Option<Version>,
     held: Ranges,
 }
 
-/// First and last numbers.
+/// Inclusive ranges of version numbers.
 #[derive(Clone)]
 enum Ranges {
-    /// Or none, where the last is below the first.
+    /// One range. It is empty if its end is below its start.
     One((u32, u32)),
     Several(Arc<[(u32, u32)]>),
 }

@@ -1,27 +1,27 @@
-//! The ordered index of opened names, in memory: what a listing is made from.
+//! The name index: an ordered, in-memory index of decrypted secret names, which serves all listings.
 //!
-//! | file        | idea                                                                       |
-//! |-------------|----------------------------------------------------------------------------|
-//! | `state`     | what the index holds, and how it follows the local state                   |
-//! | `names`     | all secrets that have a name, by store and by id                           |
-//! | `entry`     | one of them, and what listings show of it                                  |
-//! | `held`      | which versions it has                                                      |
-//! | `shelf`     | the secrets of one store, by their names                                   |
-//! | `paths`     | the same in every other order, and by what is said of them                 |
-//! | `sorted`    | one such order                                                             |
-//! | `below`     | names below a folder, from one on                                          |
-//! | `selection` | secrets by what is said of them, a page at a time                          |
-//! | `folders`   | the folders and tags that there are                                        |
-//! | `selected`  | a page of secrets as it is shown                                           |
-//! | `versions`  | which versions the secrets of a listing have now                           |
+//! | module | purpose |
+//! |---|---|
+//! | `state` | the index's contents, and how they follow the local state |
+//! | `names` | all named secrets, by store and by ID |
+//! | `entry` | one secret and its listing metadata |
+//! | `version_ranges` | a secret's version numbers |
+//! | `store_index` | the secrets of one store, by name |
+//! | `paths` | secondary indexes: other sort orders, tags and types |
+//! | `sorted` | a set of entries in one sort order |
+//! | `prefix_scan` | a resumable scan of the names with a prefix |
+//! | `selection` | filtering and pagination by metadata |
+//! | `folders` | listing of folders and tags |
+//! | `selected` | the result pages of a selection |
+//! | `versions` | the cache of listed secrets' versions |
 //!
-//! It follows the local state: whoever asks brings it up to date first, by what the cluster reported
-//! as changed, so that it is never behind the state that the asker waited for. It is rebuilt when
-//! reports were missed, when a snapshot replaced the state, and when the keyring became another.
-//! Names that do not open, or whose place is not theirs, are left out.
+//! Each query first applies the changes that the cluster has reported, so the index is never behind the state
+//! that the caller waited for. The index is rebuilt if notifications were missed, a snapshot replaced the
+//! state, or the keyring changed. Names that cannot be decrypted, or do not match their name key, are
+//! omitted.
 //!
-//! A listing also shows which versions a secret has. That is remembered beside its name, and read again only where the
-//! secret was written since.
+//! Listings also show a secret's versions. They are cached with the name, and reread only if the secret was
+//! written since.
 
 mod below;
 mod entry;
@@ -54,22 +54,22 @@ use std::{
     sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
-/// The index of one node.
+/// A node's index of secret names.
 pub struct NameIndex {
     cluster: Cluster,
     sealer: Arc<Sealer>,
     state: RwLock<State>,
 }
 
-/// What the index has.
+/// The result of an index query.
 pub struct Found<T> {
-    /// That.
+    /// The matches.
     pub found: T,
-    /// False when some name anywhere did not open under the keyring in use.
+    /// False if any name, in any store, could not be decrypted with the current keyring.
     pub is_complete: bool,
 }
 
-/// A secret of a store, in a listing: in byte order of their names.
+/// A secret in a listing. Listings are in byte order of the names.
 pub struct ListedSecret {
     /// Its name within the store.
     pub name: SecretName,
@@ -77,53 +77,53 @@ pub struct ListedSecret {
     pub versions: HeldVersions,
 }
 
-/// Which part of a store's names is asked for.
+/// A request for one page of a folder's contents.
 #[derive(Clone)]
 pub struct Section {
-    /// Below this: empty, or with a `/` at its end.
+    /// The folder: empty, or ending in `/`.
     pub folder: String,
-    /// How far down.
+    /// Whether the listing is recursive.
     pub depth: Depth,
-    /// From the first entry behind this one on, which need not be there.
+    /// The page starts after this entry, which need not exist.
     pub after: String,
-    /// So many entries at most.
+    /// The page size.
     pub limit: usize,
 }
 
-/// Names that are looked for.
+/// A request for one page of names that match a prefix and a substring.
 #[derive(Clone)]
 pub struct Search {
-    /// What they begin with.
+    /// The prefix that names must have.
     pub prefix: String,
-    /// What is anywhere in them.
+    /// The substring that names must contain.
     pub piece: String,
-    /// From the first one behind this on, which need not be there.
+    /// The page starts after this name, which need not exist.
     pub after: String,
-    /// So many at most.
+    /// The page size.
     pub limit: usize,
 }
 
-/// What lies below a folder of a store.
+/// One page of names.
 pub struct Entries {
-    /// In byte order, as their [`Depth`] says.
+    /// The names in byte order, in the form that their [`Depth`] describes.
     pub entries: Vec<String>,
-    /// Whether others follow.
+    /// Whether another page follows.
     pub has_more: bool,
 }
 
-/// Why the index is not up to date.
+/// Why the index could not be updated.
 #[derive(Debug, thiserror::Error)]
 pub enum IndexError {
-    /// There are no keys to open names with.
+    /// The node is sealed, so it cannot decrypt names.
     #[error(transparent)]
     Sealed(#[from] SealedReason),
-    /// Local damage.
+    /// The local state cannot be read.
     #[error(transparent)]
     State(#[from] io::Error),
 }
 
 impl NameIndex {
-    /// Names looked at for a page before others have their turn.
+    /// The number of names scanned before the lock is released.
     const LOOKED_AT_ONCE: usize = 4096;
 
     /// An empty index that follows the cluster in the background until the last handle is dropped.
@@ -138,8 +138,8 @@ impl NameIndex {
         index
     }
 
-    /// Brings the index up to what this node has applied, and returns the secrets of a store whose names pass the filter,
-    /// as they are at this state time in milliseconds or later. May read the whole state: not for an async thread.
+    /// Updates the index and returns the store's secrets whose names pass `filter`, as of state time `now_ms`
+    /// or later. It may read the whole state, so do not call it on an async thread.
     pub fn list(
         &self,
         store: &StorePath,
@@ -164,8 +164,8 @@ impl NameIndex {
         })
     }
 
-    /// Brings the index up to what this node has applied, and returns what lies below a folder of a store; only of names
-    /// that pass the filter. May read the whole state when it is first asked.
+    /// Updates the index and returns one page of a folder's contents, counting only names that pass `filter`.
+    /// The first call may read the whole state.
     pub fn page(
         &self,
         store: &StorePath,
@@ -176,7 +176,7 @@ impl NameIndex {
         self.look_below(store, below, section.limit, in_store(store, filter))
     }
 
-    /// As [`Self::page`], for names that are looked for.
+    /// Like [`Self::page`], for a search by prefix and substring.
     pub fn search(
         &self,
         store: &StorePath,
@@ -221,12 +221,13 @@ impl NameIndex {
         limit: usize,
         mut is_shown: impl FnMut(&SecretName) -> bool,
     ) -> Result<Found<Entries>, IndexError> {
-        // One more tells whether others follow.
+        // One extra result shows whether another page follows.
         let entries_max = limit.saturating_add(1);
         let is_complete = loop {
             let state = self.current()?;
             let store = state.names.store(store);
-            // Others have their turn between names of which the asker may see none.
+            // Release the lock between batches, because the caller may be allowed to see none of a long run
+            // of names.
             let has_more = store.is_some_and(|store| {
                 below.look(&store.present, entries_max, Self::LOOKED_AT_ONCE, &mut is_shown)
             });
@@ -243,12 +244,12 @@ impl NameIndex {
         })
     }
 
-    /// Drops all names, until somebody asks for them again.
+    /// Drops all names. The next query rebuilds the index.
     pub fn forget(&self) {
         self.lock().forget();
     }
 
-    /// How many names it holds.
+    /// Returns the number of indexed names.
     pub fn len(&self) -> usize {
         self.state
             .read()
@@ -257,15 +258,15 @@ impl NameIndex {
             .len()
     }
 
-    /// Whether it holds no name.
+    /// Whether the index holds no names.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What the index holds, as it is in the state that this node has now, or a later one.
+    /// Returns the index, updated to at least the state that this node has applied now.
     fn current(&self) -> Result<RwLockReadGuard<'_, State>, IndexError> {
         let keyring = self.sealer.keyring()?;
-        // Most find nothing that has to be read, and look beside one another.
+        // Fast path: most queries find the index current and share the read lock.
         if let Ok(state) = self.state.read()
             && state.is_current(&keyring)
         {
@@ -273,7 +274,7 @@ impl NameIndex {
         }
         loop {
             self.lock().catch_up(&self.cluster, &self.sealer)?;
-            // What was reported since then is later than the question.
+            // Changes reported after `catch_up` are newer than this query, so it need not wait for them.
             if let Ok(state) = self.state.read()
                 && state.is_read()
             {
@@ -283,7 +284,7 @@ impl NameIndex {
     }
 
     fn lock(&self) -> RwLockWriteGuard<'_, State> {
-        // A panic leaves it half updated at worst: it is then built anew.
+        // A panic can leave the index half updated, so rebuild it.
         self.state.write().unwrap_or_else(|poisoned| {
             self.state.clear_poison();
             let mut state = poisoned.into_inner();
@@ -293,7 +294,7 @@ impl NameIndex {
     }
 }
 
-/// What a filter of full names says of names in one store.
+/// Adapts a filter of full names to the names within one store.
 fn in_store(store: &StorePath, filter: impl Fn(&FullName) -> bool) -> impl FnMut(&SecretName) -> bool {
     let mut full_name: Option<FullName> = None;
     move |name| {

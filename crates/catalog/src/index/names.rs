@@ -1,4 +1,4 @@
-//! All secrets that have a name, by store and by id.
+//! The index of all named secrets, by store and by ID.
 
 use super::{
     entry::Entry,
@@ -9,8 +9,8 @@ use conclave_cluster::model::SecretId;
 use conclave_types::name::StorePath;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Which secret has which name. There may be millions: trees grow in small steps, while a hash table would be copied into
-/// one twice as large.
+/// All indexed secrets. There can be millions, so this uses trees: they grow in small steps, while a hash
+/// table would be copied into one twice as large.
 #[derive(Default)]
 pub struct Names {
     stores: BTreeMap<Arc<StorePath>, Store>,
@@ -20,9 +20,9 @@ pub struct Names {
 /// The secrets of a store.
 #[derive(Default)]
 pub struct Store {
-    /// Those that are there. No two have the same name.
+    /// The secrets that are not deleted. Their names are unique.
     pub present: Shelf,
-    /// Those that are deleted recoverably.
+    /// The soft-deleted secrets.
     pub deleted: Shelf,
 }
 
@@ -35,7 +35,7 @@ impl Order for BySecret {
 }
 
 impl Names {
-    /// All of these.
+    /// Builds the index from these entries.
     pub fn of(entries: &[Arc<Entry>]) -> Self {
         let mut stores: BTreeMap<Arc<StorePath>, [Vec<&Arc<Entry>>; 2]> = BTreeMap::new();
         for entry in entries {
@@ -55,7 +55,7 @@ impl Names {
         }
     }
 
-    /// Says something of a secret, instead of what was said before. Whoever had its name loses it.
+    /// Inserts or replaces a secret's entry. Another secret that had the same name is removed.
     pub fn insert(&mut self, entry: Entry) {
         let former = self.by_secret.with(&Key::of_secret(entry.secret));
         if former.is_some_and(|former| former.is_same_as(&entry)) {
@@ -76,7 +76,7 @@ impl Names {
         self.by_secret.insert(&entry);
     }
 
-    /// Takes a secret out, if it is there.
+    /// Removes a secret, if it is indexed.
     pub fn remove(&mut self, secret: SecretId) {
         let Some(entry) = self.by_secret.with(&Key::of_secret(secret)).cloned() else {
             return;
@@ -95,7 +95,7 @@ impl Names {
         self.stores.get(path)
     }
 
-    /// A store as others share it.
+    /// Interns a store path, so that entries share one allocation.
     pub fn shared(&self, path: StorePath) -> Arc<StorePath> {
         match self.stores.get_key_value(&path) {
             Some((path, _)) => path.clone(),
@@ -103,7 +103,7 @@ impl Names {
         }
     }
 
-    /// How many there are.
+    /// Returns the number of secrets.
     pub fn len(&self) -> usize {
         self.by_secret.len()
     }

@@ -1,5 +1,5 @@
-//! Secrets whose names are paths, which APIs with folders can say: in every order in which those list them, and by what is
-//! said of them.
+//! Secondary indexes for APIs that have folders: by each sort order, and by tag, type and expiry. They cover
+//! only secrets whose names are valid paths.
 
 use super::{
     entry::Entry,
@@ -8,45 +8,45 @@ use super::{
 use conclave_types::name::Folder;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What a list is ordered by. Where that is equal, by name and then by folder.
+/// The sort order of a listing. Ties are broken by name, then by folder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum OrderBy {
     /// By name without its folder.
     #[default]
     Name,
-    /// By the time when it was made.
+    /// By creation time.
     Made,
-    /// By the time of its last change, new versions aside.
+    /// By the time of the last change, not counting new versions.
     Updated,
 }
 
-/// Those of one [shelf](super::shelf).
+/// The secondary indexes of one [store index](super::store_index).
 pub struct Paths {
-    /// By their names without a folder.
+    /// Sorted by the last segment of the name.
     pub by_last: Sorted<ByLast>,
-    /// By the folders that they lie in.
+    /// Sorted by folder.
     pub by_folder: Sorted<ByFolder>,
     by_made: Sorted<ByMade>,
     by_updated: Sorted<ByUpdated>,
     marked: BTreeMap<Mark, Sorted<ByLast>>,
 }
 
-/// What is said of some secrets, so that they are found by it.
+/// An indexed attribute of a secret.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mark {
-    /// Their versions end by themselves.
+    /// The secret's versions expire by default.
     Ephemeral,
-    /// They are of this kind.
+    /// The secret has this type.
     Kind(Box<str>),
-    /// They have this tag.
+    /// The secret has this tag.
     Tag(Box<str>),
 }
 
-/// Secrets in some order.
+/// An iterator over secrets in a sort order.
 pub type Entries<'s> = Box<dyn DoubleEndedIterator<Item = &'s Arc<Entry>> + 's>;
 
 impl Mark {
-    /// Whether it is on a secret.
+    /// Whether the secret has this attribute.
     pub fn is_on(&self, entry: &Entry) -> bool {
         entry.said().is_some_and(|said| match self {
             Self::Ephemeral => said.is_ephemeral(),
@@ -55,7 +55,7 @@ impl Mark {
         })
     }
 
-    /// All that are on a secret.
+    /// Returns all indexed attributes of a secret.
     fn of(entry: &Entry) -> impl Iterator<Item = Self> {
         entry.said().into_iter().flat_map(|said| {
             let ephemeral = said.is_ephemeral().then_some(Self::Ephemeral);
@@ -67,7 +67,7 @@ impl Mark {
 }
 
 impl Paths {
-    /// Those of these whose names are paths.
+    /// Indexes the entries whose names are paths.
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
         let paths: Vec<&Arc<Entry>> = entries.into_iter().filter(|entry| is_path(entry)).collect();
         let mut marked: BTreeMap<Mark, Vec<&Arc<Entry>>> = BTreeMap::new();
@@ -100,7 +100,7 @@ impl Paths {
         }
     }
 
-    /// Takes a secret out.
+    /// Removes a secret.
     pub fn remove(&mut self, entry: &Entry) {
         self.by_last.remove(entry);
         self.by_folder.remove(entry);
@@ -116,7 +116,7 @@ impl Paths {
         }
     }
 
-    /// Secrets that have a mark.
+    /// Returns the secrets that have an attribute.
     pub fn marked(&self, mark: &Mark) -> Option<&Sorted<ByLast>> {
         self.marked.get(mark)
     }
@@ -132,7 +132,7 @@ impl Paths {
             })
     }
 
-    /// All of them, in an order.
+    /// Iterates over all secrets in the given order.
     pub fn ordered(&self, by: OrderBy) -> Entries<'_> {
         match by {
             OrderBy::Name => Box::new(self.by_last.entries()),
@@ -142,7 +142,7 @@ impl Paths {
     }
 }
 
-/// Compares two secrets by their places in an order.
+/// Compares two secrets in the given order.
 pub fn compare(by: OrderBy, a: &Entry, b: &Entry) -> std::cmp::Ordering {
     match by {
         OrderBy::Name => ByLast::key(a).cmp(&ByLast::key(b)),

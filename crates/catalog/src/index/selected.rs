@@ -1,4 +1,4 @@
-//! A page of secrets, with all that listings show of them.
+//! Queries of the name index that return secrets with their metadata, filtered by the caller's grants.
 
 use super::{
     Found, IndexError, NameIndex, OrderBy, Part, Selection, entry::Entry, in_store, selection::Sight,
@@ -14,51 +14,51 @@ use std::sync::Arc;
 
 /// A page of selected secrets.
 pub struct Selected {
-    /// In the order that was asked for.
+    /// The secrets, in the requested order.
     pub secrets: Vec<SelectedSecret>,
-    /// How many there are on all pages.
+    /// The number of matches on all pages.
     pub total: usize,
-    /// How many secrets of the store were not looked at, since their names are no paths.
+    /// The number of secrets in the store that were skipped because their names are not paths.
     pub left_out: usize,
 }
 
-/// A secret, with all that listings show of it. Not to be logged.
+/// A secret with the metadata that listings show. Never log it.
 pub struct SelectedSecret {
-    /// Its id.
+    /// The secret's ID.
     pub secret: SecretId,
     /// Its name within the store.
     pub name: SecretName,
-    /// State time in milliseconds when it was made.
+    /// The creation time in state time, in milliseconds.
     pub made_ms: u64,
-    /// State time in milliseconds when a caller last changed anything but its versions.
+    /// When a caller last changed anything but the versions, in state time milliseconds.
     pub updated_ms: u64,
-    /// How many versions are not destroyed.
+    /// The number of versions that are not destroyed.
     pub version_count: u32,
-    /// Whether it is protected, and how its versions end by themselves; nothing else.
+    /// Only the protection flag and the default expiry of versions are set.
     pub settings: SecretSettings,
-    /// Set while it is deleted recoverably.
+    /// Set while the secret is soft-deleted.
     pub deletion: Option<Removal>,
-    /// What callers say of it.
+    /// A free-form description.
     pub description: String,
-    /// By which it is found.
+    /// The tags that listings can filter by.
     pub tags: Vec<String>,
-    /// What kind of secret a dialect takes it for.
+    /// The secret's type in an API that has types.
     pub kind: String,
     /// The products that own it in Scaleway's API.
     pub used_by: Vec<String>,
 }
 
-/// One level of folders: these and the secrets directly in it.
+/// One page of a folder's direct children.
 pub struct Level {
-    /// Those of its folders that are on the page, in byte order, and before all secrets.
+    /// The subfolders on this page, in byte order. Subfolders come before all secrets.
     pub folders: Vec<String>,
-    /// Its secrets. All folders count in the total.
+    /// The secrets on this page. Its total includes all subfolders.
     pub selected: Selected,
 }
 
 impl NameIndex {
-    /// Brings the index up to what this node has applied, and returns a page of the secrets of a store that are asked for,
-    /// as far as these rights let their holder see them. May read the whole state when it is first asked.
+    /// Updates the index and returns a page of the store's matching secrets that `grants` allow the caller to
+    /// see. The first call may read the whole state.
     pub fn select(
         &self,
         store: &StorePath,
@@ -83,8 +83,8 @@ impl NameIndex {
         })
     }
 
-    /// As [`Self::select`], for what lies directly in a folder: first its folders in which such a secret lies, however far
-    /// down, then such secrets.
+    /// Like [`Self::select`], for a folder's direct children: first the subfolders that contain a match at
+    /// any depth, then the matching secrets.
     pub fn browse(
         &self,
         store: &StorePath,
@@ -135,8 +135,8 @@ impl NameIndex {
         })
     }
 
-    /// Brings the index up to what this node has applied, and returns the tags of the secrets that are there, in byte order,
-    /// as far as these rights let their holder see them. May read the whole state when it is first asked.
+    /// Updates the index and returns, in byte order, the tags of the undeleted secrets that `grants` allow
+    /// the caller to see. The first call may read the whole state.
     pub fn tags(&self, store: &StorePath, grants: &Grants) -> Result<Found<Vec<String>>, IndexError> {
         let (found, is_complete) = self.look(store, false, grants, |shelf, sight| {
             shelf.paths().tags_seen(sight)
@@ -144,7 +144,8 @@ impl NameIndex {
         Ok(Found { found, is_complete })
     }
 
-    /// Looks at the secrets of a store as these rights let their holder see them. Also tells whether all names opened.
+    /// Runs `look` on a store's index with the visibility that `grants` give. Also returns whether all names
+    /// could be decrypted.
     fn look<T: Default>(
         &self,
         store: &StorePath,
@@ -170,7 +171,7 @@ impl NameIndex {
         Ok((found.unwrap_or_default(), state.is_complete()))
     }
 
-    /// What listings show of these secrets.
+    /// Converts entries to their listing form.
     fn show(&self, found: Vec<Arc<Entry>>, now_ms: u64) -> Result<Vec<SelectedSecret>, IndexError> {
         let shown = self.see(found, now_ms)?.map(|(entry, seen)| {
             let said = entry.said().cloned().unwrap_or_default();

@@ -1,8 +1,8 @@
-//! Finding secrets by what is said of them: a page of them in some order, and how many there are in all.
+//! Filters a store's secrets by metadata, and returns one sorted page and the total count.
 //!
-//! What is kept together is counted without a look at each secret: those of one name, folder, tag or kind. So is what a
-//! caller may see, where that is everything or a folder. Only several conditions at once, or rights that are no folder,
-//! have a look at each secret of the smallest set.
+//! A single indexed condition (name, folder, tag or type) is counted without examining each secret. So is the
+//! caller's visibility, if it is the whole store or one folder. Only combined conditions, or more complex
+//! grants, examine each secret of the smallest candidate set.
 
 use super::{
     entry::Entry,
@@ -15,58 +15,59 @@ use conclave_types::{
 };
 use std::sync::Arc;
 
-/// Which secrets of a store are asked for. By default all that are there. Those whose names are no paths are left out.
+/// A filter on a store's secrets. The default matches all undeleted secrets. Names that are not paths never
+/// match.
 #[derive(Clone, Default)]
 #[cfg_attr(test, derive(Debug))]
 pub struct Selection {
-    /// Those of this name, in any folder.
+    /// Matches this last name segment, in any folder.
     pub name: Option<String>,
-    /// Those directly in this folder.
+    /// Matches secrets directly in this folder.
     pub folder: Option<Folder>,
-    /// Those that have all of these tags.
+    /// Matches secrets that have all of these tags.
     pub tags: Vec<String>,
-    /// By their kind.
+    /// Matches by type.
     pub kind: Option<Kind>,
-    /// Whether their versions end by themselves.
+    /// Matches by whether versions expire by default.
     pub is_ephemeral: Option<bool>,
-    /// Those that are deleted recoverably, instead of those that are there.
+    /// Selects soft-deleted secrets instead of undeleted ones.
     pub is_deleted: bool,
-    /// Which of them.
+    /// The sort order and page.
     pub part: Part,
 }
 
-/// What a secret is taken for.
+/// A filter on a secret's type.
 #[derive(Clone)]
 #[cfg_attr(test, derive(Debug))]
 pub enum Kind {
-    /// For this.
+    /// Matches this type.
     Is(String),
-    /// For none of these.
+    /// Matches any type except these.
     IsNoneOf(Vec<String>),
 }
 
-/// A part of a list.
+/// The sort order, offset and limit of a page.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Part {
-    /// By what it is ordered.
+    /// The sort key.
     pub order: OrderBy,
-    /// Whether the last comes first.
+    /// Whether the order is reversed.
     pub is_descending: bool,
-    /// So many stand before it.
+    /// The number of matches to skip.
     pub skip: usize,
-    /// So many are on it at most.
+    /// The page size.
     pub limit: usize,
 }
 
-/// What a caller sees of a store's names.
+/// The names in a store that a caller may see.
 pub struct Sight<'s> {
-    /// Where that is easily said.
+    /// A summary that avoids checking each name if the caller sees everything or one folder.
     pub reach: Reach,
-    /// Whether it sees one of them.
+    /// Checks a single name.
     pub is_shown: &'s mut dyn FnMut(&SecretName) -> bool,
 }
 
-/// A condition whose secrets are kept together.
+/// A condition that has an index.
 enum Set {
     Named(String),
     In(String),
@@ -75,7 +76,7 @@ enum Set {
 }
 
 impl Paths {
-    /// A page of the secrets that are asked for, and how many there are in all.
+    /// Returns a page of the matching secrets and the total number of matches.
     pub fn select(&self, selection: &Selection, sight: &mut Sight<'_>) -> (Vec<Arc<Entry>>, usize) {
         let part = &selection.part;
         let mut sets = selection.sets();
@@ -87,7 +88,8 @@ impl Paths {
             None if is_covered => (part.of_ordered(self.in_order(part)), self.by_last.len()),
             Some((0, _)) => (Vec::new(), 0),
             Some((total, set)) if is_covered && sets.len() == 1 => {
-                // Of many, a page is soon together in the right order; few are soon ordered.
+                // With many matches, scanning in sort order fills the page quickly. With few, sorting them is
+                // cheaper.
                 let passed = part
                     .skip
                     .saturating_add(part.limit)
@@ -144,13 +146,13 @@ impl Selection {
         name.chain(folder).chain(marks.map(Set::Marked)).collect()
     }
 
-    /// Whether a secret is asked for, on whichever page.
+    /// Returns a predicate for the filter, ignoring pagination.
     pub fn filter(&self) -> impl Fn(&Entry) -> bool {
         let sets = self.sets();
         move |entry| sets.iter().all(|set| set.contains(entry)) && self.checks(entry)
     }
 
-    /// Whether anything is asked for that is in none of the sets.
+    /// Whether the filter has a condition without an index.
     fn has_checks(&self) -> bool {
         matches!(self.kind, Some(Kind::IsNoneOf(_))) || self.is_ephemeral == Some(false)
     }
@@ -166,7 +168,7 @@ impl Selection {
 }
 
 impl Sight<'_> {
-    /// Whether a look at each name is needed.
+    /// Whether each name must be checked individually.
     pub fn is_partial(&self) -> bool {
         matches!(self.reach, Reach::Some)
     }
@@ -178,7 +180,7 @@ impl Sight<'_> {
         }
     }
 
-    /// Whether the caller sees a secret.
+    /// Whether the caller may see a secret.
     pub fn shows(&mut self, entry: &Entry) -> bool {
         match &self.reach {
             Reach::All => true,
@@ -192,7 +194,7 @@ impl Set {
     fn count(&self, paths: &Paths) -> usize {
         match self {
             Self::Marked(mark) => paths.marked(mark).map_or(0, Sorted::len),
-            // No secret is looked at for that.
+            // Counting a range does not dereference the entries in it.
             Self::Named(_) | Self::In(_) | Self::Below(_) => self.entries(paths).count(),
         }
     }
@@ -220,12 +222,12 @@ impl Set {
 }
 
 impl Part {
-    /// This page of secrets that are in its order.
+    /// Takes this page from entries that are already sorted.
     fn of_ordered<'e>(&self, entries: impl Iterator<Item = &'e Arc<Entry>>) -> Vec<Arc<Entry>> {
         entries.skip(self.skip).take(self.limit).cloned().collect()
     }
 
-    /// This page of secrets that are in no order.
+    /// Takes this page from unsorted entries.
     fn of(&self, mut entries: Vec<&Arc<Entry>>) -> Vec<Arc<Entry>> {
         let compare = |a: &&Arc<Entry>, b: &&Arc<Entry>| {
             let order = compare(self.order, a, b);
@@ -238,7 +240,7 @@ impl Part {
         if self.skip >= entries.len() {
             return Vec::new();
         }
-        // Those on other pages need no order among themselves.
+        // Only this page needs to be fully sorted.
         entries.select_nth_unstable_by(self.skip, compare);
         let mut from_here = entries.split_off(self.skip);
         if self.limit < from_here.len() {
@@ -267,7 +269,7 @@ mod tests {
     };
     use proptest::{prelude::*, sample::select};
 
-    /// A secret as the listing below knows it, which looks at each of them each time.
+    /// A secret in the reference model, which scans all secrets for each query.
     #[derive(Clone, Debug)]
     struct Known {
         name: String,
@@ -431,7 +433,7 @@ mod tests {
             asked in prop::collection::vec(selection(), 1..6),
             patterns in select(vec![&["*"][..], &["a/*"], &["a/*", "b"], &["*a"], &[]]),
         ) {
-            // No two that are there have the same name.
+            // Undeleted secrets have unique names.
             let mut secrets: Vec<Option<Known>> = Vec::new();
             let put = |secrets: &mut Vec<Option<Known>>, number: usize, known: Option<Known>| {
                 for other in secrets.iter_mut() {
@@ -451,7 +453,7 @@ mod tests {
             let entries = secrets.iter().enumerate();
             let entries = entries.filter_map(|(number, known)| Some(known.as_ref()?.entry(id(number))));
             let mut names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
-            // From now on the orders follow each change.
+            // This builds the secondary indexes, which are updated incrementally from here on.
             selected(&names, &Selection::default(), &seeing(&["*"]));
             for (number, known) in later {
                 if number >= secrets.len() {
@@ -485,7 +487,7 @@ mod tests {
                         OrderBy::Updated => known.deleted_ms.unwrap_or(known.changed_ms.max(known.made_ms)),
                     };
                     let (_, name) = known.folder_and_name().unwrap();
-                    // With the slash at its end.
+                    // The folder includes its trailing slash.
                     let folder = known.name.strip_suffix(name).unwrap().to_owned();
                     (time_ms, name.to_owned(), folder, *number)
                 });
@@ -500,7 +502,7 @@ mod tests {
         }
     }
 
-    /// Looks at a secret: what listings cost. Whatever is asked for, a page needs few of them.
+    /// A listing's cost is the number of entries that it examines. Every query examines few.
     #[test]
     fn a_page_of_many_looks_at_few() {
         const SECRETS: usize = 20_000;
@@ -523,7 +525,7 @@ mod tests {
             (found.len(), total, LOOKS.get() - before)
         };
         let everything = seeing(&["*"]);
-        // The first to ask has them ordered.
+        // The first query builds the secondary indexes.
         looks(&Selection::default(), &everything);
         let part = Part {
             limit: 100,
@@ -575,7 +577,7 @@ mod tests {
         }
     }
 
-    /// In an order that puts equal times by name, whichever way it goes.
+    /// This includes ties, which are broken by name.
     #[test]
     fn a_descending_order_is_the_other_one_reversed() {
         let known = |name: &str| Known {

@@ -1,4 +1,4 @@
-//! The secrets of one store, by their names.
+//! The index of one store's secrets.
 
 use super::{
     entry::Entry,
@@ -7,18 +7,18 @@ use super::{
 };
 use std::sync::{Arc, OnceLock};
 
-/// Secrets of a store: those that are there, or those that are deleted recoverably.
+/// Either the undeleted or the soft-deleted secrets of a store.
 #[derive(Default)]
 pub struct Shelf {
-    /// All of them.
+    /// All secrets, sorted by name.
     pub by_name: Sorted<ByName>,
-    /// From when somebody first asks. Most stores are never listed so, and these orders take a quarter of the index's memory
-    /// and most of its time.
+    /// Built on first use. Most stores never need these indexes, which take a quarter of the name index's
+    /// memory and most of its time.
     paths: OnceLock<Paths>,
 }
 
 impl Shelf {
-    /// All of these.
+    /// Builds the index from these entries.
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
         Self {
             by_name: Sorted::of(entries),
@@ -34,7 +34,7 @@ impl Shelf {
         }
     }
 
-    /// Takes a secret out.
+    /// Removes a secret.
     pub fn remove(&mut self, entry: &Entry) {
         self.by_name.remove(entry);
         if let Some(paths) = self.paths.get_mut() {
@@ -42,17 +42,17 @@ impl Shelf {
         }
     }
 
-    /// Whether it has no secret.
+    /// Whether the index is empty.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
-    /// Those whose names are paths. Whoever asks first waits until all are ordered.
+    /// Returns the secondary indexes. The first call blocks while they are built.
     pub fn paths(&self) -> &Paths {
         self.paths.get_or_init(|| Paths::of(self.by_name.entries()))
     }
 
-    /// How many names are no paths.
+    /// Returns the number of names that are not paths.
     pub fn left_out(&self) -> usize {
         self.by_name.len() - self.paths().by_last.len()
     }
@@ -115,7 +115,7 @@ mod tests {
         }
     }
 
-    /// Each look is one into memory that no cache has, where there are a million.
+    /// With a million secrets, each access to an entry is a CPU cache miss.
     #[test]
     fn ordering_looks_at_each_secret_a_few_times_and_only_when_asked() {
         const SECRETS: u16 = 10_007;

@@ -1,30 +1,31 @@
-//! Secrets in order. There are several orders, and millions of secrets: each takes little more than a pointer for one.
+//! A sorted set of secrets. There are several sort orders and millions of secrets, so each set stores little
+//! more than a pointer per secret and computes keys on demand.
 
 use super::entry::Entry;
 use conclave_cluster::model::SecretId;
 use std::{borrow::Borrow, cmp::Ordering, collections::BTreeSet, marker::PhantomData, ops::Bound, sync::Arc};
 
-/// Secrets in one order.
+/// A set of secrets in the sort order `O`.
 pub struct Sorted<O>(BTreeSet<At<O>>);
 
-/// What secrets are ordered by.
+/// A sort order.
 pub trait Order {
-    /// Where a secret stands. No two have the same key.
+    /// Returns a secret's sort key, which must be unique.
     fn key(entry: &Entry) -> Key<'_>;
 }
 
-/// By their whole names.
+/// Sorts by full name.
 pub struct ByName;
-/// By their names without a folder, then by that.
+/// Sorts by the last segment of the name, then by folder.
 pub struct ByLast;
-/// By folder, then by their names in it.
+/// Sorts by folder, then by the last segment of the name.
 pub struct ByFolder;
-/// By the time when they were made.
+/// Sorts by creation time.
 pub struct ByMade;
-/// By the time of their last change.
+/// Sorts by the time of the last change.
 pub struct ByUpdated;
 
-/// Where a secret stands: a time, texts, and where all are equal its id.
+/// A sort key: a time, two strings, and the secret's ID to break ties.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key<'a> {
     time_ms: u64,
@@ -34,7 +35,7 @@ pub struct Key<'a> {
 }
 
 impl<'a> Key<'a> {
-    /// Before every secret whose first text is this or a later one.
+    /// Returns a lower bound for all keys whose first string is at least `first`.
     const fn text(first: &'a str) -> Self {
         Self {
             time_ms: 0,
@@ -44,7 +45,7 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// That of a secret by its id alone.
+    /// Returns a key that consists only of a secret's ID.
     pub const fn of_secret(secret: SecretId) -> Self {
         Self {
             secret,
@@ -103,58 +104,58 @@ impl Order for ByUpdated {
 }
 
 impl<O: Order> Sorted<O> {
-    /// All of these.
+    /// Builds a set from these entries.
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
         let mut entries: Vec<&Arc<Entry>> = entries.into_iter().collect();
-        // The set would sort them too, but find both keys anew for each comparison.
+        // The set would sort them too, but would recompute both keys for each comparison.
         entries.sort_by_cached_key(|&entry| O::key(entry));
-        // Put together at once it takes less time and memory than one by one.
+        // Bulk construction takes less time and memory than single inserts.
         Self(entries.into_iter().cloned().map(At::new).collect())
     }
 
-    /// Adds one.
+    /// Adds a secret.
     pub fn insert(&mut self, entry: &Arc<Entry>) {
         self.0.insert(At::new(entry.clone()));
     }
 
-    /// Takes one out, if it is there.
+    /// Removes a secret, if it is present.
     pub fn remove(&mut self, entry: &Entry) {
         let key: &dyn Keyed = &O::key(entry);
         self.0.remove(key);
     }
 
-    /// The one that has this key.
+    /// Returns the secret with this key.
     pub fn with(&self, key: &Key<'_>) -> Option<&Arc<Entry>> {
         let key: &dyn Keyed = key;
         self.0.get(key).map(|At(entry, _)| entry)
     }
 
-    /// How many there are.
+    /// Returns the number of secrets.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All of them.
+    /// Iterates over all secrets in order.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = &Arc<Entry>> {
         self.0.iter().map(|At(entry, _)| entry)
     }
 
-    /// Those whose first text is this or a later one.
+    /// Iterates over the secrets whose first key string is at least `first`.
     pub fn from<'s>(&'s self, first: &str) -> impl DoubleEndedIterator<Item = &'s Arc<Entry>> + use<'s, O> {
         self.between(&Key::text(first), None)
     }
 
-    /// Those whose first text is this.
+    /// Iterates over the secrets whose first key string equals `first`.
     pub fn at<'s>(&'s self, first: &str) -> impl DoubleEndedIterator<Item = &'s Arc<Entry>> + use<'s, O> {
         self.between(&Key::text(first), Some(&Key::text(&behind(first))))
     }
 
-    /// Those whose first text begins with this folder, which is empty or ends in `/`.
+    /// Iterates over the secrets whose first key string starts with `folder`, which is empty or ends in `/`.
     pub fn below<'s>(&'s self, folder: &str) -> impl DoubleEndedIterator<Item = &'s Arc<Entry>> + use<'s, O> {
         let above = behind_all_below(folder);
         let until = above.as_deref().map(Key::text);
@@ -172,14 +173,16 @@ impl<O: Order> Sorted<O> {
     }
 }
 
-/// The first text behind this one. No name has a control character.
+/// Returns the smallest string that is greater than `text`. Names contain no control characters, so none
+/// equals it.
 pub fn behind(text: &str) -> String {
     format!("{text}\0")
 }
 
-/// The first text behind all that begin with a folder, which is empty or ends in `/`. `None`: there is none.
+/// Returns the smallest string that is greater than every name in `folder`, which is empty or ends in `/`.
+/// Returns `None` for the empty folder.
 pub fn behind_all_below(folder: &str) -> Option<String> {
-    // No name lies between those that begin with `…/` and the first possible one that begins with `…0`.
+    // `0` is the next byte after `/`.
     folder.strip_suffix('/').map(|folder| format!("{folder}0"))
 }
 
@@ -189,7 +192,7 @@ impl<O> Default for Sorted<O> {
     }
 }
 
-/// A secret at its place in an order.
+/// An entry that compares by its key in the order `O`.
 struct At<O>(Arc<Entry>, PhantomData<O>);
 
 impl<O> At<O> {
@@ -198,7 +201,7 @@ impl<O> At<O> {
     }
 }
 
-/// What can be looked for in an order: a secret, or a key that none has.
+/// Anything with a sort key, so that the set can be searched by a key alone.
 trait Keyed {
     fn key(&self) -> Key<'_>;
 }

@@ -1,4 +1,4 @@
-//! What the index holds, and how it follows the local state.
+//! The contents of the name index, and how they are kept in sync with the local state.
 
 use super::{
     IndexError, NameIndex,
@@ -25,22 +25,22 @@ use tokio::sync::broadcast::{
 
 const LOG_TARGET: &str = "conclave::index::state";
 
-/// The names of a node, and what has to be read before they are those of its state.
+/// The indexed names, and the queue of changes that are not yet reflected in them.
 pub struct State {
     changes: broadcast::Receiver<Change>,
-    /// All that opened.
+    /// All names that could be decrypted.
     pub names: Names,
-    /// What they were opened with; `None` before they were first read.
+    /// The keyring that decrypted them. `None` if the index must be rebuilt.
     keyring: Option<Arc<Keyring>>,
-    /// Secrets of which something did not open. They are tried again under another keyring.
+    /// Secrets whose name or metadata could not be decrypted. They are retried when the keyring changes.
     unopened: BTreeSet<SecretId>,
 }
 
 impl State {
-    /// Secrets read at once while rebuilding.
+    /// The number of secrets read per batch during a rebuild.
     const PAGE: usize = 1024;
 
-    /// Nothing is read yet.
+    /// Creates an empty index that is built on first use.
     pub fn new(cluster: &Cluster) -> Self {
         Self {
             changes: cluster.changes(),
@@ -50,35 +50,35 @@ impl State {
         }
     }
 
-    /// Whether all names anywhere opened.
+    /// Whether all names in all stores could be decrypted.
     pub fn is_complete(&self) -> bool {
         self.unopened.is_empty()
     }
 
-    /// Whether all was read that there was when somebody last looked.
+    /// Whether the last update completed.
     pub fn is_read(&self) -> bool {
         self.keyring.is_some()
     }
 
-    /// Forgets that anything was read.
+    /// Forces a rebuild at the next update.
     pub fn reset(&mut self) {
         self.keyring = None;
     }
 
-    /// Drops all that opened.
+    /// Drops all decrypted data.
     pub fn forget(&mut self) {
         self.keyring = None;
         self.names = Names::default();
         self.unopened.clear();
     }
 
-    /// Whether nothing has to be read. The node reports a change before it reports the entry as applied, so that what is in
-    /// the queue now covers everything that the caller waited for.
+    /// Whether the index is up to date. The node reports a change before it reports the entry as applied, so
+    /// the queue covers everything that the caller waited for.
     pub fn is_current(&self, keyring: &Keyring) -> bool {
         self.changes.is_empty() && self.keyring.as_ref().is_some_and(|used| used.is_same_as(keyring))
     }
 
-    /// Reads what has to be read.
+    /// Applies the queued changes, or rebuilds the index.
     pub fn catch_up(&mut self, cluster: &Cluster, sealer: &Sealer) -> Result<(), IndexError> {
         let keyring = sealer.keyring()?;
         let mut changed = BTreeSet::new();
@@ -96,7 +96,7 @@ impl State {
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
-        // Until it is done, an error leaves nothing that looks complete.
+        // Mark the index as invalid until the update succeeds.
         self.keyring = None;
         cluster.read("the names of secrets", |view| {
             if rebuild {
@@ -149,14 +149,14 @@ impl State {
     }
 }
 
-/// Keeps the index near the state, so that a listing finds little to do.
+/// Updates the index in the background, so that listings have little to catch up on.
 pub async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Change>) {
     loop {
         match changes.recv().await {
             Ok(_) | Err(RecvError::Lagged(_)) => {}
             Err(RecvError::Closed) => return,
         }
-        // One look serves everything that is reported by now.
+        // One update covers all changes reported so far.
         while matches!(changes.try_recv(), Ok(_) | Err(TryRecvError::Lagged(_))) {}
         let Some(index) = index.upgrade() else { return };
         let caught_up =
@@ -171,11 +171,11 @@ pub async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Cha
     }
 }
 
-/// What was read of a secret.
+/// The result of decrypting one secret for the index.
 struct Read {
-    /// `None`: it is left out of listings.
+    /// `None` if the secret is omitted from listings.
     entry: Option<Entry>,
-    /// Whether another keyring may open more.
+    /// Whether decryption failed, so that another keyring should be tried.
     is_unopened: bool,
 }
 
@@ -218,10 +218,10 @@ fn read(
     }
 }
 
-/// What listings need of what is said of a secret. Nothing that only later builds can read.
+/// Decrypts the metadata that listings need. Metadata in a newer format is treated as empty.
 fn said(keyring: &Keyring, secret: SecretId, record: &SecretDescription) -> Result<Said, OpenError> {
     let metadata = match &record.metadata {
-        // Almost all have none.
+        // Most secrets have no metadata.
         None => SecretMetadata::default(),
         Some(sealed) => {
             let opened = SecretMetadata::open(keyring, secret, sealed)?;

@@ -1,4 +1,4 @@
-//! Which versions the secrets of a listing have now.
+//! Reads and caches the current versions of the secrets in a listing.
 
 use super::{
     Entries, Found, HeldVersions, IndexError, NameIndex, Section,
@@ -12,8 +12,8 @@ use conclave_types::name::{FullName, SecretName, StorePath};
 use std::{io, sync::Arc};
 
 impl NameIndex {
-    /// As [`Self::page`], without the secrets whose active version is deleted, disabled or expired at this state time in
-    /// milliseconds. Reads three rows for each secret that it passes.
+    /// Like [`Self::page`], but omits secrets whose active version is deleted, disabled or expired at state
+    /// time `now_ms`. It reads three rows per secret.
     pub fn page_without_deleted(
         &self,
         store: &StorePath,
@@ -24,7 +24,7 @@ impl NameIndex {
         let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
         let (mut rest, mut entries) = (section.clone(), Vec::new());
         loop {
-            // Rows are read between pages, so that the index is not locked meanwhile.
+            // Rows are read between pages, so that the index is not locked during I/O.
             let Found { found, is_complete } = self.page(store, &rest, &filter)?;
             rest.after = found.entries.last().cloned().unwrap_or_default();
             for entry in found.entries {
@@ -49,8 +49,8 @@ impl NameIndex {
         }
     }
 
-    /// Reads again of which versions the index does not know any more how they are. What left its place meanwhile is left
-    /// out.
+    /// Pairs each entry with its versions, and rereads those whose cache is stale. Secrets that were deleted,
+    /// restored or destroyed in the meantime are omitted.
     pub(super) fn see(
         &self,
         found: Vec<Arc<Entry>>,
@@ -65,7 +65,7 @@ impl NameIndex {
                 now_ms >= seen.until_ms || !view.is_unwritten_since(&entry.secret, seen.entries)
             })
         });
-        // In the order in which they lie on the disk.
+        // Read in disk order.
         outdated.sort_unstable_by_key(|(entry, _)| entry.secret);
         let ids: Vec<SecretId> = outdated.iter().map(|(entry, _)| entry.secret).collect();
         for ((entry, seen), outline) in outdated.into_iter().zip(view.outlines(&ids, now_ms)?) {
@@ -88,7 +88,7 @@ impl NameIndex {
     }
 }
 
-/// Whether the active version of the secret at a place has a value that cannot be read.
+/// Whether the secret's active version still has a value but is not readable.
 fn is_active_hidden(view: &StateView, place: &Place, now_ms: u64) -> io::Result<bool> {
     let Some(secret) = view.place(place)?.and_then(|place| place.secret) else {
         return Ok(false);

@@ -1,4 +1,4 @@
-//! The form of what is said of secrets and versions: a JSON object, sealed.
+//! The stored form of secret and version metadata: an encrypted JSON object.
 
 use super::MetadataError;
 use conclave_cluster::{
@@ -12,20 +12,20 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// The most bytes of one, as JSON.
+/// The maximum size of the JSON.
 pub(super) const LIMIT_BYTES: usize = DESCRIPTION_BYTES_MAX - SEAL_BYTES;
-/// What sealing adds: the tag of XChaCha20-Poly1305.
+/// The overhead of encryption: the XChaCha20-Poly1305 tag.
 const SEAL_BYTES: usize = 16;
 
-/// The format that is written, and the latest that is read.
+/// The format that is written, and the newest that can be read.
 const FORMAT: u32 = 1;
 const FORMAT_FIELD: &str = "format";
 
-/// The fields of one. Those that have their default are left out.
+/// The fields of a metadata object. Fields with their default value are omitted.
 pub(super) struct Fields(BTreeMap<String, Box<RawValue>>);
 
 impl Fields {
-    /// Reads one as it was written.
+    /// Parses the JSON and checks its format number.
     pub(super) fn read(json: &[u8]) -> Result<Self, MetadataError> {
         let fields = serde_json::from_slice(json).map_err(|_| MetadataError::Malformed)?;
         let mut fields = Self(fields);
@@ -36,7 +36,7 @@ impl Fields {
         Ok(fields)
     }
 
-    /// A field that this build knows; its default where it is absent.
+    /// Removes and parses a known field. An absent field gives the default.
     pub(super) fn take<T: DeserializeOwned + Default>(&mut self, field: &str) -> Result<T, MetadataError> {
         match self.0.remove(field) {
             None => Ok(T::default()),
@@ -44,7 +44,7 @@ impl Fields {
         }
     }
 
-    /// Those that nobody took, as they were written.
+    /// Returns the remaining, unknown fields as raw JSON.
     pub(super) fn others(self) -> BTreeMap<String, String> {
         let others = self.0.into_iter();
         others
@@ -52,7 +52,7 @@ impl Fields {
             .collect()
     }
 
-    /// With these to begin with.
+    /// Starts an object with the unknown fields that were preserved.
     pub(super) fn with_others(others: &BTreeMap<String, String>) -> Self {
         let kept = others.iter().map(|(field, json)| {
             let kept = RawValue::from_string(json.clone()).expect("it was read as JSON");
@@ -75,6 +75,8 @@ impl Fields {
         plaintext::json(&self.0)
     }
 
+    /// Serializes and encrypts the fields.
+    ///
     /// # Errors
     /// [`MetadataError::TooLarge`].
     pub(super) fn seal(
@@ -94,7 +96,7 @@ impl Fields {
     }
 }
 
-/// Opens what is stored, to be [read](Fields::read).
+/// Decrypts stored metadata, for [`Fields::read`].
 pub(super) fn open(
     keyring: &Keyring,
     secret: SecretId,

@@ -1,8 +1,8 @@
-//! What is said of a secret and its versions beside their values: one sealed record for all dialects.
+//! The metadata of secrets and versions: one encrypted JSON object that all APIs share.
 //!
-//! It is a JSON object. What this build does not know in it is kept as it came, so that a node of an earlier build that
-//! changes one field loses none that a later one wrote. `format` rises only where earlier builds would misread a field
-//! that they know: then they leave all of it alone.
+//! Unknown fields are preserved, so an older node that changes one field loses nothing that a newer node
+//! wrote. `format` is raised only if older builds would misread a field that they know. They then leave the
+//! whole object alone.
 
 mod fields;
 mod version;
@@ -15,32 +15,32 @@ use fields::Fields;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// What is said of a secret. It names what it is about: not to be logged.
+/// A secret's metadata. It can reveal what the secret is for, so never log it.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct SecretMetadata {
-    /// In words.
+    /// A free-form description.
     pub description: String,
-    /// By which it is found, in the caller's order.
+    /// The tags, in the order that the caller gave them.
     pub tags: Vec<String>,
-    /// What kind of secret a dialect takes it for.
+    /// The secret's type in an API that has types.
     pub kind: String,
-    /// Pairs of the caller's own.
+    /// The caller's own key-value pairs.
     pub custom: BTreeMap<String, String>,
-    /// How many versions are to be kept with a value, where a caller said it. The secret's settings have what is in force,
-    /// which its store may decide as well.
+    /// The number of versions to retain, as the caller set it. The effective limit, which can also come from
+    /// the store, is in the secret's settings.
     pub keep_versions: Option<u32>,
-    /// How often callers changed all this, where their API counts it.
+    /// The number of metadata changes, in APIs that count them.
     pub changes: u64,
-    /// Whether whoever changes it has to say how often that was done before.
+    /// Whether a metadata change must state the current value of `changes`.
     pub check_and_set_required: bool,
-    /// State time in milliseconds when a caller last changed what is said of the secret, or its name; 0: never since it was
-    /// made. New versions leave it.
+    /// When a caller last changed the metadata or the name, in state time milliseconds; 0 if never. New
+    /// versions do not change it.
     pub changed_ms: u64,
-    /// How it was when it was copied from another server: whoever copies again tells by it whether somebody changed it here.
+    /// Identifies the metadata as it was imported, so that a repeated import can detect local changes.
     pub imported: String,
     /// The products that were added as owners through Scaleway's API. Informational: it grants nothing.
     pub used_by: Vec<String>,
-    /// Fields of later builds, as they were written.
+    /// Unknown fields from newer builds, as raw JSON.
     pub others: BTreeMap<String, String>,
 }
 
@@ -55,36 +55,36 @@ const CHANGED_MS: &str = "changed_ms";
 const IMPORTED: &str = "imported";
 const USED_BY: &str = "used_by";
 
-/// A deletion of a whole secret that can be undone.
+/// The soft delete of a whole secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Removal {
-    /// State time in milliseconds when it was asked for.
+    /// When the secret was deleted, in state time milliseconds.
     pub since_ms: u64,
-    /// State time in milliseconds until which it can be undone.
+    /// Until when it can be restored, in state time milliseconds.
     pub until_ms: u64,
 }
 
-/// Why a record was not read or written.
+/// Why metadata could not be read or written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MetadataError {
-    /// It is no such record.
+    /// The metadata is not valid.
     #[error("a secret's metadata cannot be read")]
     Malformed,
-    /// Written by a later build, in a format that this one does not know.
+    /// A newer build wrote the metadata in an unknown format.
     #[error("a secret's metadata has format {0}, which only later versions of Conclave read")]
     Later(u32),
-    /// It has more bytes than it may have.
+    /// The metadata exceeds the size limit.
     #[error("the metadata has {size_bytes} bytes; at most {limit_bytes} are allowed")]
     TooLarge {
-        /// Those that it has.
+        /// The actual size.
         size_bytes: usize,
-        /// The most.
+        /// The limit.
         limit_bytes: usize,
     },
 }
 
 impl SecretMetadata {
-    /// The most bytes of it, as JSON.
+    /// The maximum size of the metadata as JSON.
     pub const LIMIT_BYTES: usize = fields::LIMIT_BYTES;
 
     /// The key in [`Self::custom`] that names the secret's creator.
@@ -94,12 +94,12 @@ impl SecretMetadata {
     /// The key in [`Self::custom`] that names the secret's owner.
     pub const OWNER: &str = "owner";
 
-    /// Whether nothing is said.
+    /// Whether all fields have their default values.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Seals it for its secret.
+    /// Encrypts the metadata, bound to its secret.
     ///
     /// # Errors
     /// [`MetadataError::TooLarge`].
@@ -107,7 +107,7 @@ impl SecretMetadata {
         self.fields().seal(keyring, secret, Kind::Metadata)
     }
 
-    /// Opens what is stored of a secret, to be [read](Self::read).
+    /// Decrypts stored metadata, for [`Self::read`].
     pub fn open(
         keyring: &Keyring,
         secret: SecretId,
@@ -131,7 +131,7 @@ impl SecretMetadata {
         fields
     }
 
-    /// Reads it as it was written.
+    /// Parses decrypted metadata.
     pub fn read(json: &[u8]) -> Result<Self, MetadataError> {
         let mut fields = Fields::read(json)?;
         Ok(Self {

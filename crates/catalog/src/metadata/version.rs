@@ -1,4 +1,4 @@
-//! What is said of one version.
+//! The metadata of one version of a secret.
 
 use super::{
     MetadataError,
@@ -9,25 +9,26 @@ use conclave_seal::{Keyring, Kind, OpenError};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// What is said of a version. Not to be logged.
+/// A version's metadata. Never log it.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct VersionMetadata {
-    /// In words.
+    /// A free-form description.
     pub description: String,
-    /// When its lifetime ends, as the caller wrote it, where that was a moment; else empty.
+    /// The expiry time as the caller wrote it, if it was given as a timestamp; otherwise empty.
     pub expires_at: String,
-    /// CRC-32 of its value, where the caller gave it.
+    /// The value's CRC-32, if the caller supplied one.
     pub crc32: Option<u32>,
-    /// It was the active one until it was hidden and an older one took its place: it is again once it is back.
+    /// Whether the version was active until it was hidden and an older one took over. If so, it becomes
+    /// active again when it is restored.
     pub was_active: bool,
-    /// State time in milliseconds when a caller last changed what is said of it, or its limits; 0 where nobody did.
+    /// When a caller last changed the version's metadata or limits, in state time milliseconds; 0 if never.
     pub changed_ms: u64,
-    /// When it was written on the server that it was copied from, in that one's words: with its number they tell it from every
-    /// other value there.
+    /// For an imported version, its creation time as the source server reported it. Together with the version
+    /// number, this identifies the value at the source.
     pub imported: String,
-    /// Nobody could read it there any more when it was last compared.
+    /// Whether the version was unreadable at the source when an import last checked.
     pub hidden_there: bool,
-    /// Fields of later builds, as they were written.
+    /// Unknown fields from newer builds, as raw JSON.
     pub others: BTreeMap<String, String>,
 }
 
@@ -40,12 +41,12 @@ const IMPORTED: &str = "imported";
 const HIDDEN_THERE: &str = "hidden_there";
 
 impl VersionMetadata {
-    /// Whether nothing is said.
+    /// Whether all fields have their default values.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Seals it for a version of this secret.
+    /// Encrypts the metadata, bound to the version's secret.
     ///
     /// # Errors
     /// [`MetadataError::TooLarge`].
@@ -61,7 +62,7 @@ impl VersionMetadata {
         fields.seal(keyring, secret, Kind::VersionMetadata)
     }
 
-    /// Opens what is stored of a version, to be [read](Self::read).
+    /// Decrypts stored metadata, for [`Self::read`].
     pub fn open(
         keyring: &Keyring,
         secret: SecretId,
@@ -70,7 +71,7 @@ impl VersionMetadata {
         fields::open(keyring, secret, Kind::VersionMetadata, sealed)
     }
 
-    /// Reads it as it was written.
+    /// Parses decrypted metadata.
     pub fn read(json: &[u8]) -> Result<Self, MetadataError> {
         let mut fields = Fields::read(json)?;
         Ok(Self {

@@ -1,4 +1,4 @@
-//! What is to become of records in one command: all of it, or nothing.
+//! Optimistic transactions on registry records. A draft becomes one atomic command.
 
 use super::{
     Record, Records, Registry, RegistryError,
@@ -19,8 +19,9 @@ use std::{
     sync::Arc,
 };
 
-/// Records as they are at one index, and what is to become of them. What was looked at in it has to be the same still when
-/// the command is done; else whoever drafted it is asked again.
+/// Pending changes to records, on top of the state at one Raft index. Everything that the draft read becomes
+/// a precondition of the command. If any of it has changed by then, the command fails and the change is
+/// drafted again.
 pub struct Draft<'a> {
     registry: &'a Registry,
     view: &'a StateView,
@@ -32,27 +33,27 @@ pub struct Draft<'a> {
 
 /// One step of a command.
 pub struct Planned {
-    /// As what the audit knows it.
+    /// The action to audit.
     pub action: Action,
-    /// What its record says beside that.
+    /// The `detail` of the audit entry.
     pub what: String,
-    /// What is done.
+    /// The operation to apply.
     pub operation: Operation,
-    /// What has to hold before.
+    /// The conditions that must hold before the step.
     pub preconditions: Vec<Precondition>,
 }
 
-/// All that a draft comes to.
+/// The steps that a draft compiles to.
 #[derive(Default)]
 pub struct Plan {
     pub steps: Vec<Planned>,
-    /// Where records are made that every node holds in memory.
+    /// The namespaces that gain in-memory records.
     pub grows: BTreeSet<NamespacePath>,
     /// A namespace whose records the command depends on as a whole and also changes. Two such commands conflict.
     pub exclusive_in: Option<NamespacePath>,
 }
 
-/// Where a record is or is to be.
+/// A record that the draft has read or changed.
 struct Target {
     place: Place,
     namespace: NamespacePath,
@@ -68,14 +69,15 @@ enum Next {
     Nothing,
 }
 
-/// What the record of a counting step says: those of the others said which changes it were.
+/// The audit `detail` of the step that increments the change counter. The other steps name the changes.
 const COUNTED: &str = "a change of rights was counted";
-/// What the records say of what is swept.
+/// The audit `detail` of a deletion by [`Draft::sweep`].
 const SWEPT: &str = "a record of what is no longer there";
 const SWEPT_AT_ONCE: usize = 256;
-/// The most steps: the guard that spends a use of its caller's token comes to them.
+/// The maximum number of steps. One is reserved for the guard that spends a use of the caller's token.
 const STEPS_MAX: usize = apply::STEPS_MAX - 1;
-/// The most preconditions that a draft adds to one step: those by which its caller was judged come to the first.
+/// The maximum number of read preconditions that a draft adds to one step. It leaves room for the caller's
+/// authorization preconditions, which go on the first step.
 const LOOKED_AT_A_STEP: usize = 16;
 
 impl<'a> Draft<'a> {
@@ -90,7 +92,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// A record, as it is or was drafted before.
+    /// Returns a record, including this draft's changes to it.
     pub fn get<R: Record>(
         &mut self,
         namespace: &NamespacePath,
@@ -104,7 +106,7 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// All records of a namespace that decide every call, without what was drafted.
+    /// Returns all in-memory records of a namespace, without this draft's changes.
     pub fn records(&mut self, namespace: &NamespacePath) -> Result<Arc<Records>, RegistryError> {
         if let Some(read) = self.read.get(namespace) {
             return Ok(read.clone());
@@ -114,7 +116,7 @@ impl<'a> Draft<'a> {
         Ok(records)
     }
 
-    /// Makes or replaces a record.
+    /// Creates or replaces a record.
     pub fn put<R: Record>(
         &mut self,
         namespace: &NamespacePath,
@@ -126,14 +128,15 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Takes a record away. There need not be one.
+    /// Deletes a record, which need not exist.
     pub fn delete<R: Record>(&mut self, namespace: &NamespacePath, name: &str) -> Result<(), RegistryError> {
         self.target::<R>(namespace, name)?.next = Next::Nothing;
         Ok(())
     }
 
-    /// Takes away some of what lies in a folder of which there are many, or (`None`) of what decides every call of a
-    /// namespace: those after `after`. Answers after what to go on. Only for what nobody looks for any more.
+    /// Deletes one batch of records, starting after the cursor `after`, and returns the next cursor. `folder`
+    /// selects a folder of on-demand records, and `None` the namespace's in-memory records. Use this only for
+    /// records that nothing looks up any more.
     pub fn sweep(
         &mut self,
         namespace: &NamespacePath,
@@ -169,18 +172,18 @@ impl<'a> Draft<'a> {
         Ok(after)
     }
 
-    /// Has something else done with it: a lease granted, or revoked.
+    /// Adds another step to the command, such as granting or revoking a lease.
     pub fn also(&mut self, step: Planned) {
         self.others.push(step);
     }
 
-    /// Whether something was sealed with keys that are not known here.
+    /// Whether a record was encrypted with a key that this node has not loaded.
     pub fn lacks_keys(&self) -> bool {
         let mut stored = self.targets.values().filter_map(|target| target.stored.as_ref());
         stored.any(Stored::lacks_keys) || self.read.values().any(|records| records.lack_keys())
     }
 
-    /// The steps that do it. None: there is nothing to do.
+    /// Compiles the draft to steps. There are none if there is nothing to do.
     pub fn plan(self) -> Result<Plan, RegistryError> {
         let mut plan = Plan::default();
         let (mut looked_at, mut counters, mut in_vain) = (Vec::new(), BTreeSet::new(), None);
@@ -230,7 +233,7 @@ impl<'a> Draft<'a> {
         }
         plan.steps.extend(self.others);
         if plan.steps.is_empty() {
-            // That somebody tried is recorded.
+            // Audit the attempt to delete a record that does not exist.
             plan.steps.extend(in_vain);
         }
         let room = plan.steps.len() * LOOKED_AT_A_STEP;
@@ -263,7 +266,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// As audit records call a record.
+/// Describes a record for the audit log.
 pub fn told<R: Record>(namespace: &NamespacePath, name: &str) -> String {
     let name = R::audit_name(name);
     if *namespace == NamespacePath::root() {
@@ -273,7 +276,8 @@ pub fn told<R: Record>(namespace: &NamespacePath, name: &str) -> String {
     }
 }
 
-/// Goes with every change of what decides each call.
+/// Builds the step that increments a namespace's change counter. Every change to an in-memory record needs
+/// one.
 fn counting(view: &StateView, counter: Place) -> io::Result<Planned> {
     let operation = match stored::lying_at(view, &counter)? {
         Some(counter) => Operation::Configure {

@@ -1,4 +1,4 @@
-//! Records found by their name alone, and those of which there are many in pages.
+//! Looks up single registry records by name, and lists on-demand records in pages.
 
 use super::{
     Record, Registry, RegistryError,
@@ -14,32 +14,33 @@ use conclave_types::{cache::BoundedCache, name::NamespacePath};
 use std::{io, sync::Arc};
 use tokio::time::Instant;
 
-/// A record, as it was at one index.
+/// The result of looking up a record at one Raft index.
 pub struct Seen<R> {
-    /// `None`: there is none.
+    /// The record, if it exists.
     pub record: Option<Arc<R>>,
-    /// That it still is so. Whoever is judged by the record names this.
+    /// The precondition that the record is unchanged. A command that was authorized by the record must
+    /// include it.
     pub unchanged: Precondition,
 }
 
-/// Some of the records of a kind, in an order that says nothing.
+/// One page of records of a kind, in hash order.
 pub struct Page<T> {
-    /// What was picked of them.
+    /// The values selected from the records.
     pub picked: Vec<T>,
-    /// Whether there are more after the last one.
+    /// Whether more records follow.
     pub has_more: bool,
 }
 
-/// Records that are read at once for a page.
+/// The number of records read per batch.
 const READ_AT_ONCE: usize = 256;
-/// Places that are looked at for those that lie first.
+/// The number of name keys that [`Registry::first`] examines.
 const FIRST: usize = 16;
 
-/// Records that were opened, while they are the same still.
+/// A cache of decrypted records. An entry is used only while the record is unchanged.
 pub(super) struct OpenedLately(BoundedCache<SecretId, Stored>);
 
 impl Registry {
-    /// The record of this name, as this node has applied it by now.
+    /// Looks up a record by name in this node's applied state.
     pub async fn look<R: Record>(
         &self,
         namespace: &NamespacePath,
@@ -55,15 +56,15 @@ impl Registry {
             }
             view.applied_index().unwrap_or(0)
         };
-        // Somebody sealed with keys that are committed, and not held here yet.
+        // The record uses a key that is committed but not loaded on this node yet.
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
         let (place, stored) = self.find::<R>(&self.cluster.view(), &keyring, namespace, name)?;
         seen(place, stored)
     }
 
-    /// What `pick` makes of records of which there are many and whose names begin with `folder` and a slash (or have no
-    /// slash, where it is empty), until it has picked `limit`: of those after the one of a name, or from the beginning.
-    /// Those that do not open are left out.
+    /// Lists on-demand records, mapped and filtered by `pick`, up to `limit` results. It covers the names
+    /// that start with `folder` and a slash or, if `folder` is empty, those without a slash. The page starts
+    /// after the record named `after`. Records that cannot be decrypted are skipped.
     pub async fn page<R: Record, T: Send + 'static>(
         &self,
         namespace: &NamespacePath,
@@ -117,8 +118,8 @@ impl Registry {
         reading.await.map_err(io::Error::other)?
     }
 
-    /// The first of the records that lie in a folder of which there are many, as this node has applied them by now. It is
-    /// always as quick, whatever else lies there or did. Those that do not open are left out.
+    /// Returns the first few on-demand records in a folder, from this node's applied state. The cost is
+    /// constant, however many records the folder has or had. Records that cannot be decrypted are skipped.
     pub fn first<R: Record>(
         &self,
         namespace: &NamespacePath,
@@ -130,7 +131,7 @@ impl Registry {
         let read = read_some(&self.cluster.view(), layout, R::KIND, (folder, None), FIRST)?;
         let stored = || read.iter().filter_map(|(_, stored)| stored.as_ref());
         Ok(Page {
-            // One whose keys are not held here yet is there for others.
+            // A record whose key is not loaded here yet still exists for other nodes.
             has_more: read.len() == FIRST || stored().any(Stored::lacks_keys),
             picked: stored().filter_map(|stored| stored.record().ok()).collect(),
         })
@@ -145,7 +146,8 @@ impl Registry {
     ) -> io::Result<(Place, Option<Stored>)> {
         let layout = Layout::of::<R>(keyring, namespace);
         let place = layout.place(R::KIND, name);
-        // Whoever writes what decides every call makes the counter: what lies there without it is nobody's.
+        // Every write of an in-memory record creates the counter. Without a counter, any row here is
+        // illegitimate.
         if !R::ARE_MANY && stored::lying_at(view, &stored::counter(place.store))?.is_none() {
             return Ok((place, None));
         }
@@ -173,7 +175,8 @@ fn seen<R: Record>(place: Place, stored: Option<Stored>) -> Result<Seen<R>, Regi
     })
 }
 
-/// Some records of a kind and folder after a place there, by their names' tokens. `None`: one that is there no more.
+/// Reads a batch of records of one kind and folder, in order of their name HMACs, starting after `after`. A
+/// deleted record gives `None`.
 fn read_some(
     view: &StateView,
     layout: Layout<'_>,

@@ -1,25 +1,28 @@
-//! Typed records of our own that decide rights, by kind and name: policies, mounts, roles, and who somebody is.
+//! The registry: typed authorization records, such as policies, mounts, roles and identities, by kind and
+//! name.
 //!
-//! | file      | idea                                                                 |
-//! |-----------|----------------------------------------------------------------------|
-//! | `record`  | what a kind of record is                                             |
-//! | `stored`  | how one is stored                                                    |
-//! | `records` | those that decide every call of a namespace, as they were at one index |
-//! | `look`    | one by its name alone, and those of which there are many in pages    |
-//! | `written` | what was written lately: no more is read again                       |
-//! | `computed` | indexes and compiled policies, kept across unrelated changes        |
-//! | `draft`   | what is to become of some of them in one command                     |
+//! | module | purpose |
+//! |---|---|
+//! | `record` | the `Record` trait, and a decrypted record |
+//! | `stored` | the storage layout and encryption of records |
+//! | `records` | a snapshot of one namespace's in-memory records |
+//! | `lookup` | lookup by name, and paging of on-demand records |
+//! | `recent_writes` | tracks recent writes, so that only changed records are reread |
+//! | `computed` | indexes and compiled policies, cached across unrelated changes |
+//! | `draft` | transactions that change several records atomically |
+//! | `offline` | reads records from the state of a stopped node |
 //!
-//! They lie in the system's namespace, where no API can name a place, by the same commands as secrets. All that is said
-//! lies in the value, names too, and that opens only at the secret's present sealed revision: whoever has a node's
-//! certificate and no keys puts no old one back.
+//! Records are stored as secrets in the system namespace, which no API can address. Everything, including the
+//! name, is in the encrypted value, which is bound to the secret's current `sealed_revision`. So an attacker
+//! with a node certificate but no keys cannot replay an old record.
 //!
-//! Most decide about every call, are few, and lie in every node's memory. Each namespace has a counter beside them, which
-//! every change of one raises in the same command. So whoever judges by them names the counter's revision, and is refused
-//! where anything changed since; and a node sees by one row whether what it holds in memory is what the state has.
+//! **In-memory records** are few, can affect every request, and are cached on every node. Each namespace has
+//! a change counter, which is incremented by the same command that changes one of them. A request that was
+//! authorized by them has a precondition on the counter, and fails if anything changed since. The counter
+//! also lets a node validate its cache by reading one row.
 //!
-//! Others are many, as users are ([`Record::ARE_MANY`]). They are found by their name alone, and whoever judges by one names
-//! its own revision.
+//! **On-demand records**, such as users, can be numerous ([`Record::ARE_MANY`]). They are looked up by name,
+//! and a request that depends on one has a precondition on that record's own revision.
 
 mod computed;
 mod draft;
@@ -54,35 +57,36 @@ use tokio::{
 };
 use written::Written;
 
-/// The records that one node holds in memory.
+/// A node's access to the registry, with its caches.
 pub struct Registry {
     cluster: Cluster,
     sealer: Arc<Sealer>,
-    /// What decides every call, as it was last read.
+    /// The last snapshot of each namespace's in-memory records.
     held: BoundedCache<NamespacePath, Arc<Records>>,
     written: Written,
-    /// One reading of a namespace at a time: others wait for what it finds. A few namespaces share one.
+    /// Striped locks, so that each namespace is loaded by one task at a time while others wait for the
+    /// result.
     reading: [Mutex<()>; 64],
     opened_lately: OpenedLately,
     computed: ComputedCache,
 }
 
-/// Why there are no records to judge by.
+/// Why records could not be read or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
-    /// There are no keys to open them with.
+    /// The node is sealed, so it cannot decrypt records.
     #[error(transparent)]
     Sealed(#[from] SealedReason),
-    /// Local damage.
+    /// The local state cannot be read.
     #[error(transparent)]
     State(#[from] io::Error),
-    /// The one that was asked for does not open.
+    /// The requested record is corrupt.
     #[error(transparent)]
     Damaged(#[from] DamagedRecord),
-    /// Reading them took too long.
+    /// Reading the records timed out.
     #[error("the records that decide rights were not read in time")]
     Late,
-    /// More than one command can change or name.
+    /// A draft changes or reads more records than one command allows.
     #[error("too many records are changed at once")]
     TooMany,
 }
@@ -95,7 +99,7 @@ impl Registry {
     /// Estimated memory for the compiled policies of all namespaces.
     const COMPUTED_BYTES_MAX: usize = 64 << 20;
 
-    /// None yet: they are read when somebody asks.
+    /// Creates a registry with empty caches. Records are loaded on first use.
     pub fn new(cluster: Cluster, sealer: Arc<Sealer>) -> Self {
         Self {
             sealer,
@@ -108,7 +112,7 @@ impl Registry {
         }
     }
 
-    /// The records that decide every call of a namespace, as this node has applied them by now.
+    /// Returns a namespace's in-memory records, as of this node's applied state.
     pub async fn records(
         &self,
         namespace: &NamespacePath,
@@ -119,15 +123,15 @@ impl Registry {
             return Ok(present);
         }
         let _turn = self.turn(namespace, deadline).await?;
-        // Somebody may have read them meanwhile.
+        // Another task may have loaded them while this one waited.
         match self.present(namespace, &keyring)? {
             Some(present) => Ok(present),
             None => self.read(namespace, keyring, deadline).await,
         }
     }
 
-    /// As [`Self::records`], after a look at each that was written since: to seal one anew changes its revision, and not the
-    /// counter's.
+    /// Like [`Self::records`], but also rereads each record that was written since the last load. This
+    /// detects re-encryption, which changes a record's revision but not the counter.
     pub async fn records_one_by_one(
         &self,
         namespace: &NamespacePath,
@@ -138,7 +142,7 @@ impl Registry {
         self.read(namespace, keyring, deadline).await
     }
 
-    /// Drops all records from memory, until somebody asks for them again.
+    /// Clears all caches. Records are loaded again on the next use.
     pub fn forget(&self) {
         self.held.clear();
         self.opened_lately.forget();
@@ -149,7 +153,7 @@ impl Registry {
         &self.computed
     }
 
-    /// Drafts a change of records as they are at one index.
+    /// Starts a transaction on the records in `view`.
     pub fn draft<'a>(&'a self, view: &'a StateView, keyring: &'a Arc<Keyring>) -> Draft<'a> {
         Draft::new(self, view, keyring)
     }
@@ -166,7 +170,7 @@ impl Registry {
         turn.map_err(|_| RegistryError::Late)
     }
 
-    /// What is held, if the state has the same.
+    /// Returns the cached snapshot if it is still current.
     fn present(&self, namespace: &NamespacePath, keyring: &Keyring) -> io::Result<Option<Arc<Records>>> {
         let Some(held) = self.held(namespace) else {
             return Ok(None);
@@ -175,7 +179,7 @@ impl Registry {
         Ok(is_present.then_some(held))
     }
 
-    /// Those of a state that this node has reported as applied.
+    /// Returns the records in `view`, which this node must already have reported as applied.
     fn records_in(
         &self,
         view: &StateView,
@@ -192,7 +196,7 @@ impl Registry {
         Records::read_since(view, keyring.clone(), namespace, held.as_ref()).map(Arc::new)
     }
 
-    /// What is held, with what was written since, if that is known.
+    /// Pairs a cached snapshot with the secrets written since, if those are known.
     fn with_written(&self, held: Option<Arc<Records>>) -> Option<(Arc<Records>, Option<BTreeSet<SecretId>>)> {
         let held = held?;
         let written = self.written.since(&self.cluster, held.index());
@@ -207,7 +211,7 @@ impl Registry {
     ) -> Result<Arc<Records>, RegistryError> {
         let mut read = self.read_with(namespace, keyring, deadline).await?;
         if read.lack_keys() {
-            // Somebody sealed with keys that are committed, and not held here yet.
+            // A record uses a key that is committed but not loaded on this node yet.
             let index = self.cluster.view().applied_index().unwrap_or(0);
             let keyring = self.sealer.keyring_as_of(index, deadline).await?;
             read = self.read_with(namespace, keyring, deadline).await?;
@@ -218,7 +222,7 @@ impl Registry {
         Ok(read)
     }
 
-    /// Opens what is not held already, in the background: there may be many.
+    /// Decrypts the records that are not cached. There can be many, so this runs on a blocking thread.
     async fn read_with(
         &self,
         namespace: &NamespacePath,
@@ -226,7 +230,7 @@ impl Registry {
         deadline: Instant,
     ) -> Result<Records, RegistryError> {
         let view = self.cluster.view();
-        // Then it has also told what was written up to there.
+        // Once the index is reported as applied, all changes up to it have been reported too.
         if !self
             .cluster
             .wait_applied(view.applied_index().unwrap_or(0), deadline)

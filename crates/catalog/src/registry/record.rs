@@ -1,4 +1,4 @@
-//! What a kind of record is, and a record whose value was opened.
+//! The [`Record`] trait, and the decrypted form of a registry record.
 
 use conclave_raft::codec;
 use conclave_seal::OpenError;
@@ -9,13 +9,14 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// A kind of record. Whoever adds one writes a type with this.
+/// A kind of registry record. Implement this trait to add one.
 pub trait Record: Sized + Send + Sync + 'static {
-    /// What it is called where it is stored, and in audit records: for good, and no other type's.
+    /// The kind's name in storage and in audit entries. It must be unique and can never change.
     const KIND: &'static str;
 
-    /// Whether there are many: users, roles, entities. Those lie apart from what decides every call, are found by their name
-    /// alone, and raise no common counter. They are listed by the part of their names before the first slash.
+    /// Whether records of this kind can be numerous, like users, roles and entities. They are then stored
+    /// separately, loaded on demand by name, and do not increment the namespace's change counter. They are
+    /// listed by folder, which is the part of the name before the first slash.
     const ARE_MANY: bool = false;
 
     /// The record's name as the audit log shows it. A kind whose names can be credentials must redact them.
@@ -23,34 +24,34 @@ pub trait Record: Sized + Send + Sync + 'static {
         Cow::Borrowed(name)
     }
 
-    /// As it is stored, before it is sealed.
+    /// Serializes the record for storage.
     fn write(&self) -> Zeroizing<Vec<u8>>;
 
-    /// Reads what [`Self::write`] wrote. `None`: it is something else.
+    /// Parses the output of [`Self::write`], or returns `None` if it is invalid.
     fn read(bytes: &[u8]) -> Option<Self>;
 }
 
-/// A record is there, and says nothing that could be judged by.
+/// The error for a record that exists but cannot be decrypted or parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a record that decides rights does not open ({0}); write it anew")]
 pub struct DamagedRecord(pub(super) OpenError);
 
-/// A record in clear.
+/// A decrypted record.
 pub(super) struct Opened {
     pub(super) kind: String,
     pub(super) name: String,
-    /// Both, and then what the record itself wrote.
+    /// The encoded kind and name, followed by the record's own bytes.
     bytes: Zeroizing<Vec<u8>>,
     content_at: usize,
-    /// Read once somebody wants it. `None` within: it cannot be.
+    /// The parsed record, set on first use. It holds `None` if parsing failed.
     read: OnceLock<Option<Arc<dyn Any + Send + Sync>>>,
 }
 
 impl Opened {
-    /// A record with its kind and name, as it is sealed.
+    /// Serializes a record with its kind and name, for encryption.
     pub(super) fn write<R: Record>(name: &str, record: &R) -> Zeroizing<Vec<u8>> {
         let content = record.write();
-        // Room for all of it, so that growing leaves no copy behind that nobody wipes.
+        // Reserve the full size, because a reallocation would leave a copy that is not zeroized.
         let mut bytes = Zeroizing::new(Vec::with_capacity(64 + name.len() + content.len()));
         codec::encode_into(&(R::KIND, name), &mut bytes);
         bytes.extend_from_slice(&content);
@@ -70,12 +71,12 @@ impl Opened {
         })
     }
 
-    /// As it is to be sealed.
+    /// Returns the bytes to encrypt.
     pub(super) fn written(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// As the type that it has.
+    /// Returns the record, parsed as `R`.
     pub(super) fn as_record<R: Record>(&self) -> Result<Arc<R>, DamagedRecord> {
         let read = self.read.get_or_init(|| {
             let record = R::read(&self.bytes[self.content_at..])?;
@@ -105,7 +106,7 @@ mod tests {
         }
     }
 
-    /// What lies in a cluster opens for ever.
+    /// Stored records must stay readable, so these bytes can never change.
     #[test]
     fn a_record_is_written_as_it_always_was() {
         let written = Opened::write("one", &Number(7));

@@ -1,4 +1,4 @@
-//! The records of a namespace, opened, as they were at one index.
+//! A decrypted snapshot of one namespace's in-memory records at one Raft index.
 
 use super::{
     DamagedRecord, Record,
@@ -25,22 +25,23 @@ use std::{
 
 const LOG_TARGET: &str = "conclave::registry::records";
 
-/// What decides rights in one namespace. What is [derived](Self::derived) from it lives as long.
+/// A snapshot of a namespace's in-memory records. [Derived](Self::derived) values are dropped with it.
 pub struct Records {
     namespace: NamespacePath,
-    /// With which they were opened.
+    /// The keyring that decrypted the records.
     keyring: Arc<Keyring>,
-    /// Where their changes are counted.
+    /// The name key of the change counter.
     counter_place: Place,
-    /// `None`: there never was any.
+    /// The change counter. `None` if the namespace never had a record.
     counter: Option<Counter>,
-    /// The last entry that they are of.
+    /// The Raft index of the snapshot.
     index: u64,
-    /// After which entry the state was last seen to have the same: calls ask more often than there are entries.
+    /// The applied index at which the snapshot was last found to be current. It saves a read, because
+    /// requests are more frequent than Raft entries.
     same_after: AtomicU64,
-    /// By the token of their names.
+    /// The records, by the HMAC of their names.
     stored: BTreeMap<Token, Stored>,
-    /// Whether some were sealed with keys that are not known here.
+    /// Whether any record was encrypted with a key that this node has not loaded.
     lack_keys: bool,
     plaintext_bytes: usize,
     derived: BoundedCache<String, Arc<dyn Any + Send + Sync>>,
@@ -64,9 +65,10 @@ impl Counter {
     }
 }
 
-/// So many more may be written anywhere than there are records here before reading all of these is quicker.
+/// A full reload is faster than an update once the cluster's writes exceed this namespace's records by this
+/// many.
 const FEW: usize = 1_024;
-/// No entry's index.
+/// A value that is never a Raft index.
 const NEVER: u64 = u64::MAX;
 /// Limits the keys and inline sizes of [`Records::derived`] values.
 const DERIVED_BYTES_MAX: usize = 1 << 20;
@@ -74,9 +76,9 @@ const DERIVED_BYTES_MAX: usize = 1 << 20;
 const EMPTY_BYTES: usize = 4096;
 
 impl Records {
-    /// Reads them, but what was opened before and is still the same.
+    /// Reads the records, reusing those that were decrypted before and are unchanged.
     ///
-    /// `held` are those that were read last, with what was written since, if that is known.
+    /// `held` is the previous snapshot, with the secrets written since, if those are known.
     pub(super) fn read_since(
         view: &StateView,
         keyring: Arc<Keyring>,
@@ -129,7 +131,7 @@ impl Records {
         EMPTY_BYTES + self.stored.values().map(Stored::memory_bytes).sum::<usize>()
     }
 
-    /// The same in a later state, in which at most this was written.
+    /// Updates the snapshot to a later state. `written` must include every secret written in between.
     fn updated(&self, view: &StateView, written: &BTreeSet<SecretId>) -> io::Result<Self> {
         let layout = Layout {
             keyring: &self.keyring,
@@ -175,7 +177,7 @@ impl Records {
         counter: Option<Counter>,
         mut stored: BTreeMap<Token, Stored>,
     ) -> Self {
-        // Whoever writes one makes the counter: what lies there without it is nobody's.
+        // Every write of a record creates the counter. Without a counter, any row here is illegitimate.
         if counter.is_none() {
             stored.clear();
         }
@@ -200,12 +202,12 @@ impl Records {
         }
     }
 
-    /// The last entry that they are of.
+    /// Returns the Raft index of the snapshot.
     pub(super) fn index(&self) -> u64 {
         self.index
     }
 
-    /// Reads all that is not held.
+    /// Scans all records, and decrypts those that `held` does not have.
     fn read(
         view: &StateView,
         keyring: Arc<Keyring>,
@@ -237,7 +239,7 @@ impl Records {
         Ok(Self::new(view, keyring.clone(), namespace, counter, all))
     }
 
-    /// Whether the state has the same, and these keys open no more of it.
+    /// Whether the snapshot matches the state, and `keyring` could decrypt no more of it.
     pub(super) fn are_those_of(&self, view: &StateView, keyring: &Keyring) -> io::Result<bool> {
         if self.lack_keys && !self.keyring.is_same_as(keyring) {
             return Ok(false);
@@ -262,12 +264,12 @@ impl Records {
         Ok(is_same)
     }
 
-    /// Whether some were sealed with keys that are not known here.
+    /// Whether any record was encrypted with a key that this node has not loaded.
     pub(super) fn lack_keys(&self) -> bool {
         self.lack_keys
     }
 
-    /// The record of this name. One that does not open is an error, never none.
+    /// Returns the record with this name. A corrupt record is an error, never `None`.
     pub fn get<R: Record>(&self, name: &str) -> Result<Option<Arc<R>>, DamagedRecord> {
         const { assert!(!R::ARE_MANY, "they do not lie here: `Registry::look` finds them") };
         let token = self.keyring.record(&self.namespace, R::KIND, name);
@@ -287,17 +289,17 @@ impl Records {
         names
     }
 
-    /// How many there are.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.stored.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.stored.is_empty()
     }
 
-    /// That none of them changed, and none came or went.
+    /// Returns the precondition that no record was changed, added or removed.
     pub fn unchanged(&self) -> Precondition {
         match self.counter {
             Some(Counter { secret, revision }) => Precondition::Unchanged { secret, revision },
@@ -308,8 +310,8 @@ impl Records {
         }
     }
 
-    /// That one of them is as it is here, or still not there. To seal it anew makes it another, also where these records are
-    /// still those of the state: [`super::Registry::look`] sees that.
+    /// Returns the precondition that one record is unchanged, or still absent. Re-encryption fails it even
+    /// while this snapshot counts as current; [`super::Registry::look`] returns the new revision.
     pub fn unchanged_record<R: Record>(&self, name: &str) -> Precondition {
         const { assert!(!R::ARE_MANY, "they do not lie here: `Registry::look` finds them") };
         let name = self.keyring.record(&self.namespace, R::KIND, name);
@@ -337,7 +339,8 @@ impl Records {
         index.get_or_build(self.plaintext_bytes, build)
     }
 
-    /// What somebody made of these records, made anew where it is not there or will not do any more.
+    /// Returns a value that was derived from this snapshot and cached under `key`. Calls `make` if there is
+    /// none or `will_do` rejects it.
     pub fn derived<T: Any + Send + Sync, E>(
         &self,
         key: &str,

@@ -1,4 +1,4 @@
-//! How a record is stored.
+//! The storage layout of registry records, and their encryption and decryption.
 
 use super::{DamagedRecord, Record, record::Opened};
 use conclave_cluster::{
@@ -10,13 +10,14 @@ use conclave_seal::{Keyring, OpenError, SYSTEM_NAMESPACE};
 use conclave_types::{name::NamespacePath, random::random_bytes};
 use std::{io, sync::Arc};
 
-/// The name of a namespace's counter of changes. It has no value: its revision counts.
+/// The name of a namespace's change counter. It is a secret without a value, whose revision is the count.
 const COUNTER: Token = Token(*b"changes.........");
 
-/// So much of a name's token tells of which kind it is, where there are many. The rest is still never the same by chance.
+/// The length of the prefix that identifies the kind in an on-demand record's name HMAC. The remaining 12
+/// bytes still make collisions negligible.
 const KIND_BYTES: usize = 4;
 
-/// A record that lies somewhere.
+/// A stored record, with the result of decrypting it.
 #[derive(Clone)]
 pub(super) struct Stored {
     pub(super) secret: SecretId,
@@ -26,7 +27,7 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    /// Opens what lies at a place of a namespace's records, if anything does. `held`: what was opened of it before.
+    /// Reads and decrypts the record with this name key, if there is one. `held` supplies a cached copy.
     pub(super) fn find(
         view: &StateView,
         layout: Layout<'_>,
@@ -39,8 +40,7 @@ impl Stored {
         }
     }
 
-    /// Opens what lies at a place of a namespace's records. `held`: what was opened of it before, which is kept if it is
-    /// still the same.
+    /// Reads and decrypts a record. The cached copy `held` is reused if the record is unchanged.
     pub(super) fn open(
         view: &StateView,
         layout: Layout<'_>,
@@ -55,7 +55,7 @@ impl Stored {
         let opened = match held.filter(is_same).map(|held| &held.opened) {
             Some(Ok(opened)) => Ok(opened.clone()),
             _ => Self::value(view, layout.keyring, secret, &record)?.and_then(|opened| {
-                // A place is no proof of what lies there.
+                // The name key is not authenticated, so check it against the decrypted kind and name.
                 let is_its_own = layout.token(&opened.kind, &opened.name) == place.name;
                 is_its_own.then(|| Arc::new(opened)).ok_or(OpenError::Malformed)
             }),
@@ -68,7 +68,7 @@ impl Stored {
         }))
     }
 
-    /// The record.
+    /// Returns the record, parsed as `R`.
     pub(super) fn record<R: Record>(&self) -> Result<Arc<R>, DamagedRecord> {
         let opened = self.opened.as_ref().map_err(|error| DamagedRecord(*error))?;
         opened.as_record()
@@ -83,7 +83,7 @@ impl Stored {
         self.opened.as_ref().map_or(0, |opened| opened.written().len())
     }
 
-    /// Whether it was sealed with keys that are not known here.
+    /// Whether the record was encrypted with a key that this node has not loaded.
     pub(super) fn lacks_keys(&self) -> bool {
         matches!(self.opened, Err(OpenError::UnknownTerm(_)))
     }
@@ -106,7 +106,7 @@ impl Stored {
     }
 }
 
-/// That what lies at a place is as it was seen.
+/// Returns the precondition that a record is unchanged, or still absent.
 pub(super) fn unchanged(place: Place, stored: Option<&Stored>) -> Precondition {
     match stored {
         Some(Stored { secret, revision, .. }) => Precondition::Unchanged {
@@ -117,7 +117,7 @@ pub(super) fn unchanged(place: Place, stored: Option<&Stored>) -> Precondition {
     }
 }
 
-/// Stores a record at a place, where this lay.
+/// Builds the operation that stores `record` in place of `stored`.
 pub(super) fn putting(
     keyring: &Keyring,
     place: Place,
@@ -133,7 +133,7 @@ pub(super) fn putting(
         place,
         secret,
         create: stored.is_none().then(|| Create {
-            // Its name is in the value.
+            // The record's name is inside the value.
             name: Sealed::nothing(),
             metadata: None,
             settings: SecretSettings {
@@ -154,13 +154,13 @@ pub(super) fn putting(
     })
 }
 
-/// How records of a namespace lie.
+/// Maps the names of a namespace's records to name keys.
 #[derive(Clone, Copy)]
 pub(super) struct Layout<'a> {
     pub(super) keyring: &'a Keyring,
     pub(super) namespace: &'a NamespacePath,
-    /// Of those of which there are many each folder, the part of a name before its first slash, lies apart, and in it each
-    /// kind: so these can be listed alone.
+    /// Whether these are on-demand records. Each folder (the part of a name before the first slash) then has
+    /// its own store, in which each kind has a key prefix, so that it can be listed alone.
     pub(super) are_many: bool,
 }
 
@@ -173,7 +173,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Where a record lies.
+    /// Returns a record's name key.
     pub(super) fn place(&self, kind: &str, name: &str) -> Place {
         let folder = name.split_once('/').map_or("", |(folder, _)| folder);
         Place {
@@ -199,14 +199,14 @@ impl<'a> Layout<'a> {
         token
     }
 
-    /// With what the tokens of a kind begin of which there are many.
+    /// Returns the key prefix of an on-demand kind.
     pub(super) fn beginning(&self, kind: &str) -> [u8; KIND_BYTES] {
         let kind = self.keyring.record(self.namespace, kind, "");
         std::array::from_fn(|at| kind.0[at])
     }
 }
 
-/// Where the changes of a store of records are counted.
+/// Returns the name key of a record store's change counter.
 pub(super) fn counter(store: Token) -> Place {
     Place {
         namespace: SYSTEM_NAMESPACE,

@@ -1,4 +1,4 @@
-//! Which secrets were written lately, so that no node reads all records again because one was changed.
+//! Tracks recently written secrets, so that a change to one record does not force a reload of all.
 
 use conclave_cluster::{
     model::SecretId,
@@ -10,22 +10,22 @@ use std::{
 };
 use tokio::sync::broadcast::{Receiver, error::TryRecvError};
 
-/// What this node's state told of its changes.
+/// A bounded history of this node's change notifications.
 pub(super) struct Written(Mutex<Lately>);
 
 struct Lately {
     changes: Receiver<Change>,
-    /// With the index of the entry that wrote each, in their order.
+    /// The written secrets with the Raft index of each write, oldest first.
     secrets: VecDeque<(u64, SecretId)>,
-    /// Everything is there that later entries wrote, as far as it was told.
+    /// The history has every reported write after this Raft index.
     complete_after: u64,
 }
 
 impl Written {
-    /// So many are remembered.
+    /// The maximum length of the history.
     const KEPT: usize = 16_384;
 
-    /// Nothing yet.
+    /// Starts an empty history at the current applied index.
     pub(super) fn new(cluster: &Cluster) -> Self {
         let changes = cluster.changes();
         Self(Mutex::new(Lately {
@@ -35,8 +35,8 @@ impl Written {
         }))
     }
 
-    /// What was written after an entry, up to the last one that this node reported as applied, and maybe more. `None`: that
-    /// is no longer known.
+    /// Returns a superset of the secrets written after `index`, up to the last entry that this node reported
+    /// as applied. Returns `None` if the history does not reach back that far.
     pub(super) fn since(&self, cluster: &Cluster, index: u64) -> Option<BTreeSet<SecretId>> {
         let mut lately = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
@@ -44,7 +44,7 @@ impl Written {
                 Ok(Change::Secret { secret, index }) => lately.note(index, secret),
                 Ok(Change::Replaced) | Err(TryRecvError::Lagged(_)) => {
                     lately.secrets.clear();
-                    // What is not told any more was written before this.
+                    // The lost notifications are all at or before this index.
                     lately.complete_after = cluster.view().applied_index().unwrap_or(0);
                 }
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
