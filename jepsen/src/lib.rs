@@ -1,24 +1,24 @@
-//! Conclave under real faults, by Jepsen's method: real processes in network namespaces, clients
-//! outside that record what they asked and what they were told, and checkers that look for a lie.
+//! A Jepsen-style test harness. It runs real Conclave processes in network namespaces, injects faults,
+//! records the clients' requests and responses, and checks that history against Conclave's guarantees.
 //!
-//! | module      | idea                                                                          |
-//! |-------------|-------------------------------------------------------------------------------|
-//! | `cluster`   | `conclave` processes, each in a namespace of its own, joined by a bridge      |
-//! | `client`    | one call over TLS, and honestly what became of it                             |
-//! | `workload`  | which calls clients make                                                      |
-//! | `schedule`  | which faults strike when: all from one seed                                   |
-//! | `nemesis`   | carries the schedule out                                                      |
-//! | `history`   | what was invoked and what came back, in Jepsen's EDN and as JSON lines        |
-//! | `model`     | one secret by setec's rules                                                   |
-//! | `checker`   | one file a promise                                                            |
-//! | `planted`   | faults in the product itself, to show that they are found                    |
-//! | `report`    | the verdict, and a page for people                                            |
-//! | `run`       | all of it, once                                                               |
+//! | module | purpose |
+//! |---|---|
+//! | `cluster` | `conclave` processes in network namespaces, joined by a bridge |
+//! | `client` | sends one request and classifies its outcome |
+//! | `workload` | the requests that clients make |
+//! | `schedule` | which faults occur when, derived from one seed |
+//! | `nemesis` | executes the schedule |
+//! | `history` | the recorded operations, as Jepsen's EDN and as JSON lines |
+//! | `model` | the sequential model of one secret |
+//! | `checker` | one checker per guarantee |
+//! | `planted` | deliberate bugs in Conclave, which show that the checkers work |
+//! | `report` | the verdict and an HTML report |
+//! | `run` | one complete run |
 //!
-//! The rule: a write that timed out, or whose connection broke, is *info*: it may have happened, may
-//! happen yet, or never. Only what a node says was not done is *fail*.
+//! A write that timed out or lost its connection is *info*: it may have happened, may still happen, or may
+//! never happen. It is *fail* only if the node reports that nothing was done.
 //!
-//! What is tested, and the commands: `docs/testing.md`.
+//! `docs/dev/testing.md` describes the coverage and the commands.
 
 pub mod checker;
 pub mod client;
@@ -32,13 +32,13 @@ pub mod run;
 pub mod schedule;
 pub mod workload;
 
-/// Why a run could not be made. The message names the file, command or node.
+/// An error of the harness itself. The message names the file, command or node.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct HarnessError(pub String);
 
 impl HarnessError {
-    /// An error about something that has a name.
+    /// Builds the error `what: error`.
     pub fn about(what: impl std::fmt::Display, error: impl std::fmt::Display) -> Self {
         Self(format!("{what}: {error}"))
     }

@@ -1,4 +1,4 @@
-//! The command: one run, many runs, or sweeping up after harnesses that died.
+//! The `conclave-jepsen` CLI: single runs, soak tests, and cleanup after harnesses that crashed.
 
 use clap::{Args, Parser, Subcommand};
 use conclave_jepsen::{
@@ -17,10 +17,9 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-/// Real conclave processes under real faults, and checkers of what clients saw.
+/// Runs real conclave processes under injected faults, and checks what clients observed.
 ///
-/// Exit codes: 0 every promise was kept, 1 one was broken, 2 too little was done to tell, 3 the harness
-/// itself failed.
+/// Exit codes: 0 all guarantees held, 1 one was violated, 2 inconclusive, 3 the harness itself failed.
 #[derive(Parser)]
 struct Cli {
     #[command(subcommand)]
@@ -29,27 +28,27 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// One run with one seed.
+    /// Run one test with one seed.
     Run(Run),
-    /// Many runs, of three and five nodes, with all faults singly and mixed, each with a seed of its own.
+    /// Run many tests with consecutive seeds, on three and five nodes, with single and mixed faults.
     Soak(Soak),
-    /// Judges again what a run left in its folder.
+    /// Check the saved history of an earlier run again.
     Check {
         #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
-    /// Plants each fault in the product and demands that it is found. Needs a program with the feature
-    /// `planted-faults`.
+    /// Enable each deliberate bug in Conclave and require that a checker catches it. Needs a binary built
+    /// with the feature `planted-faults`.
     Planted(Planted),
-    /// The names of all faults.
+    /// List the names of all faults.
     Faults,
-    /// Carries what a node sends to others, slowly. The harness starts it within a node's namespace.
+    /// Run the proxy that slows a node's links. The harness starts it in the node's namespace.
     #[command(hide = true)]
     SlowLinks {
         #[arg(value_name = "PORT/ADDRESS/DELAY_MS/KIB_PER_S")]
         links: Vec<SlowLink>,
     },
-    /// Removes namespaces that dead harnesses left.
+    /// Remove the network namespaces that crashed harnesses left behind.
     Sweep {
         #[arg(long, hide = true, value_name = "NUMBER")]
         when_input_closes: Option<u8>,
@@ -58,10 +57,10 @@ enum Command {
 
 #[derive(Args, Clone)]
 struct Program {
-    /// The conclave program under test; default: the one beside this program.
+    /// The conclave binary to test. Default: the one next to this binary.
     #[arg(long, value_name = "FILE")]
     conclave: Option<PathBuf>,
-    /// The folder for everything that a run leaves; a run makes a folder in it, named by its seed.
+    /// The output directory. Each run creates a subdirectory named after its seed.
     #[arg(long, value_name = "DIR", default_value = "target/jepsen")]
     output: PathBuf,
 }
@@ -70,10 +69,10 @@ struct Program {
 struct Shared {
     #[command(flatten)]
     program: Program,
-    /// What clients do.
+    /// The workloads to run.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Workload::ALL)]
     workloads: Vec<Workload>,
-    /// Faults whose names begin with one of these; default: all.
+    /// Inject only the faults whose names start with one of these prefixes. Default: all.
     #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
 }
@@ -84,13 +83,13 @@ struct Run {
     shared: Shared,
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=5))]
     nodes: u8,
-    /// How long faults strike.
+    /// How long to inject faults.
     #[arg(long, default_value_t = 240)]
     seconds: u64,
-    /// What everything is drawn from; default: the time.
+    /// The random seed. Default: the current time.
     #[arg(long)]
     seed: Option<u64>,
-    /// Two faults at once: one of processes and disks, one of links, clocks and roles.
+    /// Inject two faults concurrently: one on processes or disks, and one on links, clocks or roles.
     #[arg(long)]
     mixed: bool,
 }
@@ -101,10 +100,10 @@ struct Soak {
     shared: Shared,
     #[arg(long, default_value_t = 1.0)]
     hours: f64,
-    /// How long faults strike in each run.
+    /// How long to inject faults in each run.
     #[arg(long, default_value_t = 400)]
     seconds: u64,
-    /// The seed of the first run; each further one is one more.
+    /// The seed of the first run. Each further run adds one.
     #[arg(long)]
     seed: Option<u64>,
 }
@@ -113,7 +112,7 @@ struct Soak {
 struct Planted {
     #[command(flatten)]
     shared: Program,
-    /// Only these; default: all.
+    /// Test only these planted faults. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     #[arg(long, default_value_t = 1)]
@@ -226,7 +225,7 @@ fn carry_out(options: &RunOptions) -> Result<Summary, HarnessError> {
         let removed = std::fs::remove_dir_all(&options.output);
         removed.map_err(|error| HarnessError::about(options.output.display(), error))?;
     }
-    // Nodes end with the thread that started them: this one.
+    // Nodes exit with the thread that started them, so they must be started from this one.
     let runtime = tokio::runtime::Runtime::new().map_err(|error| HarnessError::about("tokio", error))?;
     let summary = runtime.block_on(run::run(options))?;
     println!(

@@ -1,27 +1,28 @@
-//! One secret by setec's rules, as `docs/api/setec.md` has them, and by those of Vault's writes: what each
-//! call answers and leaves behind. Checkers compare what clients saw with this.
+//! The sequential model of one secret, with the semantics of `docs/api/setec.md` and of Vault's writes. It
+//! gives each call's response and the next state. Checkers compare the history with it.
 //!
-//! The invariant: numbers that once had a value are never used again, also after a deletion.
+//! Invariant: a version number is never reused, even after a deletion.
 
 use crate::history::{Answer, Call};
 use std::collections::BTreeMap;
 
-/// Of a secret that Vault's API made so many of the highest numbers are kept, also where some were deleted.
+/// A secret that Vault's API created retains the versions among this many highest numbers, including deleted
+/// ones in the count.
 const VERSIONS_KEPT: usize = 10;
 
-/// A secret's state. Equal states are equal values, so that a search can remember where it was.
+/// A secret's state. The representation is canonical, so that a search can memoize states.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Secret {
     /// Versions that have a value.
     versions: BTreeMap<u32, u64>,
-    /// 0: none, for there is no version.
+    /// The active version; 0 if there are no versions.
     active: u32,
-    /// Ranges of numbers that were ever used, in order, never touching one another.
+    /// The version numbers ever used, as sorted, non-adjacent ranges.
     used: Vec<(u32, u32)>,
 }
 
 impl Secret {
-    /// What a call answers, and the state after it where that is another one.
+    /// Returns a call's response, and the next state if it differs.
     pub fn apply(&self, call: &Call) -> (Answer, Option<Self>) {
         match call {
             Call::Put { value } => self.put(*value),
@@ -46,8 +47,8 @@ impl Secret {
                 (Answer::Versions { versions, active }, None)
             }
             Call::CheckAndSet { version, value } => self.check_and_set(*version, *value),
-            // Lists are taken apart before they come here: see `checker::linearizability`. What is about the
-            // audit or about tokens never comes.
+            // `checker::linearizability` splits listings up first. Audit and token calls never reach the
+            // model.
             Call::List
             | Call::ByKey(_)
             | Call::Follow { .. }
@@ -137,13 +138,13 @@ impl Secret {
         }
     }
 
-    /// The same with a new version.
+    /// Returns the state with a version added.
     fn with(&self, version: u32, value: u64) -> Self {
         let mut next = self.clone();
         next.versions.insert(version, value);
         let position = next.used.partition_point(|(from, _)| *from < version);
         next.used.insert(position, (version, version));
-        // Ranges that touch become one.
+        // Merge adjacent ranges.
         next.used.dedup_by(|later, earlier| {
             let touch = earlier.1 + 1 == later.0;
             if touch {
@@ -159,7 +160,7 @@ impl Secret {
 mod tests {
     use super::*;
 
-    /// Applies calls in order and returns their answers.
+    /// Applies calls in order and returns their responses.
     fn answers(calls: &[Call]) -> Vec<Answer> {
         let mut secret = Secret::default();
         let mut answers = Vec::new();
@@ -227,7 +228,7 @@ mod tests {
         calls.push(Call::Info);
         let (versions, active) = ((3..=12).collect(), 12);
         assert_eq!(answers(&calls).pop(), Some(Answer::Versions { versions, active }));
-        // In the place of one that was deleted no older one stays.
+        // A deleted version still counts toward the limit, so no older one is retained instead.
         calls.extend([Call::DeleteVersion { version: 5 }, write(12), Call::Info]);
         let (versions, active) = ([4].into_iter().chain(6..=13).collect(), 13);
         assert_eq!(answers(&calls).pop(), Some(Answer::Versions { versions, active }));

@@ -1,6 +1,6 @@
-//! Carries the schedule out, writes down what it really did, and heals everything at the end.
+//! The nemesis: it injects the scheduled faults, records what it did, and heals the cluster at the end.
 //!
-//! One loop does all of it, on the thread that starts nodes: two faults at once never race.
+//! One loop on the thread that starts nodes does all of this, so concurrent faults never race.
 
 use crate::{
     HarnessError,
@@ -18,24 +18,24 @@ use std::{
 };
 use tokio::{sync::watch, task::JoinHandle};
 
-/// What was done.
+/// A fault that was injected.
 #[derive(Clone, Debug, Serialize)]
 pub struct Done {
     /// The fault's name.
     pub fault: String,
-    /// Positions of the nodes that it struck.
+    /// The indexes of the affected nodes.
     pub nodes: Vec<usize>,
-    /// The position of the node that led, as far as was known.
+    /// The index of the leader at the time, if it was known.
     pub leader: Option<usize>,
     pub began_ns: u64,
-    /// `None`: it was healed at the end of the run.
+    /// `None` if the fault lasted until the end of the run.
     pub ended_ns: Option<u64>,
-    /// What else is worth knowing.
+    /// Remarks for the report.
     pub notes: Vec<String>,
 }
 
 impl Done {
-    /// Whether the node that was asked stood on damaged files meanwhile, because of this.
+    /// Whether this fault had corrupted the files of the operation's node while the operation ran.
     pub fn damaged_for(&self, operation: &Operation) -> bool {
         let until_ns = self.ended_ns.unwrap_or(u64::MAX);
         self.fault.starts_with(FLIPPED_BYTE)
@@ -45,52 +45,51 @@ impl Done {
     }
 }
 
-/// Who strikes.
+/// The fault injector.
 pub struct Nemesis {
     recorder: Arc<Recorder>,
     leader: watch::Receiver<Option<usize>>,
     done: Vec<Done>,
-    /// What the strikes that go on take from links, by position in `done`.
+    /// The link faults in effect, by index in `done`.
     cuts: BTreeMap<usize, Links>,
     drifts: BTreeMap<usize, JoinHandle<()>>,
     transfers: BTreeMap<usize, JoinHandle<()>>,
-    /// A node lost its disk, or its place, and is not known to vote again.
+    /// Whether a node lost its disk or membership and is not known to be a voter again.
     disk_lost: bool,
-    /// Nodes that came back by themselves with an empty disk. A name may do so once in ten minutes;
-    /// later its place is given to it by an operator.
+    /// Nodes that already rejoined with an empty disk. A node can rejoin automatically once in ten minutes;
+    /// after that an operator must replace it.
     came_back: BTreeSet<usize>,
     /// Nodes that were removed from the membership.
     removed: Vec<usize>,
-    /// Nodes that joined and have no vote yet.
+    /// Nodes that joined as learners and are not promoted yet.
     learners: Vec<usize>,
-    /// Nodes with an empty disk whose place an operator has to give them.
+    /// Nodes with an empty disk that an operator must replace.
     unreplaced: Vec<LostPlace>,
-    /// Nodes that were started with a flipped byte, and may halt for it.
+    /// Nodes that were started with a flipped byte, and are therefore allowed to halt.
     damaged: BTreeMap<usize, Damaged>,
-    /// Nodes whose process ended although nobody ended it.
+    /// Descriptions of unexpected exits.
     ended_by_themselves: Vec<String>,
 }
 
-/// A node whose disk lost what was acknowledged, and which may not come back by itself yet.
+/// A node that lost acknowledged data and may not rejoin automatically yet.
 struct LostPlace {
     node: usize,
-    /// The incarnation that had that disk, once it is known. On an old disk the node takes itself for it
-    /// at first.
+    /// The Raft ID that had the lost disk, once known. A node on an old disk starts under that ID.
     incarnation: Option<u64>,
 }
 
-/// A node that was started on damaged files.
+/// A node that was started with a corrupt file.
 struct Damaged {
-    /// The position of the fault in `done`.
+    /// The fault's index in `done`.
     position: usize,
-    /// The damaged file's name.
+    /// The corrupt file's name.
     file: String,
-    /// How much it had said before, in bytes.
+    /// The size of the node's log file before the start.
     said_bytes: u64,
 }
 
 impl Nemesis {
-    /// One that has not struck yet.
+    /// Creates a nemesis that has injected no faults.
     pub fn new(recorder: Arc<Recorder>, leader: watch::Receiver<Option<usize>>) -> Self {
         Self {
             recorder,
@@ -109,13 +108,13 @@ impl Nemesis {
         }
     }
 
-    /// Lets every fault strike and end in its time.
+    /// Starts and ends each fault at its scheduled time.
     ///
     /// # Errors
-    /// When the harness itself fails: a node cannot be started, iptables refuses.
+    /// Fails if the harness does, for example if a node cannot be started or iptables fails.
     pub async fn run(&mut self, cluster: &mut Cluster, schedule: &Schedule) -> Result<(), HarnessError> {
-        // Moves on when a fault took longer than planned, as returns of wiped nodes do: the faults after
-        // it shall last as long as they should.
+        // The schedule shifts when a step overruns, as a wiped node's rejoin can, so that later faults keep
+        // their duration.
         let mut began = self.recorder.elapsed();
         let mut edges = Vec::new();
         for (number, strike) in schedule.strikes.iter().enumerate() {
@@ -144,10 +143,10 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Undoes everything that is not undone, and starts every node.
+    /// Ends all remaining faults and starts every node.
     ///
     /// # Errors
-    /// When the harness itself fails.
+    /// Fails if the harness does.
     pub async fn heal(&mut self, cluster: &mut Cluster) -> Result<(), HarnessError> {
         self.look_for_ends(cluster);
         self.cuts.clear();
@@ -177,17 +176,17 @@ impl Nemesis {
         Ok(())
     }
 
-    /// What was done so far.
+    /// Returns the faults injected so far.
     pub fn done(&self) -> &[Done] {
         &self.done
     }
 
-    /// Nodes that ended although nobody ended them.
+    /// Returns descriptions of the nodes that exited unexpectedly.
     pub fn ended_by_themselves(&self) -> &[String] {
         &self.ended_by_themselves
     }
 
-    /// Notes nodes that ended by themselves. They stay down until everything is healed.
+    /// Records the nodes that exited on their own. They stay down until the cluster is healed.
     pub fn look_for_ends(&mut self, cluster: &mut Cluster) {
         for (node, how) in cluster.ended_by_themselves() {
             let at_s = self.recorder.elapsed().as_secs_f64();
@@ -197,7 +196,7 @@ impl Nemesis {
                 continue;
             };
             let position = damaged.position;
-            // It may, and must say why: which file, or where it lies.
+            // A corrupt node may exit, but its log must name the file or the data directory.
             let said = cluster.said_since(node, damaged.said_bytes);
             let data_dir = cluster.data_dir(node).to_string_lossy();
             let reason = said
@@ -220,7 +219,7 @@ impl Nemesis {
         }
     }
 
-    /// Begins a fault; `None`: it cannot strike now.
+    /// Starts a fault and returns its index in `done`, or `None` if it must be skipped.
     async fn begin(&mut self, cluster: &mut Cluster, strike: &Strike) -> Result<Option<usize>, HarnessError> {
         if strike.fault.loses_a_disk() && self.disk_lost {
             self.bring_back(cluster).await?;
@@ -317,7 +316,7 @@ impl Nemesis {
             }
             Fault::Removal { .. } => {
                 for node in &nodes {
-                    // It may have been removed all the same.
+                    // The removal may have succeeded despite the error.
                     if let Err(reason) = cluster.remove_member(*node).await {
                         self.note(position, format!("not surely removed: {reason}"));
                     }
@@ -431,7 +430,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Waits until these, whose disks lost what was acknowledged, vote again as new incarnations.
+    /// Waits until these nodes, which lost acknowledged data, are voters again under new Raft IDs.
     async fn wait_for_return(
         &mut self,
         cluster: &mut Cluster,
@@ -458,8 +457,8 @@ impl Nemesis {
         }
     }
 
-    /// Gives nodes without a place theirs, on empty disks, as new incarnations. What cannot be done now is
-    /// left for the next time.
+    /// Returns removed, unpromoted and wiped nodes to the cluster as voters. Steps that fail are retried on
+    /// the next call.
     async fn bring_back(&mut self, cluster: &mut Cluster) -> Result<(), HarnessError> {
         for node in std::mem::take(&mut self.removed) {
             match cluster.is_member(node).await {
@@ -482,12 +481,12 @@ impl Nemesis {
                     Some(lost_id) => lost_id,
                     None => *lost.incarnation.insert(cluster.member_id(lost.node).await?),
                 };
-                // An earlier attempt may have been told of too late.
+                // An earlier attempt may have succeeded after it timed out.
                 if cluster.votes_anew(lost.node, lost_id).await {
                     return Ok(());
                 }
                 cluster.replace_member(lost.node).await?;
-                // The place may have gone to a learner whose disk was lost a moment ago.
+                // The replacement may have been a learner whose disk was wiped a moment ago.
                 match cluster.votes_anew(lost.node, lost_id).await {
                     true => Ok(()),
                     false => Err("another incarnation took the place".to_owned()),
@@ -500,8 +499,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Removes a member, and lets it join with an empty disk, without a vote. The inner error says why it
-    /// may be neither a member nor a learner now.
+    /// Removes a member and adds it again as a learner with an empty disk. After an inner error, it may be
+    /// neither a voter nor a learner.
     async fn join_as_learner(
         &mut self,
         cluster: &mut Cluster,
@@ -515,8 +514,8 @@ impl Nemesis {
         Ok(insist(async || cluster.add_learner(node).await.map(drop)).await)
     }
 
-    /// Starts a node that is no member any more with an empty disk. It is let in as an operator does;
-    /// that counts as a return, after which it may not come back by itself for a while.
+    /// Restarts a removed node with an empty disk, to be added as an operator would. That counts as a rejoin,
+    /// so it cannot rejoin automatically for a while.
     async fn start_empty_to_join(&mut self, cluster: &mut Cluster, node: usize) -> Result<(), HarnessError> {
         start_empty(cluster, node).await?;
         self.came_back.insert(node);
@@ -524,8 +523,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Stops followers, so that what is acknowledged then is on the others alone; stops those too, takes
-    /// one disk, and starts the wiped node and those that are behind. Returns which was wiped.
+    /// Stops a minority of followers, so that they miss acknowledged writes. Then stops the other nodes,
+    /// wipes one of them, and starts only the wiped and the stale nodes. Returns the wiped node.
     async fn leave_stale_and_wiped(
         &mut self,
         cluster: &mut Cluster,
@@ -576,8 +575,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// As an operator does: has all nodes look through their data, and whatever comes of it, the node
-    /// with the damaged disk gets an empty one.
+    /// Acts as an operator would: runs `cluster verify`, then wipes the corrupt node whatever the result.
     async fn take_damaged_disk_out(
         &mut self,
         cluster: &mut Cluster,
@@ -634,30 +632,30 @@ impl Nemesis {
     }
 }
 
-/// So late nobody minds.
+/// A step may run this late without shifting the schedule.
 const LATE: Duration = Duration::from_millis(500);
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
-/// For a change of the membership, beside the time that one attempt takes.
+/// How long a membership change is retried, in addition to the duration of one attempt.
 const INSISTENCE: Duration = Duration::from_secs(10);
-/// Of what a fault left to be done; a change of the membership may still be under way.
+/// The attempts to restore the membership after the last fault, because a change may still be in progress.
 const HEAL_TRIES: usize = 100;
 const REJOIN_PATIENCE: Duration = Duration::from_secs(30);
-/// So long the others acknowledge what stopped followers do not learn of.
+/// How long the other nodes acknowledge writes that the stopped followers miss.
 const ACKNOWLEDGED_WITHOUT_THEM: Duration = Duration::from_millis(2_500);
 const VERIFY_PATIENCE: Duration = Duration::from_secs(20);
-/// Of what a node said, in a note.
+/// The maximum length of a log line that is quoted in a note.
 const NOTE_CHARACTERS: usize = 500;
-/// Before the next node of a rolling restart is stopped.
+/// How often a rolling restart polls a node before it stops the next one.
 const RESTART_LOOKS: usize = 50;
 
-/// With nothing on its disk.
+/// Restarts a node with an empty data directory.
 async fn start_empty(cluster: &mut Cluster, node: usize) -> Result<(), HarnessError> {
     cluster.kill(&[node]).await;
     cluster.wipe(node)?;
     cluster.start_node(node)
 }
 
-/// Tries again for a while. Not for long: another fault may stand in the way until this one ends.
+/// Retries for a short time only, because a concurrent fault may block the attempt until this one ends.
 async fn insist(mut attempt: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
     let until = Instant::now() + INSISTENCE;
     loop {
@@ -672,7 +670,7 @@ fn shortened(line: &str) -> String {
     line.chars().take(NOTE_CHARACTERS).collect()
 }
 
-/// The nodes that a fault strikes: of those that run, where it ends processes.
+/// Chooses the nodes that a fault affects. Faults that kill processes affect only running nodes.
 fn struck(fault: &Fault, cluster: &mut Cluster, leader: usize, draw: u64) -> Vec<usize> {
     let count = cluster.len();
     match fault {
@@ -692,7 +690,7 @@ fn struck(fault: &Fault, cluster: &mut Cluster, leader: usize, draw: u64) -> Vec
             nodes.retain(|node| cluster.runs(*node));
             nodes
         }
-        // Any but those that will be behind, so the leader too.
+        // Any node can be wiped, including the leader.
         Fault::WipeBesideStale => Who::One.among(count, leader, draw),
         Fault::Pause { who, .. }
         | Fault::OneWay { who, .. }
@@ -752,13 +750,13 @@ fn links(fault: &Fault, nodes: usize, leader: usize, draw: u64) -> Links {
     links
 }
 
-/// Ends a task, and waits until it does nothing more.
+/// Aborts a task and waits until it has stopped.
 async fn end_task(task: JoinHandle<()>) {
     task.abort();
     let _ = task.await;
 }
 
-/// Lets clocks run away in steps of a tenth of a second.
+/// Makes clocks drift, in steps of 100 ms.
 async fn drift(clocks: Vec<conclave_fault_layer::FaultLayer>, ms_per_s: i64) {
     for step in 1.. {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -768,7 +766,7 @@ async fn drift(clocks: Vec<conclave_fault_layer::FaultLayer>, ms_per_s: i64) {
     }
 }
 
-/// Asks the leader to hand over, until it is ended.
+/// Requests leadership transfers until the task is aborted.
 async fn transfer(operator: Client) {
     let operator = operator.with_timeout(Duration::from_secs(2));
     let request = TransferLeadership {
@@ -776,7 +774,7 @@ async fn transfer(operator: Client) {
         timeout_ms: Some(1_500),
     };
     loop {
-        // Where no node leads there is nothing to hand over.
+        // The request fails if there is no leader.
         let _ = operator.transfer_leadership(&request).await;
         tokio::time::sleep(Duration::from_millis(400)).await;
     }

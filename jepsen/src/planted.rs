@@ -1,30 +1,30 @@
-//! Faults that are planted into the product on purpose, and what must find each: a harness that never
-//! saw a lie proves nothing. They exist in a build with the feature `planted-faults` only, and one is
-//! chosen by a variable in the nodes' environment.
+//! Planted faults: deliberate bugs in Conclave, each with the checkers that must catch it. They show that the
+//! harness can fail. They exist only in builds with the feature `planted-faults`, and an environment variable
+//! selects one.
 
 use crate::workload::Workload;
 
-/// A planted fault, and the run that must find it.
+/// A planted fault, and the run that must catch it.
 #[derive(Clone, Copy, Debug)]
 pub struct PlantedFault {
-    /// As the product's code names it.
+    /// The fault's name in Conclave's source.
     pub name: &'static str,
-    /// What it does.
+    /// A description of the bug.
     pub what: &'static str,
-    /// Faults (by the beginnings of their names) that bring it to light.
+    /// The name prefixes of the injected faults that expose it.
     pub faults: &'static [&'static str],
     pub workloads: &'static [Workload],
     pub seconds: u64,
-    /// The checks of which one must fail.
+    /// The checks of which at least one must fail.
     pub caught_by: &'static [&'static str],
 }
 
-/// The variable that chooses one, as `conclave_raft::planted` reads it.
+/// The environment variable that `conclave_raft::planted` reads.
 pub const VARIABLE: &str = "CONCLAVE_PLANTED_FAULT";
-/// What a node with planted faults says at its start.
+/// The warning that a node with planted faults logs at startup.
 pub const CONFESSION: &str = "THIS BUILD HAS PLANTED FAULTS";
 
-/// All of them.
+/// All planted faults.
 pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     PlantedFault {
         name: "early-acknowledgement",

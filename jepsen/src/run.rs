@@ -1,4 +1,5 @@
-//! One run: start a cluster, let clients and faults loose on it, heal it, look at everything, judge.
+//! One test run: start a cluster, run clients and faults, heal the cluster, read everything back and check
+//! the history.
 
 use crate::{
     HarnessError,
@@ -24,30 +25,30 @@ use std::{
 };
 use tokio::{sync::watch, task::JoinSet};
 
-/// What to do.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
-    /// The `conclave` program.
+    /// The `conclave` binary.
     pub program: PathBuf,
     pub nodes: usize,
-    /// How long faults strike.
+    /// How long faults are injected.
     pub time: Duration,
     pub seed: u64,
     pub faults: Vec<Fault>,
     pub mixed: bool,
     pub workloads: Vec<Workload>,
-    /// An empty or new folder for everything that the run leaves.
+    /// The output directory, which must be empty or absent.
     pub output: PathBuf,
-    /// The line that repeats it.
+    /// The command line that repeats the run.
     pub command: String,
-    /// A fault that is planted in the program, which must have been built for that.
+    /// The planted fault to enable. The binary must be built with planted faults.
     pub planted: Option<&'static str>,
 }
 
-/// Makes one run and writes its report.
+/// Performs one run and writes its report.
 ///
 /// # Errors
-/// When the harness itself fails; a broken promise is no error but a verdict.
+/// Fails if the harness does. A violated guarantee is a verdict, not an error.
 pub async fn run(options: &RunOptions) -> Result<Summary, HarnessError> {
     let folder = options.output.join("cluster");
     let about_folder = |error| HarnessError::about(folder.display(), error);
@@ -106,7 +107,7 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     let whole = cluster.wait_until_whole(PATIENCE).await;
     nemesis.look_for_ends(&mut cluster);
     let healed = recorder.elapsed();
-    // The cluster must serve again, not only say so.
+    // Keep the clients running, to show that the healed cluster really serves requests.
     tokio::time::sleep(AFTER_HEALING).await;
     let end_ns = recorder.now_ns();
     shared.stop();
@@ -173,15 +174,15 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     };
     report.write(&options.output)?;
     if report.summary.verdict == Verdict::Valid {
-        // Nobody will look into them.
+        // The disks of a valid run are not needed.
         let disks = folder.join("disks");
         fs::remove_dir_all(&disks).map_err(|error| HarnessError::about(disks.display(), error))?;
     }
     Ok(report.summary)
 }
 
-/// It begins with the first record, if it does so before there are many: then a record's number is its place in
-/// the audit.
+/// Waits until the audit log has a Merkle tree. If the tree starts before there are many entries, it covers
+/// the first one, so sequence numbers equal positions in the log.
 async fn wait_for_audit_tree(operator: &Client) -> Result<(), HarnessError> {
     let deadline = Instant::now() + PATIENCE;
     while let Err(error) = operator
@@ -195,12 +196,12 @@ async fn wait_for_audit_tree(operator: &Client) -> Result<(), HarnessError> {
     Ok(())
 }
 
-/// What a run leaves of the machine's own disk. It ends there: it keeps what nodes removed, for power cuts
-/// to bring back, and has filled a disk once.
+/// A run aborts if the host's disk has less free space. The fault layer retains deleted files for power cuts,
+/// which can fill a disk.
 const DISK_RESERVE_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 const DISK_LOOK_PERIOD: Duration = Duration::from_secs(1);
 
-/// Waits until no more than the reserve is left of the disk, and says so.
+/// Returns an error once the host's free space is below the reserve.
 async fn below_reserve(folder: &Path) -> HarnessError {
     loop {
         match free_bytes(folder) {
@@ -219,12 +220,12 @@ async fn below_reserve(folder: &Path) -> HarnessError {
     }
 }
 
-/// How long a cluster may take to form, or to become whole after the last fault.
+/// How long a cluster may take to form, or to become healthy after the last fault.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// `cluster.staleness_bound_ms` as it is by default.
+/// The default of `cluster.staleness_bound_ms`.
 const STALENESS_BOUND: Duration = Duration::from_millis(2_000);
 const AFTER_HEALING: Duration = Duration::from_secs(4);
-/// Clients that read everything at the end.
+/// The number of clients that read everything at the end.
 const READERS: u64 = 6;
 const WATCH_PERIOD: Duration = Duration::from_millis(250);
 
@@ -236,7 +237,7 @@ fn operator() -> ClientAccount {
     }
 }
 
-/// Makes what callers of other APIs are known by: only who may do everything makes one that may.
+/// The account that creates the root token and the API key, which only an administrator may do.
 fn administrator() -> ClientAccount {
     ClientAccount {
         name: "administrator".to_owned(),
@@ -245,7 +246,7 @@ fn administrator() -> ClientAccount {
     }
 }
 
-/// Reads every secret at the end.
+/// The account that reads every secret at the end.
 fn reader() -> ClientAccount {
     ClientAccount {
         name: "reader".to_owned(),
@@ -310,7 +311,7 @@ fn start_clients(
     Ok((clients, pools))
 }
 
-/// Tells which node leads: the one that says so in the highest term.
+/// Publishes the current leader: the node that claims leadership in the highest term.
 async fn watch_leader(operator: Client, leader: watch::Sender<Option<usize>>) {
     loop {
         let mut asked = JoinSet::new();
@@ -330,8 +331,8 @@ async fn watch_leader(operator: Client, leader: watch::Sender<Option<usize>>) {
     }
 }
 
-/// Reads every secret, and every version of it, as part of the history: what was acknowledged and is
-/// gone is seen at the latest here. Returns how many were left unread.
+/// Reads every version of every secret into the history, so that any lost write is detected. Returns the
+/// number of secrets left unread.
 async fn read_everything(
     cluster: &Cluster,
     options: &RunOptions,
@@ -375,7 +376,7 @@ async fn read_everything(
 
 const READ_AT_THE_END: &str = "final";
 const FINAL_READ_TRIES: usize = 5;
-/// Many times what it takes where all nodes serve.
+/// Many times what the final reads take on a healthy cluster.
 const READ_PATIENCE: Duration = Duration::from_secs(300);
 
 async fn read_secrets(mut caller: Caller, names: Arc<Mutex<Vec<(Workload, String)>>>, until: Instant) {
@@ -397,7 +398,7 @@ async fn read_secrets(mut caller: Caller, names: Arc<Mutex<Vec<(Workload, String
     }
 }
 
-/// Until it is answered, at one node after the other.
+/// Tries a read on one node after another until it gets a response.
 async fn read_once(caller: &mut Caller, turn: usize, name: &str, call: Call) -> Option<Answer> {
     for attempt in 0..FINAL_READ_TRIES {
         let node = (turn + attempt) % caller.nodes();
@@ -409,7 +410,7 @@ async fn read_once(caller: &mut Caller, turn: usize, name: &str, call: Call) -> 
     None
 }
 
-/// All nodes show the same digest at the same index, and a scan of every stored pair gives it too.
+/// Checks that all nodes have the same state digest at the same index, and that a full scan confirms it.
 async fn compare_digests(cluster: &mut Cluster) -> Check {
     let mut findings = Vec::new();
     let mut seen: BTreeMap<u64, Vec<(usize, String)>> = BTreeMap::new();
@@ -458,7 +459,7 @@ async fn compare_digests(cluster: &mut Cluster) -> Check {
     Check::of("digests", findings, vec![("indices-compared", compared.into())])
 }
 
-/// Reads all of it, in pages.
+/// Reads the whole audit log.
 async fn read_audit(operator: &Client) -> Result<Vec<AuditEntry>, String> {
     let operator = operator.with_timeout(Duration::from_secs(30));
     let mut records = Vec::new();
@@ -479,7 +480,8 @@ async fn read_audit(operator: &Client) -> Result<Vec<AuditEntry>, String> {
     }
 }
 
-/// The nodes themselves: none ended by itself, none panicked or met damage, all came back.
+/// Checks that no node exited unexpectedly, panicked or returned an unexplained internal error, and that all
+/// recovered.
 fn nodes_check(
     nemesis: &Nemesis,
     whole: Result<(), String>,
@@ -526,7 +528,7 @@ fn nodes_check(
     Check::of("nodes", findings, figures)
 }
 
-/// Whether the first node says that faults may be planted in it.
+/// Whether the first node logged that it was built with planted faults.
 fn confesses(folder: &Path) -> bool {
     let log = fs::read_to_string(folder.join("logs").join("node-1.log"));
     log.is_ok_and(|log| log.contains(planted::CONFESSION))
@@ -548,7 +550,7 @@ fn version(program: &Path) -> String {
     )
 }
 
-/// What clients were told, held against the promises and the audit.
+/// Runs the checkers that need only the history and the audit log.
 fn judge(history: &History, audit: Result<&[AuditEntry], &String>) -> Vec<Check> {
     let operations = &history.operations;
     let denied = Workload::Denied.accounts();
@@ -575,10 +577,10 @@ fn judge(history: &History, audit: Result<&[AuditEntry], &String>) -> Vec<Check>
     checks
 }
 
-/// Judges again what a run left in its folder: history and audit.
+/// Runs the checkers again on the history and audit log that a run saved.
 ///
 /// # Errors
-/// When they cannot be read.
+/// Fails if they cannot be read.
 pub fn judge_again(folder: &Path) -> Result<Vec<Check>, HarnessError> {
     let read = |name: &str| {
         let path = folder.join(name);

@@ -1,4 +1,4 @@
-//! What a run left is judged again by the command, whose exit code tells.
+//! Tests that `conclave-jepsen check` rechecks a saved run and reports the verdict in its exit code.
 
 use conclave_jepsen::history::{Answer, Call, History, KeyCall, Operation, Outcome};
 use std::{

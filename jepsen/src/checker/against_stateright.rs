@@ -1,5 +1,5 @@
-//! Our search of linearizability says the same as stateright's `LinearizabilityTester`, over random
-//! histories of a secret: true ones, and ones with a wrong answer.
+//! Tests our linearizability checker against stateright's `LinearizabilityTester`, on random histories of one
+//! secret. Some are valid, and some have one wrong response.
 
 use super::linearizability::{self, Entry, Search};
 use crate::{
@@ -25,19 +25,19 @@ impl SequentialSpec for Secret {
 const THREADS: usize = 3;
 const EVENTS: usize = 22;
 
-/// What a thread does when.
+/// An invocation or a response on a thread.
 #[derive(Clone, Debug)]
 enum Event {
     Invoke(usize, Call),
     Return(usize, Answer),
 }
 
-/// Where a thread of a simulated run is.
+/// The state of a simulated thread.
 enum Thread {
     Idle,
     Invoked(Call),
     Effective(Answer),
-    /// It never hears what became of its last call.
+    /// The thread never gets a response to its last call.
     Lost,
 }
 
@@ -70,7 +70,7 @@ fn both_say_the_same_of_random_histories() {
     );
 }
 
-/// A history that one copy of a secret gave.
+/// Generates a linearizable history by simulating a single copy of a secret.
 fn simulate(random: &mut StdRng) -> Vec<Event> {
     let mut secret = Secret::default();
     let mut threads: Vec<Thread> = (0..THREADS).map(|_| Thread::Idle).collect();
@@ -85,7 +85,7 @@ fn simulate(random: &mut StdRng) -> Vec<Event> {
                 Thread::Invoked(call)
             }
             Thread::Invoked(call) if call.writes() && random.random_range(0..12) == 0 => {
-                // It may have happened or not.
+                // The write may or may not take effect.
                 if random.random_range(0..2) == 0 {
                     secret.invoke(&call);
                 }
@@ -118,7 +118,7 @@ fn any_call(random: &mut StdRng) -> Call {
     }
 }
 
-/// Gives one call the answer of another.
+/// Replaces one call's response with that of another.
 fn spoil(events: &mut [Event], random: &mut StdRng) {
     let answers: Vec<Answer> = events
         .iter()
@@ -152,7 +152,7 @@ fn stateright(events: &[Event]) -> bool {
     tester.is_consistent()
 }
 
-/// As our search wants them. What never returned and only reads says nothing, and is left out.
+/// Converts events to our checker's input. Reads without a response are dropped.
 fn entries(events: &[Event]) -> Vec<Entry> {
     let mut entries: Vec<Entry> = Vec::new();
     let mut under_way = [None; THREADS];

@@ -1,14 +1,16 @@
-//! Each answer that a client saw has the record that it must have, found by the request's id: a value,
-//! the record of its disclosure with this caller, secret and version; a write or a look, its record; a
-//! refusal, one that says so; a 304, none. No request has two records that say done. Who has no right
-//! to a secret is told nothing about it (rules 2, 12 and 13 of docs/architecture.md).
+//! Checks that each response has the audit entry that it requires, matched by request ID (rules 2, 12 and 13
+//! of docs/architecture.md).
+//!
+//! A returned value needs an entry with the same caller, secret and version. Writes, metadata reads and
+//! denials need a matching entry, and a 304 must have none. No request has two successful entries. A caller
+//! without permission on a secret learns nothing about it.
 
 use super::{Check, Finding, looks::Looks};
 use crate::history::{Answer, Call, KeyCall, Operation};
 use conclave_proto::messages::AuditEntry;
 use std::collections::HashMap;
 
-/// Looks up every answer. `denied_principals` have no right to what they asked for.
+/// Checks every response. `denied_principals` have no permission for what they requested.
 pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[String]) -> Check {
     let mut records: HashMap<&str, Vec<&AuditEntry>> = HashMap::new();
     for record in audit {
@@ -19,7 +21,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
     let looks = Looks::of(history);
     let mut findings = looks.wrong_records(audit);
     let (mut disclosures, mut unchanged) = (0, 0);
-    // What tokens may do has checkers of its own: `uses` and `revocations`.
+    // Token requests have their own checkers, `uses` and `revocations`.
     for operation in history
         .iter()
         .filter(|operation| operation.call.token().is_none())
@@ -38,9 +40,9 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
         let is_denied = denied_principals.contains(&operation.principal);
         let shares = operation.call.is_look() && looks.may_share(operation);
         let wrong = match answer {
-            // Refusals may share records: see `wrong_refusals`.
+            // Denials can be aggregated; see `wrong_refusals`.
             Answer::Denied if is_denied && own.is_empty() => None,
-            // So may equal looks: see `looks`.
+            // Identical metadata reads can be aggregated too; see `metadata_reads`.
             _ if own.is_empty() && shares => None,
             _ if is_denied && *answer != Answer::Denied => {
                 Some("somebody without a right was answered".to_owned())
@@ -66,9 +68,9 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
     Check::of("audit", findings, figures)
 }
 
-/// What is wrong with the refusals of one caller. Of many in a short time most share a record with a
-/// count, and what was counted and not yet written dies with a node: so there may be fewer attempts in
-/// records than were answered, but some, and never more than were made.
+/// Checks the denials of one caller. Most are aggregated, and a node that crashes loses its pending counts.
+/// So the log may count fewer denials than the caller saw, but it must count at least one, and never more
+/// than the calls made.
 fn wrong_refusals(history: &[Operation], audit: &[AuditEntry], principal: &str) -> Option<Finding> {
     let made: Vec<&Operation> = history
         .iter()
@@ -102,9 +104,9 @@ fn wrong(operation: &Operation, answer: &Answer, own: &[&AuditEntry], shares: bo
         return (!own.is_empty()).then(|| "an unchanged poll has a record".to_owned());
     }
     let expected: &[&str] = match (answer, &operation.call) {
-        // The look was done, its answer was lost, and the secret was gone when it was asked for again.
+        // The read succeeded, its response was lost, and the secret was gone when the node retried.
         (Answer::NotFound, Call::Info) => &["not-found", "refused", "done"],
-        // A secret that is not there is not found; a version that is not there is a refusal.
+        // A missing secret is `not-found`; a missing version is `refused`.
         (Answer::NotFound, _) => &["not-found", "refused"],
         (Answer::Denied, _) => &["denied"],
         (
@@ -116,18 +118,18 @@ fn wrong(operation: &Operation, answer: &Answer, own: &[&AuditEntry], shares: bo
             | Answer::NumbersOverlap,
             _,
         ) => &["refused"],
-        // The secret may have gone before the record was written.
+        // The secret may have been deleted before the aggregated entry was written.
         _ if shares => &["done", "not-found"],
-        // Deleting what is not there succeeds, and the record says that there was nothing.
+        // Deleting a missing secret succeeds, and is audited as `not-found`.
         (_, Call::Delete) => &["done", "not-found"],
         _ => &["done"],
     };
     let record = match own {
         [] => return Some("the answer has no record".to_owned()),
         [record] => record,
-        // Its end is recorded as well; and where a leader was lost, a checkpoint is made once more.
+        // The end of a stream is audited too, and a checkpoint is retried after a leader change.
         [record, ..] if matches!(operation.call, Call::Follow { .. } | Call::Checkpoint { .. }) => record,
-        // A secret that is known by its id may have had another name by then: that is refused, and tried again.
+        // A request by ID is rejected and retried if the secret was renamed concurrently.
         own if is_by_id(&operation.call) => {
             let says_so = |record: &&&AuditEntry| expected.contains(&record.outcome.as_str());
             match own.iter().find(says_so) {
@@ -138,7 +140,7 @@ fn wrong(operation: &Operation, answer: &Answer, own: &[&AuditEntry], shares: bo
         _ => return Some(format!("{} records of one request", own.len())),
     };
     let action = match record.action.as_str() {
-        // A rename's second step.
+        // The second step of a rename.
         "move" if is_by_id(&operation.call) => "move",
         _ => action(&operation.call),
     };
@@ -201,11 +203,11 @@ fn action(call: &Call) -> &'static str {
 
 #[cfg(test)]
 pub(super) mod test_records {
-    //! Records for the tests of checkers.
+    //! Audit entries for the checkers' tests.
 
     use super::*;
 
-    /// The record of an operation, made by the first node.
+    /// Builds an operation's audit entry, as written by the first node.
     pub fn record(operation: &Operation, action: &str, outcome: &str, version: Option<u32>) -> AuditEntry {
         AuditEntry {
             id: format!("{}-0-0", operation.id),

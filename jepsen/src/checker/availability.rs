@@ -1,5 +1,5 @@
-//! How long calls stood still in each fault: a figure, which no bound decides about here. It is taken
-//! from clients that wait 400 ms for an answer and then ask the next node, and is as much too long.
+//! Measures how long requests stalled during each fault. This checker only reports figures and never fails.
+//! Its clients wait 400 ms before they try the next node, so a stall can be overstated by that much.
 
 use super::Check;
 use crate::{
@@ -9,8 +9,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The longest time in each fault, from its beginning until a while after its end, in which no write
-/// and no unchanged poll was answered; by fault, the median and the longest of all its strikes.
+/// Finds the longest time without a successful write, and without an unchanged poll, from the start of each
+/// fault until shortly after its end. Reports the median and the maximum per kind of fault.
 pub fn check(history: &[Operation], faults: &[Done], end_ns: u64) -> Check {
     let mut writes: Vec<u64> = Vec::new();
     let mut polls: Vec<u64> = Vec::new();
@@ -51,9 +51,9 @@ pub fn check(history: &[Operation], faults: &[Done], end_ns: u64) -> Check {
     Check::of("availability", Vec::new(), figures)
 }
 
-/// The workload whose clients do not wait long: [`crate::workload::Workload::Probe`].
+/// The name of [`crate::workload::Workload::Probe`], whose clients have a short timeout.
 const PROBE: &str = "probe";
-/// After a fault ended.
+/// How long the measurement continues after a fault ends.
 const SETTLING_NS: u64 = 1_500_000_000;
 
 fn longest_gap_ms(times: &[u64], from_ns: u64, until_ns: u64) -> u64 {

@@ -1,11 +1,11 @@
-//! Of writers that follow the same version of a secret one wins (rule 2 of docs/architecture.md: preconditions hold for
-//! the whole command). Whether the others were right to be refused, `linearizability` tells.
+//! Checks that at most one check-and-set on a given version succeeds (rule 2 of docs/architecture.md:
+//! preconditions apply to the whole command). `linearizability` checks that the others were rightly rejected.
 
 use super::{Check, Finding};
 use crate::history::{Answer, Call, Operation};
 use std::collections::BTreeMap;
 
-/// Looks for two writes that were answered with a version each.
+/// Reports any two successful writes that expected the same version.
 pub fn check(history: &[Operation]) -> Check {
     let mut findings = Vec::new();
     let mut winners: BTreeMap<(&str, u32), usize> = BTreeMap::new();

@@ -1,12 +1,13 @@
-//! Whether enough was done for the other checks to mean something. A run in which hardly anything
-//! succeeded finds nothing wrong, and says nothing.
+//! Checks that enough operations succeeded for the other checks to be meaningful. A run in which almost
+//! everything failed would otherwise pass.
 
 use super::{Check, Finding, Verdict};
 use crate::history::{Operation, Outcome};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Wants so many answers a second over all clients, some of every workload, and a share of all calls.
+/// Requires a minimum overall success rate, some successes in every workload, and a minimum share of all
+/// calls.
 pub fn check(history: &[Operation], load: Duration, workloads: &[&str]) -> Check {
     let mut counts: BTreeMap<&str, [u64; 3]> = BTreeMap::new();
     for operation in history {
@@ -64,7 +65,7 @@ pub fn check(history: &[Operation], load: Duration, workloads: &[&str]) -> Check
     check
 }
 
-/// Of all clients together: a tenth of what they reach on a slow machine without faults.
+/// The minimum for all clients together: a tenth of what they reach on a slow host without faults.
 const ANSWERS_PER_S: u64 = 10;
 
 #[cfg(test)]

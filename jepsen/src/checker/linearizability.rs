@@ -1,13 +1,13 @@
-//! Every secret behaves as one copy: there is an order of the operations that respects real time and
-//! in which every answer is what setec's rules say (Herlihy and Wing, *Linearizability*, 1990).
+//! The linearizability checker (Herlihy and Wing, *Linearizability*, 1990). For each secret, it searches for
+//! an order of operations that respects real time and in which every response matches setec's semantics.
 //!
-//! The search is Wing and Gong's as Lowe improved it (*Testing for linearizability*, 2017): operations
-//! take effect as late as possible, when the first one that needs them returns, and configurations
-//! (state, operations that took effect) that were met before are not searched again. Secrets are
-//! searched one by one, which is sound: linearizability is local.
+//! The algorithm is Wing and Gong's with Lowe's improvements (*Testing for linearizability*, 2017).
+//! Operations take effect as late as possible, when the first one that needs them returns. Configurations (a
+//! state and the operations that took effect) are memoized. Secrets are checked separately, which is sound
+//! because linearizability is a local property.
 //!
-//! A write whose outcome is unknown may take effect at any time after its invocation, or never. A
-//! read whose answer is unknown says nothing and is left out.
+//! A write with an unknown outcome may take effect at any time after its invocation, or never. A read with an
+//! unknown outcome is ignored.
 
 use crate::{
     history::{Answer, Call, Operation, Outcome},
@@ -18,36 +18,36 @@ use std::collections::{BTreeMap, HashSet};
 /// One operation on one secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Its position in the history.
+    /// The operation's index in the history.
     pub id: usize,
     pub call: Call,
-    /// From when on it may have taken effect.
+    /// The earliest time at which it can have taken effect.
     pub from_ns: u64,
-    /// Until when it took effect, and what was answered; `None`: unknown.
+    /// The completion time and the response. `None` if the outcome is unknown.
     pub until: Option<(u64, Answer)>,
 }
 
-/// What a search came to.
+/// The result of a search.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Search {
     Linearizable,
-    /// At this operation's return no order was left.
+    /// No valid order remained when this operation returned.
     Stuck {
-        /// The operation.
+        /// The operation's index in the history.
         id: usize,
-        /// States that the secret may have had just before.
+        /// Some states that the secret could have had just before.
         states: Vec<Secret>,
     },
-    /// Too many orders were possible.
+    /// The search exceeded its limits.
     GaveUp,
 }
 
-/// Configurations that are searched for one secret before giving up.
+/// The maximum number of configurations searched per secret.
 pub const MOST_CONFIGURATIONS: usize = 4_000_000;
 
-/// Makes entries of a history, by secret. A list is an `info` of every secret that its workload ever
-/// named. A 304 may be answered from a state that is `stale_ns` old; it is left out where
-/// `stale_ns` is `None`. Workloads with calls by keys are left out: their secrets get other names, or are used up.
+/// Splits a history by secret. A listing counts as an `info` on every secret that its workload ever named. A
+/// 304 may reflect a state that is up to `stale_ns` old, and is dropped if `stale_ns` is `None`. Workloads
+/// that use Scaleway's API are dropped, because their secrets are renamed or used up.
 pub fn entries(history: &[Operation], stale_ns: Option<u64>) -> BTreeMap<String, Vec<Entry>> {
     let is_by_key = |operation: &&Operation| matches!(operation.call, Call::ByKey(_));
     let by_key = history.iter().filter(is_by_key);
@@ -119,12 +119,12 @@ pub fn entries(history: &[Operation], stale_ns: Option<u64>) -> BTreeMap<String,
     entries
 }
 
-/// Searches an order for the operations on one secret.
+/// Searches for a linearization of one secret's operations.
 pub fn search(entries: &[Entry]) -> Search {
     search_within(entries, MOST_CONFIGURATIONS)
 }
 
-/// A state that the secret may have, with the pending operations (by slot) that took effect.
+/// A possible state of the secret, with the slots of the pending operations that have taken effect.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Configuration {
     effective: Slots,
@@ -137,8 +137,8 @@ struct Slots([u64; Slots::WORDS]);
 
 impl Slots {
     const WORDS: usize = 6;
-    /// Operations that are pending at once. Those are many where a 304 may be as old as the bound: all
-    /// polls of that time.
+    /// The maximum number of pending operations. It is large because a 304 stays pending for the whole
+    /// staleness bound.
     const COUNT: usize = 64 * Self::WORDS;
 
     fn contains(&self, slot: usize) -> bool {
@@ -174,7 +174,7 @@ fn search_within(entries: &[Entry], most: usize) -> Search {
             events.push((*until_ns, true, entry));
         }
     }
-    // What begins when another ends may have come before it: the milder reading.
+    // On a tie, invocations come before responses, so the operations count as concurrent.
     events.sort_by_key(|(time_ns, returns, entry)| (*time_ns, *returns, entry.id));
     let mut pending = Pending::default();
     let mut configurations = HashSet::from([Configuration {
@@ -207,7 +207,7 @@ fn search_within(entries: &[Entry], most: usize) -> Search {
 const SHOWN_STATES: usize = 4;
 
 impl<'a> Pending<'a> {
-    /// False: there are too many.
+    /// Assigns a slot. Returns false if too many operations are pending.
     fn add(&mut self, entry: &'a Entry) -> bool {
         let free = self.slots.iter().position(Option::is_none);
         match free {
@@ -225,8 +225,8 @@ impl<'a> Pending<'a> {
             .expect("it was invoked before it returned")
     }
 
-    /// Every configuration that may hold once the operation in this slot has returned, without that
-    /// slot. `None`: too many were searched.
+    /// Returns every configuration that is possible once the operation in `slot` has returned, with that slot
+    /// cleared. Returns `None` if the search limit is exceeded.
     fn configurations_after(
         &self,
         slot: usize,
@@ -258,7 +258,7 @@ impl<'a> Pending<'a> {
                 let (answer, next) = configuration.state.apply(&entry.call);
                 let possible = match &entry.until {
                     Some((_, seen)) => *seen == answer,
-                    // Without an effect it is as if it never happened.
+                    // A write of unknown outcome that changes nothing is the same as one that never happened.
                     None => next.is_some(),
                 };
                 if possible {
@@ -272,8 +272,8 @@ impl<'a> Pending<'a> {
         Some(after)
     }
 
-    /// A read whose answer fits may take effect at once: nothing that is possible otherwise becomes
-    /// impossible by that. (Not so a write that would change nothing now: it may be needed later.)
+    /// Applies every pending read whose response matches the state. That never rules out a valid order. The
+    /// same is not true of a write that is a no-op now, because it may be needed later.
     fn let_reads_take_effect(&self, configuration: &mut Configuration) {
         for (position, entry) in self.slots.iter().enumerate() {
             if let Some(entry) = entry

@@ -1,27 +1,28 @@
-//! Which looks (`info`, `list`) have a record of their own. Of equal ones (one caller, at one thing, through one node)
-//! the first ten have, and each of which no equal one was recorded shortly before. The others are counted, and share a
-//! record that is written later (docs/audit-archive.md, "What is recorded").
+//! Checks the aggregation of audit entries for metadata reads (`info`, `list`). Reads are identical if they
+//! have the same caller, target and node. The first ten get an entry each, as does any read without a
+//! recently logged identical one. The rest share an entry that is written later (docs/audit-log.md, "What is
+//! logged").
 //!
-//! A shared record carries the request id of the first look that it stands for, and may stand for that one alone. So it
-//! cannot be told from a look's own by what it says, but only by how many equal looks there were before.
+//! An aggregated entry has the request ID of its first read, and can represent that read alone. So only the
+//! number of preceding identical reads distinguishes it from an individual entry.
 
 use super::Finding;
 use crate::history::{Answer, Operation};
 use conclave_proto::messages::AuditEntry;
 use std::collections::{BTreeMap, HashSet};
 
-/// Equal looks that have a record each, in each life of a node at least.
+/// The minimum number of identical reads that get an entry each after a node starts.
 const OWN_RECORDS: usize = 10;
-/// A shared record is written ten seconds after the first look that it stands for; so much later at the most, or the
-/// next look has one of its own again.
+/// The longest allowed run of reads without an entry. An aggregated entry is due ten seconds after its first
+/// read; otherwise the next read gets its own.
 const WRITTEN_WITHIN_NS: u64 = 60 * 1_000_000_000;
-/// After so many shared records of equal looks the next ones take minutes.
+/// After this many aggregated entries, the next ones are minutes apart.
 const SHARED_RECORDS: usize = 30;
 
-/// Who looked at what, through which node: the principal, the secret (`None`: the list) and the node's position.
+/// What makes reads identical: the principal, the secret (`None` for a listing) and the node's index.
 type Equal<'a> = (&'a str, Option<&'a str>, usize);
 
-/// All looks of a history, in order of invocation.
+/// The metadata reads of a history, grouped and in order of invocation.
 pub struct Looks<'a>(BTreeMap<Equal<'a>, Vec<&'a Operation>>);
 
 impl<'a> Looks<'a> {
@@ -36,16 +37,15 @@ impl<'a> Looks<'a> {
         Self(looks)
     }
 
-    /// Whether the record that carries this operation's request id may stand for others, or come after the answer, or
-    /// not be there: so many equal looks may have come before it.
+    /// Whether enough identical reads preceded this one for it to be aggregated. Its entry may then be
+    /// shared, late or absent.
     pub fn may_share(&self, operation: &Operation) -> bool {
         let equal = self.0.get(&equal(operation)).map_or(&[][..], Vec::as_slice);
         let came_before = |other: &&Operation| operation.completed_ns.is_none_or(|at| other.invoked_ns < at);
         equal.partition_point(came_before) > OWN_RECORDS
     }
 
-    /// What is wrong with the records that looks share: they stand for more looks than were asked for, or are not
-    /// written.
+    /// Reports aggregated entries that count more reads than were made, or that were never written.
     pub fn wrong_records(&self, audit: &[AuditEntry]) -> Vec<Finding> {
         let mut recorded: BTreeMap<(&str, Option<&str>, &str), (usize, u64)> = BTreeMap::new();
         let mut request_ids = HashSet::new();
@@ -101,8 +101,8 @@ fn is_of_look(record: &AuditEntry) -> bool {
     ["info", "list"].contains(&record.action.as_str()) && record.outcome != "denied"
 }
 
-/// The first and last of answered looks that follow one another for longer than it takes to write a shared record,
-/// while none of them has one.
+/// Finds a run of successful reads without any entry that lasts too long, and returns its first and last
+/// read.
 fn long_without_record<'a>(
     looks: &[&'a Operation],
     is_recorded: impl Fn(&Operation) -> bool,
@@ -132,7 +132,7 @@ mod tests {
         history::Call,
     };
 
-    /// So many lists of one caller, a second apart.
+    /// Builds `count` listings by one caller, a second apart.
     fn lists(count: usize) -> Vec<Operation> {
         let list = |id: usize| {
             let from_ms = 1_000 * u64::try_from(id).expect("a small number");
@@ -147,7 +147,7 @@ mod tests {
         (0..count).map(list).collect()
     }
 
-    /// The record that a product makes which keeps the promise: ten by themselves, then one for each ten seconds.
+    /// Builds the entries of a correct server: ten individual ones, then one per ten seconds.
     fn records(history: &[Operation]) -> Vec<AuditEntry> {
         let (own, shared) = history.split_at(history.len().min(OWN_RECORDS));
         let own = own.iter().map(|look| record(look, "list", "done", None));
@@ -173,7 +173,7 @@ mod tests {
                 "{count}"
             );
         }
-        // What was counted last may not be written yet, or have died with its node.
+        // The last count may still be pending, or have been lost in a crash.
         let history = lists(40);
         let mut audit = records(&history);
         audit.pop();
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(findings(&lists(1), &[]).len(), 1);
         let info = [answered(0, Call::Info, 0, 1, Answer::NotFound)];
         assert_eq!(findings(&info, &[]).len(), 1);
-        // One that records the first and forgets the others, too.
+        // A server that logs only the first read is caught too.
         let history = lists(10);
         assert_eq!(findings(&history, &records(&history)[..1]).len(), 9);
     }
@@ -215,7 +215,8 @@ mod tests {
         };
         assert_eq!(changed(0, |record| record.outcome = "not-found".to_owned()), 1);
         assert_eq!(changed(0, |record| record.action = "info".to_owned()), 1);
-        // The store may have changed before a shared record was written, its caller may not.
+        // An aggregated entry can have a different outcome, because the store can change before it is
+        // written. The caller must match.
         assert_eq!(changed(10, |record| record.outcome = "not-found".to_owned()), 0);
         assert_eq!(
             changed(10, |record| record.principal = Some("uri:other".to_owned())),

@@ -1,24 +1,24 @@
-//! Looks for a lie in what clients were told. One file a promise:
+//! The checkers, which look for violated guarantees in a history. Each module checks one.
 //!
-//! | file              | promise                                                                   |
-//! |-------------------|---------------------------------------------------------------------------|
-//! | `linearizability` | every secret behaves as one copy (rule 6)                                 |
-//! | `registers`       | that search over all secrets; then with 304s, no staler than the bound    |
-//! | `versions`        | no number stands for two values, no put is stored twice (rules 5, 10)     |
-//! | `check_and_set`   | of writers that follow the same version one wins (rule 2)                 |
-//! | `uses`            | a token's counted uses are spent once each (rule 16)                      |
-//! | `single_access`   | a version that can be read once is read once (rule 10)                    |
-//! | `renames`         | a name's version stands for one value, whichever secrets come (rule 10)   |
-//! | `revocations`     | a revocation holds at every node, once it is answered (rule 16)           |
-//! | `audit`           | each answer has its record (rules 2, 13)                                  |
-//! | `looks`           | which looks share one; part of `audit`                                    |
-//! | `order`           | no record was committed after its answer (rule 2)                         |
-//! | `stream`          | a reader that moves sees each record once, in order, as the audit has it  |
-//! | `tree`            | each checkpoint continues the one before, whichever nodes signed them     |
-//! | `availability`    | how long calls stood still in each fault: a figure                        |
-//! | `enough`          | whether enough was done for all this to mean something                    |
+//! | module | purpose |
+//! |---|---|
+//! | `linearizability` | every secret is linearizable (rule 6) |
+//! | `registers` | runs that check on all secrets, then checks that 304s are within the staleness bound |
+//! | `versions` | no version number has two values, and no put is stored twice (rules 5, 10) |
+//! | `check_and_set` | at most one check-and-set per version succeeds (rule 2) |
+//! | `uses` | each use of a limited-use token is spent exactly once (rule 16) |
+//! | `single_access` | a single-access version is read exactly once (rule 10) |
+//! | `renames` | a name and version identify one value, even across renames (rule 10) |
+//! | `revocations` | an acknowledged revocation applies on every node (rule 16) |
+//! | `audit` | each response has its audit entry (rules 2, 13) |
+//! | `metadata_reads` | aggregation of metadata reads; part of `audit` |
+//! | `order` | no audit entry is committed after its response (rule 2) |
+//! | `stream` | a stream reader that switches nodes gets each entry once, in order |
+//! | `tree` | each audit checkpoint continues the previous one, across nodes |
+//! | `availability` | measures how long requests stalled during each fault |
+//! | `enough` | enough operations succeeded for the run to be meaningful |
 //!
-//! The rules are those of docs/architecture.md.
+//! The rule numbers refer to docs/architecture.md.
 
 pub mod audit;
 pub mod availability;
@@ -39,39 +39,39 @@ pub mod versions;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-/// What a checker came to.
+/// The result of one checker.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Check {
     pub name: &'static str,
     pub verdict: Verdict,
     pub findings: Vec<Finding>,
-    /// What it counted or measured.
+    /// The checker's counts and measurements.
     pub figures: Map<String, Value>,
 }
 
-/// How sure a checker is.
+/// A checker's conclusion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, PartialOrd, Ord)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
-    /// The promise was kept.
+    /// The guarantee held.
     Valid,
-    /// It cannot be told.
+    /// The check was inconclusive.
     Unknown,
-    /// The promise was broken.
+    /// The guarantee was violated.
     Invalid,
 }
 
-/// One broken promise.
+/// One violation of a guarantee.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
     pub secret: Option<String>,
-    /// Positions in the history of the operations that show it.
+    /// The history indexes of the operations that show the violation.
     pub operations: Vec<usize>,
     pub text: String,
 }
 
 impl Check {
-    /// Invalid as soon as something was found.
+    /// Builds a result, which is invalid if there are any findings.
     pub fn of(name: &'static str, findings: Vec<Finding>, figures: Vec<(&str, Value)>) -> Self {
         Self {
             name,
@@ -93,11 +93,11 @@ impl Check {
 mod against_stateright;
 #[cfg(test)]
 mod test_history {
-    //! Short histories for the tests of checkers.
+    //! Builders of short histories for the checkers' tests.
 
     use crate::history::{Answer, Call, Operation, Outcome};
 
-    /// An operation on `a` that was answered.
+    /// Builds a completed operation on the secret `a`.
     pub fn answered(id: usize, call: Call, from_ms: u64, until_ms: u64, answer: Answer) -> Operation {
         Operation {
             id,
@@ -114,7 +114,7 @@ mod test_history {
         }
     }
 
-    /// One whose outcome nobody knows.
+    /// Builds an operation with an unknown outcome.
     pub fn unknown(id: usize, call: Call, from_ms: u64) -> Operation {
         let reason = "time-out".to_owned();
         Operation {

@@ -1,16 +1,16 @@
-//! What was answered before something else was asked has its record before the other's: so no record was
-//! committed only after its answer, when others were being written meanwhile. Needs no clocks but the
-//! harness's, and holds through every fault (rule 2 of docs/architecture.md: the record before the disclosure).
+//! Checks that the audit log respects real time: if one request completed before another started, its entry
+//! comes first. This catches an entry that was committed only after its response (rule 2 of
+//! docs/architecture.md). It needs only the harness's clock, and applies under every fault.
 
 use super::{Check, Finding, looks::Looks};
 use crate::history::{Answer, Operation};
 use conclave_proto::messages::AuditEntry;
 use std::collections::HashMap;
 
-/// Where a record lies: index, position, step.
+/// An audit entry's position in the log: Raft index, command and step.
 type Place = (u64, u64, u64);
 
-/// Compares real time with the audit's order, over all answers that have one record.
+/// Compares real time with the log's order, for all responses that have exactly one entry.
 pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
     let mut findings = Vec::new();
     let mut places: HashMap<&str, Option<Place>> = HashMap::new();
@@ -26,7 +26,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
             });
             continue;
         };
-        // Of two records of one request `audit` tells.
+        // Requests with several entries are left to the `audit` checker.
         places
             .entry(request_id)
             .and_modify(|known| *known = None)
@@ -34,8 +34,8 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
     }
     let looks = Looks::of(history);
     let recorded = history.iter().filter_map(|operation| {
-        // Refusals and equal looks may share records, which are written later, and carry the request id of the first
-        // that they stand for.
+        // Denials and identical metadata reads can share an entry, which is written later under the first
+        // one's request ID.
         let is_late = operation.call.is_look() && looks.may_share(operation);
         let answered = operation.answer().is_some_and(|answer| *answer != Answer::Denied) && !is_late;
         let place = places.get(operation.request_id.as_deref()?).copied().flatten()?;
@@ -106,9 +106,9 @@ mod tests {
             check(&history, &audit.collect::<Vec<_>>()).verdict
         };
         assert_eq!(verdict([5, 6, 7, 8]), Verdict::Valid);
-        // Those that overlap may come in any order, or share an entry.
+        // Overlapping operations can be logged in any order, or in the same Raft entry.
         assert_eq!(verdict([5, 8, 6, 9]), Verdict::Valid);
-        // 1 was answered before 3 was asked.
+        // Operation 1 completed before operation 3 started.
         assert_eq!(verdict([5, 9, 6, 8]), Verdict::Invalid);
         assert_eq!(verdict([10, 11, 12, 9]), Verdict::Invalid);
     }

@@ -1,6 +1,6 @@
-//! Searches every secret of a history: first without the 304s of conditional gets, which may be stale;
-//! then with them, each allowed to be as old as the bound. What the second search refuses and the
-//! first accepts was staler than was promised.
+//! Runs the linearizability checker on every secret: first without the 304s of polls, which may be stale,
+//! then with them, each allowed to be as old as the staleness bound. A history that passes only the first
+//! search violates that bound.
 
 use super::{
     Check, Finding, Verdict,
@@ -9,7 +9,7 @@ use super::{
 use crate::history::Operation;
 use std::{collections::BTreeMap, sync::Mutex, thread, time::Duration};
 
-/// Two checks: linearizability, and the staleness of follower answers.
+/// Returns two results: linearizability, and the staleness of polls.
 pub fn check(history: &[Operation], staleness_bound: Duration) -> [Check; 2] {
     let strict = search_all(linearizability::entries(history, None));
     let bound_ns = u64::try_from(staleness_bound.as_nanos()).unwrap_or(u64::MAX);
@@ -20,7 +20,7 @@ pub fn check(history: &[Operation], staleness_bound: Duration) -> [Check; 2] {
         .count();
     let good = |(secret, _): &(String, Vec<Entry>)| strict.get(secret) == Some(&Search::Linearizable);
     let stale = search_all(with_polls.into_iter().filter(good).collect());
-    // How stale they were at least: the same with a bound of nothing.
+    // Count the secrets that had any stale 304, by searching again with a bound of zero.
     let fresh = linearizability::entries(history, Some(0));
     let fresh = search_all(fresh.into_iter().filter(good).collect());
     let seen_stale = fresh
@@ -59,7 +59,7 @@ fn is_not_modified(operation: &Operation) -> bool {
     operation.answer() == Some(&crate::history::Answer::NotModified)
 }
 
-/// Searches secrets on all processors.
+/// Searches the secrets in parallel on all CPUs.
 fn search_all(secrets: BTreeMap<String, Vec<Entry>>) -> BTreeMap<String, Search> {
     let work = Mutex::new(secrets.into_iter());
     let done = Mutex::new(BTreeMap::new());
@@ -112,7 +112,7 @@ fn verdict(
     figures.push(("secrets", searches.len().into()));
     figures.push(("searches-given-up", given_up.len().into()));
     let mut check = Check::of(name, findings, figures);
-    // A few that are too wide leave the rest telling.
+    // The result stays valid if at most 5% of the searches gave up.
     if check.verdict == Verdict::Valid && given_up.len() * 20 > searches.len() {
         check.verdict = Verdict::Unknown;
     }

@@ -1,6 +1,6 @@
-//! Where secrets come and go, a name's version still stands for one value: so a poller who has version 3 and is told that it
-//! is unchanged does have what is there now (rule 10 of docs/architecture.md). A secret brings all of its versions, also
-//! those that nobody reads there.
+//! Checks that a name and a version number identify one value, even when secrets are renamed to and from that
+//! name (rule 10 of docs/architecture.md). Otherwise a 304 could leave a polling client with the wrong value.
+//! A rename brings all of a secret's versions to the new name, including those that are never read there.
 
 use super::{Check, Finding};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Looks at all that was read at such names, and at what was brought there.
+/// Compares all values that were read under a rename target or moved to it.
 pub fn check(history: &[Operation]) -> Check {
     let mut added: BTreeMap<u32, Vec<(&Operation, u32, u64)>> = BTreeMap::new();
     let mut names = BTreeSet::new();
@@ -55,7 +55,7 @@ pub fn check(history: &[Operation]) -> Check {
     Check::of("renames", held.findings, figures)
 }
 
-/// What each version of each name stands for, and what showed that.
+/// The value of each name and version, with the operations that showed it.
 #[derive(Default)]
 struct Held {
     values: BTreeMap<(String, u32), (u64, Vec<usize>)>,

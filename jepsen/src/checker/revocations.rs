@@ -1,5 +1,5 @@
-//! After an answered revocation no node lets the token through; and until somebody revokes it, every node does (rule 16 of
-//! docs/architecture.md).
+//! Checks that no node accepts a token after its revocation was acknowledged, and that every node accepts it
+//! until it is revoked (rule 16 of docs/architecture.md).
 
 use super::{Check, Finding, uses::is_let_through};
 use crate::history::{Answer, Call, Operation, Outcome};
@@ -7,21 +7,21 @@ use std::collections::BTreeMap;
 
 #[derive(Default)]
 struct Token {
-    /// Ends it too.
+    /// The parent token. Revoking it revokes this one too.
     above: Option<u64>,
     revocation: Revocation,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Revocation {
-    /// The earliest invocation that may have ended it.
+    /// The earliest invocation that may have revoked the token.
     invoked_ns: Option<u64>,
-    /// The earliest answer that it did, and the operation.
+    /// The time and operation of the earliest acknowledged revocation.
     answered: Option<(u64, usize)>,
 }
 
 impl Revocation {
-    /// That of a token by all that it hangs on.
+    /// Returns the earliest revocation of a token or any of its ancestors.
     fn of(tokens: &BTreeMap<u64, Token>, token: u64) -> Option<Self> {
         let mut found = tokens.get(&token)?.revocation;
         let mut above = tokens.get(&token)?.above;
@@ -35,7 +35,7 @@ impl Revocation {
     }
 }
 
-/// Compares what was asked by tokens whose uses are not counted with when they were revoked, or what they were made with.
+/// Compares each request by a token without a use limit with the revocations of that token and its ancestors.
 pub fn check(history: &[Operation]) -> Check {
     let mut tokens: BTreeMap<u64, Token> = BTreeMap::new();
     for operation in history {
@@ -50,7 +50,7 @@ pub fn check(history: &[Operation]) -> Check {
                 let Some(Token { revocation, .. }) = tokens.get_mut(&token) else {
                     continue;
                 };
-                // In order of invocation.
+                // The history is in order of invocation, so the first is the earliest.
                 revocation.invoked_ns.get_or_insert(operation.invoked_ns);
                 let answered = operation.completed_ns.filter(|_| is_let_through(operation));
                 let answered = answered.map(|at_ns| (at_ns, operation.id));
@@ -62,7 +62,7 @@ pub fn check(history: &[Operation]) -> Check {
     let mut findings = Vec::new();
     let mut refused_after = 0_u64;
     for operation in history {
-        // Who makes one with it uses it as well.
+        // Creating a child token also uses the parent.
         let (Call::UseToken { token }
         | Call::RenewToken { token }
         | Call::MakeTokenBelow { above: token, .. }) = operation.call
@@ -135,7 +135,7 @@ mod tests {
         let used = |from_ms| answered(2, USE, from_ms, 30, Answer::Done);
         assert_eq!(verdict(&[revoked.clone(), used(15)]), Verdict::Valid);
         assert_eq!(verdict(&[revoked, used(21)]), Verdict::Invalid);
-        // Nobody promised anything.
+        // An unacknowledged revocation guarantees nothing.
         assert_eq!(verdict(&[unknown(1, REVOKE, 10), used(5_000)]), Verdict::Valid);
     }
 

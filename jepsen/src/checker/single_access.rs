@@ -1,5 +1,6 @@
-//! A version that can be read once is read once, however many ask for it at whichever nodes; whoever is refused comes after
-//! somebody who got it, or may have; and what is read is what was put (rule 10 of docs/architecture.md).
+//! Checks that a single-access version is read at most once across all clients and nodes, and returns the
+//! value that was put. A read is rejected only if another read succeeded, or may have (rule 10 of
+//! docs/architecture.md).
 
 use super::{
     Check, Finding,
@@ -11,7 +12,7 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Counts who read each such version.
+/// Counts the reads of each single-access version.
 pub fn check(history: &[Operation]) -> Check {
     let mut versions: BTreeMap<u32, Vec<&Operation>> = BTreeMap::new();
     let mut put: BTreeMap<u32, u64> = BTreeMap::new();
@@ -97,7 +98,7 @@ mod tests {
             verdict(&[answered(1, READ, 2, 5, Answer::NotFound)]),
             Verdict::Invalid
         );
-        // Nobody got it.
+        // No read succeeded, so the rejection is wrong.
         assert_eq!(verdict(std::slice::from_ref(&refused)), Verdict::Invalid);
         assert_eq!(verdict(&[unknown(1, READ, 2), refused]), Verdict::Valid);
     }

@@ -1,6 +1,6 @@
-//! A reader of the audit's stream that moves from node to node sees each record once and in order, over the
-//! whole run, and as the audit holds it at the end: so nothing was told that is not committed. It goes on where
-//! the last stream said, and ends with one that told all that was there.
+//! Checks that an audit stream reader that switches nodes receives each entry once and in order. Each entry
+//! must match the final audit log, so nothing uncommitted was sent. A reader resumes from the previous
+//! stream's position, and its last stream must catch up with the log.
 
 use super::{Check, Finding};
 use crate::history::{Answer, Call, Operation, ToldRecord};
@@ -10,14 +10,15 @@ use std::collections::BTreeMap;
 /// What one reader has seen so far.
 #[derive(Default)]
 struct Reader {
-    /// The number of the last record.
+    /// The sequence number of the last entry.
     last: u64,
-    /// Its last stream, and whether that told everything.
+    /// The operation of the reader's last stream. `is_caught_up` says whether that reached the end of the
+    /// log.
     stream: usize,
     is_caught_up: bool,
 }
 
-/// Holds what each reader was told against the whole audit, from its first record on.
+/// Compares what each reader received with the whole audit log.
 pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
     let recorded = audit.iter().zip(1..);
     let recorded: Vec<ToldRecord> = recorded
@@ -41,7 +42,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
             } => {
                 reader.is_caught_up = *is_caught_up;
                 told += records.len();
-                // The first of a stream is enough: all that follow it may be wrong.
+                // Report only the first error of a stream, because it can cause the rest.
                 let wrong = records.iter().map(|record| reader.see(*record, &recorded));
                 wrong.fold(None, Option::or)
             }
@@ -58,7 +59,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
 }
 
 impl Reader {
-    /// Sees one more; returns what is wrong with it.
+    /// Processes one entry, and returns a description if it is wrong.
     fn see(&mut self, told: ToldRecord, recorded: &[ToldRecord]) -> Option<String> {
         let (number, next) = (told.number, self.last + 1);
         self.last = number;
@@ -105,7 +106,7 @@ mod tests {
         puts.map(|put| record(&put, "put", "done", Some(1))).collect()
     }
 
-    /// What a reader was told by one stream after the other.
+    /// Checks a reader that received these sequence numbers on consecutive streams.
     fn findings(streams: &[&[u64]], change: impl Fn(&mut ToldRecord), is_caught_up: bool) -> Vec<String> {
         let audit = audit();
         let told = |number: &u64| {

@@ -1,25 +1,25 @@
-//! The audit has one tree: each checkpoint that was taken is proven to continue the one taken before it, by
-//! the consistency proof of RFC 9162, whichever nodes signed the two; and at the end every node signed one. A node
-//! makes the proof from its own tree, so that all had the same root after the same record.
+//! Checks that all nodes have the same audit Merkle tree. Each checkpoint must continue the previous one by
+//! an RFC 9162 consistency proof, whichever nodes served them, and every node must serve one at the end. A
+//! node builds the proof from its own tree, so this shows that the nodes' roots agree.
 //!
-//! A checkpoint is read, and a proof checked, by nothing of the product's own.
+//! Checkpoints are parsed and proofs are verified without Conclave's own code.
 
 use super::{Check, Finding};
 use crate::history::{Answer, Call, Operation};
 use std::collections::BTreeSet;
 use tlog_tiles::{Hash, TreeProof, check_tree};
 
-/// A checkpoint that was taken.
+/// A checkpoint that a client received.
 #[derive(Clone, Copy)]
 struct Kept {
     size: u64,
     root: Hash,
-    /// The position of the node that signed it, and of the operation in the history.
+    /// The index of the node that served it.
     node: usize,
     operation: usize,
 }
 
-/// Follows the checkpoints in the order in which they were taken.
+/// Checks the checkpoints in the order in which they were taken.
 pub fn check(history: &[Operation]) -> Check {
     let mut findings = Vec::new();
     let mut kept: Vec<Kept> = Vec::new();
@@ -69,7 +69,7 @@ pub fn check(history: &[Operation]) -> Check {
     Check::of("tree", findings, figures)
 }
 
-/// Reads a signed checkpoint: the log's name, how many records it has, and the root.
+/// Parses the size and root of a signed checkpoint, and its consistency proof.
 fn read(operation: &Operation, answer: &Answer) -> Option<(Kept, TreeProof)> {
     let Answer::Checkpoint {
         note,
@@ -90,7 +90,7 @@ fn read(operation: &Operation, answer: &Answer) -> Option<(Kept, TreeProof)> {
     Some((kept, proof.collect::<Option<_>>()?))
 }
 
-/// What is wrong, if it is not shown that the later tree begins with the earlier one.
+/// Returns a description unless the proof shows that the earlier tree is a prefix of the later one.
 fn broken(earlier: &Kept, asked_size: Option<u64>, later: &Kept, proof: &TreeProof) -> Option<String> {
     let continues = asked_size == Some(earlier.size)
         && check_tree(proof, later.size, later.root, earlier.size, earlier.root).is_ok();
@@ -111,7 +111,7 @@ mod tests {
     use crate::checker::{Verdict, test_history::answered};
     use tlog_tiles::{node_hash, record_hash};
 
-    /// The checkpoint of a tree, taken at a node.
+    /// Builds an operation that returns a checkpoint.
     fn checkpoint(id: usize, previous_size: Option<u64>, size: u64, root: Hash, proof: &[Hash]) -> Operation {
         let answer = Answer::Checkpoint {
             note: format!("conclave/1\n{size}\n{root}\nentry 7\n\n— conclave/1 AAAA\n"),
@@ -143,7 +143,7 @@ mod tests {
         ];
         assert_eq!(findings(&grown), Vec::<String>::new());
 
-        // The second node has another second record, and proves that its tree begins with the first one.
+        // The second node has a different second entry, and its tree still continues the first checkpoint.
         let other = node_hash(a, forged);
         let fork = checkpoint(1, Some(1), 2, other, &[forged]);
         let forked = [first, fork, grown[2].clone()];
@@ -151,7 +151,7 @@ mod tests {
             findings(&forked),
             ["node 1's tree of 3 records does not begin with node 2's of 2"]
         );
-        // So is one that was changed back to fewer records, and one that nothing is proven of.
+        // A tree that shrank is caught too, as is one without a proof.
         let shrunk = [grown[1].clone(), checkpoint(2, Some(2), 1, a, &[])];
         assert_eq!(findings(&shrunk).len(), 1);
         let unproven = [grown[0].clone(), checkpoint(1, None, 2, two, &[])];

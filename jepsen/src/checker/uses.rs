@@ -1,11 +1,11 @@
-//! A token with counted uses lets so many requests through, and no more; and none of them is lost: whoever is refused
-//! comes after as many that were let through, or may have been (rule 16 of docs/architecture.md).
+//! Checks that a limited-use token is accepted no more often than its limit, and that no use is lost: a
+//! request is denied only after that many others succeeded, or may have (rule 16 of docs/architecture.md).
 
 use super::{Check, Finding};
 use crate::history::{Answer, Call, Operation, Outcome};
 use std::collections::BTreeMap;
 
-/// Counts what each such token did.
+/// Counts the uses of each limited-use token.
 pub fn check(history: &[Operation]) -> Check {
     let mut tokens: BTreeMap<u64, (u32, Vec<&Operation>)> = BTreeMap::new();
     for operation in history {
@@ -30,16 +30,16 @@ pub fn check(history: &[Operation]) -> Check {
     check_all("uses", "tokens", tokens)
 }
 
-/// What lets so many requests through.
+/// A token or version with a limited number of uses.
 pub(super) struct Counted<'a> {
     pub what: String,
     pub secret: Option<String>,
     pub uses: u32,
-    /// All requests that wanted to be let through.
+    /// All requests that tried to use it.
     pub presented: Vec<&'a Operation>,
 }
 
-/// Looks at each of them.
+/// Checks each item for too many and too few uses.
 pub(super) fn check_all<'a>(
     name: &'static str,
     things: &str,
@@ -78,7 +78,7 @@ impl Counted<'_> {
 
     fn too_few(&self) -> Option<Finding> {
         let refused = self.first_refused()?;
-        // One that was invoked before the refusal was answered may have been faster.
+        // Any request that started before the denial was returned may have spent a use.
         let came_before = |other: &&&Operation| Some(other.invoked_ns) < refused.completed_ns;
         let spent = self
             .presented
@@ -154,7 +154,7 @@ mod tests {
         let used = answered(1, USE, 2, 3, Answer::Done);
         let refused = answered(3, USE, 4, 5, Answer::Denied);
         assert_eq!(verdict(&[used.clone(), refused.clone()]), Verdict::Invalid);
-        // It may have been this one.
+        // The request with the unknown outcome may have spent the use.
         let unknown = unknown(2, USE, 2);
         assert_eq!(verdict(&[used, unknown, refused]), Verdict::Valid);
     }

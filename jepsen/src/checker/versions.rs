@@ -1,12 +1,12 @@
-//! At a name a number never stands for two values, over the whole run and also after deletions; and
-//! a value that was put by one call only is stored under one number only, however often its proposal
-//! was sent (rules 10 and 5 of docs/architecture.md).
+//! Checks that a name and a version number never refer to two values, even across deletions. It also checks
+//! that a value that was put once has only one version number, however often its proposal was retried (rules
+//! 10 and 5 of docs/architecture.md).
 
 use super::{Check, Finding};
 use crate::history::{Answer, Call, Operation};
 use std::collections::BTreeMap;
 
-/// Looks at everything that clients were told about numbers and values.
+/// Compares all pairs of version and value that clients observed.
 pub fn check(history: &[Operation]) -> Check {
     let mut values: BTreeMap<(&str, u32), (u64, usize)> = BTreeMap::new();
     let mut numbers: BTreeMap<(&str, u64), (u32, usize)> = BTreeMap::new();
@@ -42,7 +42,7 @@ pub fn check(history: &[Operation]) -> Check {
     Check::of("versions", findings, vec![("versions", values.len().into())])
 }
 
-/// A number and its value, as an answer shows them.
+/// Returns the secret, version, value and operation index that a response shows.
 fn seen(operation: &Operation) -> Option<(&str, u32, u64, usize)> {
     let secret = operation.secret.as_deref()?;
     let (version, value) = match (&operation.call, operation.answer()?) {

@@ -1,4 +1,4 @@
-//! Reads the audit's stream (server-sent events), with nothing of the product's own reader.
+//! Reads the audit stream (server-sent events), independently of Conclave's own client.
 
 use crate::history::{Answer, ToldRecord};
 use conclave_proto::messages::AuditEntry;
@@ -14,16 +14,16 @@ struct Event {
     data: Value,
 }
 
-/// What a stream has told so far.
+/// What a stream has delivered so far.
 struct Told<'a> {
     records: Vec<ToldRecord>,
     position: u64,
-    /// That of the request that opened it.
+    /// The ID of the request that opened the stream.
     request_id: Option<&'a str>,
     is_caught_up: bool,
 }
 
-/// Reads until the stream ends: it says so, its node is gone, or the request's time is up.
+/// Reads until the stream ends, the node disconnects or the request times out.
 pub(super) async fn read(mut response: Response, after: u64, request_id: Option<&str>) -> Answer {
     let mut told = Told {
         records: Vec::new(),
@@ -55,10 +55,10 @@ pub(super) async fn read(mut response: Response, after: u64, request_id: Option<
 }
 
 impl Told<'_> {
-    /// Takes what stands between two empty lines; `None`: it is nothing that a stream says.
+    /// Processes one event block. Returns `None` if it is malformed.
     fn take(&mut self, block: &str) -> Option<()> {
         let field = |name: &str| block.lines().find_map(|line| line.strip_prefix(name));
-        // A reader goes on after the last one, whatever came with it.
+        // A reader resumes after the last ID, even one that came without data.
         if let Some(id) = field("id: ") {
             self.position = id.parse().ok()?;
         }

@@ -1,5 +1,5 @@
-//! Scaleway's API: versions that can be read once, and secrets that get other names. Histories have numbers in the place of
-//! ids.
+//! The harness's client for Scaleway's API, used for single-access versions and renames. Histories refer to
+//! secrets by number instead of ID.
 
 use super::{number_of, refused, text_of};
 use crate::{
@@ -13,25 +13,25 @@ use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// The key of a run, and the secrets that are known by their ids.
+/// The run's API key, and the IDs of the secrets that it uses.
 pub struct Keys {
     secret_key: String,
-    /// As audit records name its holder.
+    /// The key's principal in audit entries.
     principal: String,
     project_id: String,
     ids: Vec<String>,
 }
 
-/// Each version of it can be read once.
+/// The number and name of the secret whose versions can each be read once.
 pub const ONCE: (u32, &str) = (0, "single-access/once");
-/// Secrets that get other names, and the numbers of their first versions: those of the first two overlap.
+/// The first version number of each secret that is renamed. The first two overlap on purpose.
 const MOVED: [u32; 4] = [1, 1, 1_000_000, 2_000_000];
 
 impl Keys {
-    /// Makes the key and the secrets. `http` reaches a node at `api`.
+    /// Creates the API key and the secrets. `api` is the URL of a node.
     ///
     /// # Errors
-    /// When a node refuses it.
+    /// Fails if a node rejects a request.
     pub async fn first(
         administrator: &Client,
         http: &reqwest::Client,
@@ -63,7 +63,7 @@ impl Keys {
         Ok(keys)
     }
 
-    /// How many secrets get other names. Their numbers begin with 1.
+    /// Returns how many secrets are renamed. They are numbered from 1.
     pub const fn moved() -> u32 {
         MOVED.len() as u32
     }
@@ -90,12 +90,12 @@ impl Keys {
         Ok(())
     }
 
-    /// Who makes these calls.
+    /// Returns the principal of the API key.
     pub(super) fn principal(&self) -> &str {
         &self.principal
     }
 
-    /// A request without its address.
+    /// Builds the request for a call. `to` supplies the node's address.
     pub(super) fn request(
         &self,
         call: &KeyCall,
@@ -124,7 +124,7 @@ impl Keys {
     }
 }
 
-/// What became of a request, by the answer to it.
+/// Classifies a response as an outcome.
 pub(super) fn read(call: &KeyCall, status: StatusCode, body: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(body);
     let precondition = serde_json::from_slice::<Unmet>(body).map(|unmet| unmet.precondition);
@@ -162,14 +162,14 @@ fn disclosed(body: &[u8]) -> Option<Answer> {
     })
 }
 
-/// The name with this number, of those that secrets come to and leave.
+/// Returns the rename target with this number.
 pub fn place(number: u32) -> String {
     format!("renames/{number}")
 }
 
 const HEADER: &str = "X-Auth-Token";
 const SECRETS: &str = "/secret-manager/v1beta1/regions/fr-par/secrets";
-/// Above all values that clients put.
+/// The initial values start here, above all values that clients put.
 const FIRST_VALUES: u64 = 1 << 40;
 
 #[derive(Deserialize)]

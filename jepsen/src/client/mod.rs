@@ -1,9 +1,10 @@
-//! One call to one node, sent once, and honestly what became of it: of setec's API, of what the audit proves
-//! and tells (`events` reads its stream), of Vault's (`tokens`), or of Scaleway's (`keys`).
+//! The harness's client. It sends each call once to one node and records the outcome. This file covers
+//! setec's API and audit checkpoints; `events` reads the audit stream, `tokens` uses Vault's API and `keys`
+//! Scaleway's.
 //!
-//! The node's word is believed, for it is what is tested: an error that does not say that the outcome
-//! is unknown claims that nothing was done. Everything that ended without an answer is *info* once
-//! bytes may have been sent, and *fail* only where no connection came about.
+//! A node's errors are taken literally, because they are under test: unless an error says that the outcome is
+//! unknown, it claims that nothing happened. A call without a response is *info* if bytes may have been sent,
+//! and *fail* only if no connection was made.
 
 mod events;
 mod keys;
@@ -26,15 +27,15 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
-/// A caller with a certificate and connections of its own.
+/// A client with its own certificate and connections.
 pub struct Caller {
     http: reqwest::Client,
     recorder: Arc<Recorder>,
-    /// Which of all clients it is.
+    /// The client's index.
     position: u64,
-    /// How many clients there are: Jepsen's process numbers of one client are these apart.
+    /// The number of clients, which is also the step between one client's Jepsen process numbers.
     clients: u64,
-    /// How often it did not learn what became of an operation.
+    /// The number of this client's operations with an unknown outcome. Each starts a new Jepsen process.
     lives: u64,
     principal: String,
     workload: String,
@@ -42,31 +43,31 @@ pub struct Caller {
     credentials: Arc<Credentials>,
 }
 
-/// What callers of other APIs are known by.
+/// The credentials for Vault's and Scaleway's APIs.
 pub struct Credentials {
     pub tokens: Tokens,
     pub keys: Keys,
 }
 
-/// Who calls.
+/// The identity and settings of a [`Caller`].
 pub struct CallerOptions {
     pub position: u64,
     pub clients: u64,
     pub principal: String,
     pub workload: String,
-    /// `https://…` of each node.
+    /// The base URL of each node.
     pub apis: Vec<String>,
-    /// For calls that are made by them.
+    /// The credentials for calls that need a token or an API key.
     pub credentials: Arc<Credentials>,
-    /// How long it waits for an answer.
+    /// The request timeout.
     pub timeout: Duration,
 }
 
 impl Caller {
-    /// Makes a caller. Nothing is connected yet.
+    /// Creates a caller without connecting.
     ///
     /// # Errors
-    /// When its certificate cannot be used.
+    /// Fails if its certificate cannot be used.
     pub fn new(
         settings: &Settings,
         recorder: Arc<Recorder>,
@@ -85,12 +86,12 @@ impl Caller {
         })
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     pub fn nodes(&self) -> usize {
         self.apis.len()
     }
 
-    /// Calls a node, takes it down, and returns what became of it.
+    /// Sends a call to a node, records it in the history and returns its outcome.
     pub async fn call(&mut self, node: usize, secret: Option<&str>, call: Call) -> Outcome {
         let id = self.recorder.invoke(Invocation {
             process: self.position + self.lives * self.clients,
@@ -164,10 +165,10 @@ impl Caller {
 }
 
 impl Credentials {
-    /// Makes them, and the secrets that go with them, as somebody who may do everything.
+    /// Creates the credentials and their secrets as an administrator.
     ///
     /// # Errors
-    /// When a node refuses it.
+    /// Fails if a node rejects a request.
     pub async fn first(settings: &Settings) -> Result<Self, HarnessError> {
         let administrator = Client::new(settings);
         let administrator = administrator.map_err(|error| HarnessError::about("the administrator", error))?;
@@ -179,7 +180,7 @@ impl Credentials {
         })
     }
 
-    /// Who makes a call, where that is by one of them.
+    /// Returns the principal of a call, if it uses one of these credentials.
     fn principal(&self, call: &Call) -> Option<&str> {
         match call {
             Call::ByKey(_) => Some(self.keys.principal()),
@@ -196,22 +197,22 @@ fn http(settings: &Settings, timeout: Duration) -> Result<reqwest::Client, Harne
         .no_proxy()
         .connect_timeout(CONNECT_TIMEOUT.min(timeout))
         .timeout(timeout)
-        // Nothing is sent twice: each operation is one request.
+        // Never retry, because each operation must be exactly one request.
         .retry(reqwest::retry::never())
         .build()
         .map_err(|error| HarnessError::about("HTTP client", error))
 }
 
-/// Longer than an election, shorter than most faults: so that clients meet both.
+/// Longer than an election and shorter than most faults, so that clients see both successes and timeouts.
 pub const CALL_TIMEOUT: Duration = Duration::from_millis(2_500);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// What a node says where a request may have been carried out.
+/// The text by which a node reports that a request may have been applied.
 const UNKNOWN_OUTCOME: &str = "outcome is unknown";
-/// The reason of an *info* for which there is no excuse: 500 without `Retry-After`.
+/// The reason of an *info* that indicates a bug: a 500 without `Retry-After`.
 pub const INTERNAL_ERROR: &str = "internal error";
 
-/// What became of a request of Vault's or Scaleway's API that got none of the answers to it.
+/// Classifies a response of Vault's or Scaleway's API that is none of the call's expected results.
 fn refused(status: StatusCode, text: &str) -> Outcome {
     let said = format!("{}: {text}", status.as_u16());
     match status {
@@ -242,7 +243,7 @@ fn path(call: &Call) -> &'static str {
         Call::List => "/api/list",
         Call::Follow { .. } => "/conclave/v1/audit/stream",
         Call::Checkpoint { .. } => "/conclave/v1/audit/checkpoint",
-        // Of other APIs: see `tokens` and `keys`.
+        // These use other APIs; see `tokens` and `keys`.
         Call::ByKey(_)
         | Call::CheckAndSet { .. }
         | Call::MakeToken { .. }
@@ -255,7 +256,7 @@ fn path(call: &Call) -> &'static str {
 
 fn body(secret: Option<&str>, call: &Call) -> Value {
     match call {
-        // A stream is asked for without a body; and see `tokens` and `keys`.
+        // These have no fields, or use other APIs; see `tokens` and `keys`.
         Call::List
         | Call::ByKey(_)
         | Call::Follow { .. }
@@ -278,7 +279,7 @@ fn body(secret: Option<&str>, call: &Call) -> Value {
     }
 }
 
-/// A value as it is stored. Some are long, so that logs and snapshots grow.
+/// Returns the stored text of a value. Some are padded, so that logs and snapshots grow.
 fn text_of(value: u64) -> String {
     let length = match value % 16 {
         0 => 8 << 10,
@@ -288,7 +289,7 @@ fn text_of(value: u64) -> String {
     format!("{VALUE_PREFIX}{value}{}", ".".repeat(length))
 }
 
-/// The number of a value as it was stored; `None`: nobody stored this.
+/// Parses a stored value. Returns `None` if no client could have written it.
 fn number_of(text: &str) -> Option<u64> {
     let number = text
         .strip_prefix(VALUE_PREFIX)?
@@ -316,7 +317,7 @@ fn read(call: &Call, status: StatusCode, asks_to_try_again: bool, body: &[u8]) -
         StatusCode::PRECONDITION_FAILED => ok(Answer::VersionUsed),
         StatusCode::FORBIDDEN => ok(Answer::Denied),
         StatusCode::BAD_REQUEST if matches!(call, Call::DeleteVersion { .. }) => ok(Answer::ActiveVersion),
-        // Our own API says it with another status than setec's.
+        // The native API reports an unknown outcome with a different status than setec's API.
         StatusCode::INTERNAL_SERVER_ERROR | StatusCode::SERVICE_UNAVAILABLE
             if text.contains(UNKNOWN_OUTCOME) =>
         {
@@ -329,7 +330,7 @@ fn read(call: &Call, status: StatusCode, asks_to_try_again: bool, body: &[u8]) -
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE | StatusCode::REQUEST_TIMEOUT => {
             Outcome::Fail { reason: said }
         }
-        // A node that begins anew has no tree for a moment.
+        // A node that starts with an empty state has no tree for a moment.
         StatusCode::CONFLICT if matches!(call, Call::Checkpoint { .. }) => Outcome::Fail { reason: said },
         _ => ok(Answer::Foreign { text: said }),
     }
@@ -357,7 +358,7 @@ struct Checkpoint {
     consistency_proof: Option<Vec<String>>,
 }
 
-/// What a node's 200 says; `None`: nothing that fits the call.
+/// Parses the body of a 200. Returns `None` if it does not fit the call.
 fn answer(call: &Call, body: &[u8]) -> Option<Answer> {
     Some(match call {
         Call::Put { .. } => Answer::Version {
@@ -401,7 +402,7 @@ fn answer(call: &Call, body: &[u8]) -> Option<Answer> {
                 consistency_proof: signed.consistency_proof.unwrap_or_default(),
             }
         }
-        // They are read elsewhere: see `events`, `tokens` and `keys`.
+        // These are parsed in `events`, `tokens` and `keys`.
         Call::Follow { .. }
         | Call::ByKey(_)
         | Call::CheckAndSet { .. }
@@ -413,7 +414,7 @@ fn answer(call: &Call, body: &[u8]) -> Option<Answer> {
     })
 }
 
-/// An error with its causes.
+/// Formats an error with its causes.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();

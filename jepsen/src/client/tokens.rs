@@ -1,5 +1,5 @@
-//! Vault's API: writes with check-and-set, and tokens that are made, used and revoked. Histories have numbers in the place of
-//! tokens.
+//! The harness's client for Vault's API: check-and-set writes, and creating, using and revoking tokens.
+//! Histories refer to tokens by number.
 
 use super::{refused, text_of};
 use crate::{
@@ -17,23 +17,23 @@ use std::{
 
 /// The tokens of a run.
 pub struct Tokens {
-    /// May do everything: it writes secrets, makes the others and revokes them.
+    /// The root token, which writes secrets and creates and revokes the other tokens.
     root: String,
-    /// As audit records name its holder.
+    /// The root token's principal in audit entries.
     principal: String,
     made: Mutex<HashMap<u64, String>>,
 }
 
-/// How long they live: longer than clocks are moved by.
+/// The tokens' TTL, which is longer than any clock fault's offset.
 const LIFETIME: &str = "700h";
-/// What every token of a run reads.
+/// The secret that every token reads.
 const SECRET: &str = "tokens/value";
 
 impl Tokens {
-    /// Makes the first token, and what the others read.
+    /// Creates the root token, and the secret that the other tokens read.
     ///
     /// # Errors
-    /// When a node refuses it.
+    /// Fails if a node rejects a request.
     pub async fn first(administrator: &Client) -> Result<Self, HarnessError> {
         let refused = |error| HarnessError::about("the first token", error);
         administrator.put(SECRET, b"let through").await.map_err(refused)?;
@@ -45,13 +45,13 @@ impl Tokens {
         })
     }
 
-    /// Who makes a call, where that is by a token.
+    /// Returns the principal of a call, if it uses a token.
     pub(super) fn principal(&self, call: &Call) -> Option<&str> {
         let principal = self.principal.as_str();
         is_by_token(call).then_some(principal)
     }
 
-    /// A request without its address.
+    /// Builds the request for a call. `to` supplies the node's address.
     pub(super) fn request(
         &self,
         secret: Option<&str>,
@@ -69,7 +69,7 @@ impl Tokens {
                 post(&path, &self.root, body)
             }
             Call::MakeToken { uses, .. } => {
-                // It may do what the first one may.
+                // The new token inherits the root token's policies.
                 let body = json!({ "num_uses": uses, "ttl": LIFETIME });
                 post("/v1/auth/token/create", &self.root, body)
             }
@@ -90,7 +90,7 @@ impl Tokens {
         }
     }
 
-    /// What became of a request, by the answer to it.
+    /// Classifies a response as an outcome.
     pub(super) fn read(&self, call: &Call, status: StatusCode, body: &[u8]) -> Outcome {
         let text = String::from_utf8_lossy(body);
         let answer = match (status, call) {
@@ -129,7 +129,7 @@ impl Tokens {
     }
 }
 
-/// Whether a call is of Vault's API, whose callers are known by tokens.
+/// Whether a call uses Vault's API, and therefore a token.
 pub(super) fn is_by_token(call: &Call) -> bool {
     matches!(call, Call::CheckAndSet { .. }) || call.token().is_some()
 }

@@ -1,4 +1,4 @@
-//! A byte flipped in a file of a stopped node, as a disk does it that says nothing.
+//! Simulates silent disk corruption by flipping one bit in a file of a stopped node.
 
 use crate::{HarnessError, schedule::Region};
 use conclave_fault_layer::files_below;
@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Where a bit was turned.
+/// The location of a flipped bit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FlippedByte {
     /// Relative to the data directory.
@@ -19,13 +19,14 @@ pub struct FlippedByte {
     pub of: u64,
 }
 
-/// Larger files are no marks.
+/// The size limit of a marker file.
 const MARK_BYTES: u64 = 4_096;
 
-/// Turns one bit of one byte of a file that the draw decides. `None`: there is no such file yet.
+/// Flips one bit in a file of the region, chosen by the seed `draw`. Returns `None` if there is no such file
+/// yet.
 ///
 /// # Errors
-/// When a file cannot be read or written.
+/// Fails if a file cannot be read or written.
 pub(super) fn flip_a_byte(
     data_dir: &Path,
     region: Region,
@@ -33,7 +34,7 @@ pub(super) fn flip_a_byte(
 ) -> Result<Option<FlippedByte>, HarnessError> {
     let mut random = StdRng::seed_from_u64(draw);
     let files = files_below(data_dir).map_err(|error| HarnessError::about(data_dir.display(), error))?;
-    // By kind, for else it would always be one of the many.
+    // Choose the kind of file first, because the most numerous kind would otherwise almost always win.
     let mut kinds: BTreeMap<&str, Vec<(&Path, u64)>> = BTreeMap::new();
     for path in &files {
         let length = path
@@ -55,7 +56,7 @@ pub(super) fn flip_a_byte(
         return Ok(None);
     };
     let path = data_dir.join(file);
-    // Where something was written: a segment's end may be there ahead.
+    // Skip trailing zeros, because a segment can be preallocated.
     let bytes = fs::read(&path).map_err(|error| HarnessError::about(path.display(), error))?;
     let written = bytes
         .iter()
@@ -80,11 +81,11 @@ pub(super) fn flip_a_byte(
     }))
 }
 
-/// What kind of file of that region it is, if it is one.
+/// Returns the kind of a file, if it belongs to the region.
 fn kind(file: &Path, length: u64, region: Region) -> Option<&'static str> {
     let name = file.file_name()?.to_str()?;
     let first = file.components().next()?.as_os_str().to_str()?;
-    // RocksDB's own diary, and what it locks.
+    // Skip RocksDB's info log and lock file.
     if name == "LOCK" || name.starts_with("LOG") {
         return None;
     }

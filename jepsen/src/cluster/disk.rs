@@ -1,6 +1,6 @@
-//! A file system of its own for each node, of which a fault may take the free space: ext4 in a file,
-//! over a loop device. It is mounted in a mount namespace that only the harness and its nodes see (see
-//! [`enter_private_mounts`]), so that it goes with them.
+//! A separate file system for each node, so that a fault can fill it: an ext4 image on a loop device. It is
+//! mounted in the harness's private mount namespace (see [`enter_private_mounts`]), so it disappears when the
+//! harness and its nodes exit.
 
 use crate::HarnessError;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
@@ -12,17 +12,17 @@ use std::{
     process::Command,
 };
 
-/// More than a node needs in a run, also with the removed files that the fault layer keeps. Only what is
-/// written is really taken.
+/// More than a node needs in a run, including the deleted files that the fault layer retains. The image is
+/// sparse.
 const DISK_BYTES: u64 = 16 << 30;
 const FILLER: &str = "filler";
-/// Set once this process has mounts of its own.
+/// The environment variable that is set once this process has a private mount namespace.
 const PRIVATE: &str = "CONCLAVE_JEPSEN_PRIVATE_MOUNTS";
 
-/// Starts this program again, as the same process, with mounts of its own. Returns once it has them.
+/// Re-executes this program in a private mount namespace. Returns only in the re-executed process.
 ///
 /// # Errors
-/// When it is not root, or `unshare` (of util-linux) is missing.
+/// Fails without root, or if util-linux's `unshare` is missing.
 pub fn enter_private_mounts() -> Result<(), HarnessError> {
     if std::env::var_os(PRIVATE).is_some() {
         return Ok(());
@@ -42,28 +42,28 @@ pub fn enter_private_mounts() -> Result<(), HarnessError> {
     Err(HarnessError::about("unshare", error))
 }
 
-/// How many bytes are free where a folder lies.
+/// Returns the free bytes of the file system that holds a directory.
 pub fn free_bytes(folder: &Path) -> io::Result<u64> {
     let figures = statvfs(folder)?;
     Ok(figures.f_bavail * figures.f_frsize)
 }
 
-/// A mounted file system. It is unmounted when this is dropped; its file stays.
+/// A mounted file system. Dropping it unmounts it and leaves the image.
 pub(super) struct Disk {
     mounted_at: PathBuf,
 }
 
 impl Disk {
-    /// Makes a file system in a new file and mounts it at a new folder.
+    /// Creates a file system in a new image and mounts it at a new directory.
     pub(super) fn make(image: &Path, at: &Path) -> Result<Self, HarnessError> {
         let about = |error: io::Error| HarnessError::about(image.display(), error);
         fs::create_dir_all(image.parent().unwrap_or(at)).map_err(about)?;
         let file = File::create(image).map_err(about)?;
         file.set_len(DISK_BYTES).map_err(about)?;
         fs::create_dir_all(at).map_err(|error| HarnessError::about(at.display(), error))?;
-        // Without blocks for root alone: what is free is free for the node.
+        // Reserve no blocks for root, so that all free space is available to the node.
         run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(image))?;
-        // What is removed there is given back to the disk that the image lies on.
+        // `discard` returns freed blocks to the host's disk.
         run(Command::new("mount")
             .args(["-o", "loop,discard"])
             .arg(image)
@@ -73,7 +73,7 @@ impl Disk {
         })
     }
 
-    /// Takes free space until only so many bytes are left. Does nothing where there are fewer.
+    /// Fills the file system until at most `leave_bytes` are free.
     pub(super) fn fill(&self, leave_bytes: u64) -> Result<(), HarnessError> {
         let about = |error: io::Error| HarnessError::about(self.mounted_at.display(), error);
         let free_bytes = free_bytes(&self.mounted_at).map_err(about)?;
@@ -85,7 +85,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives it back.
+    /// Frees the space that `fill` took.
     pub(super) fn empty(&self) -> Result<(), HarnessError> {
         match fs::remove_file(self.mounted_at.join(FILLER)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -98,7 +98,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazily: a node that was just killed may not be gone yet.
+        // Unmount lazily, because a node that was just killed may not have exited yet.
         let _ = run(Command::new("umount").arg("--lazy").arg(&self.mounted_at));
     }
 }

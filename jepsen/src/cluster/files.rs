@@ -1,15 +1,15 @@
-//! A cluster's files as in production: not made for development, every client by its certificate.
+//! Generates a production-style cluster's files, in which every client authenticates by certificate.
 //!
 //! ```text
-//! DIR/ca.pem, client-ca.pem     the two authorities
+//! DIR/ca.pem, client-ca.pem     the node CA and the client CA
 //! DIR/clients/NAME.pem, .key    a certificate for each client
-//! DIR/grants.toml               who may do what
-//! DIR/node-K/                   a file system of its own
+//! DIR/grants.toml               the clients' permissions
+//! DIR/node-K/                   the node's own file system
 //! DIR/node-K/node.toml          its configuration
-//! DIR/node-K/seal.key           its copy of the seal key, which a fault may take away
-//! DIR/node-K/data/              what it stores
-//! DIR/notes/node-K/             what it synced; not on its own file system, which may be full
-//! DIR/logs/node-K.log           what it says
+//! DIR/node-K/seal.key           its copy of the seal key, which a fault can remove
+//! DIR/node-K/data/              its data directory
+//! DIR/notes/node-K/             its sync journal, outside its file system because that can be full
+//! DIR/logs/node-K.log           its log
 //! ```
 
 use crate::HarnessError;
@@ -25,18 +25,18 @@ use std::{
 };
 use toml::{Table, Value};
 
-/// One caller and what it may do.
+/// A client and its permissions.
 #[derive(Clone, Debug)]
 pub struct ClientAccount {
-    /// Its file's name, and the end of its principal.
+    /// The name of its certificate file, and the last part of its principal.
     pub name: String,
-    /// A pattern of the secrets that it may do everything with; `None`: none at all.
+    /// The pattern of the secrets to which it has full access, if any.
     pub secrets: Option<String>,
-    /// Whether it may read the audit and operate the cluster.
+    /// Whether it has the `audit` and `operate` permissions.
     pub operates: bool,
 }
 
-/// Where a cluster's files lie.
+/// The paths of a cluster's files.
 #[derive(Clone, Debug)]
 pub struct ClusterFiles {
     folder: PathBuf,
@@ -44,17 +44,17 @@ pub struct ClusterFiles {
 }
 
 impl ClientAccount {
-    /// As grants and audit records name it.
+    /// Returns the client's principal in grants and audit entries.
     pub fn principal(&self) -> String {
         format!("uri:jepsen://{}", self.name)
     }
 }
 
 impl ClusterFiles {
-    /// Makes them in an empty folder, for nodes at these addresses.
+    /// Generates the files in an empty directory, for nodes at these addresses.
     ///
     /// # Errors
-    /// When a file cannot be written.
+    /// Fails if a file cannot be written.
     pub fn make(
         folder: &Path,
         addresses: &[Ipv4Addr],
@@ -91,12 +91,12 @@ impl ClusterFiles {
         self.own_folder(node).join("seal.key")
     }
 
-    /// The folder of everything that is one node's.
+    /// The directory that holds one node's files.
     pub fn own_folder(&self, node: usize) -> PathBuf {
         own_folder(&self.folder, node)
     }
 
-    /// Where it is noted what one node synced.
+    /// The directory in which the fault layer records what a node synced.
     pub fn notes(&self, node: usize) -> PathBuf {
         self.folder.join("notes").join(&self.nodes[node].name)
     }
@@ -196,15 +196,15 @@ impl ClusterFiles {
     }
 }
 
-/// Where every node's API listens.
+/// The port of every node's API.
 pub const API_PORT: u16 = 8200;
-/// Where every node listens for the others.
+/// The port of every node's Raft transport.
 pub(super) const CLUSTER_PORT: u16 = 8201;
 const METRICS_PORT: u16 = 8202;
 const CLUSTER_NAME: &str = "jepsen";
 const ALL_OF_SECRETS: &str = r#"["get", "info", "put", "create-version", "activate", "delete"]"#;
 
-/// Long before and after any time to which a clock is set.
+/// Returns a validity period that covers every clock fault.
 fn validity() -> Validity {
     let year = Duration::from_secs(365 * 24 * 60 * 60);
     Validity {

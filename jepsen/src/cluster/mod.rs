@@ -1,6 +1,8 @@
-//! Real `conclave` processes, each in a network namespace of its own, and what may be done to them.
+//! The cluster under test: real `conclave` processes, each in its own network namespace, and the operations
+//! that inject faults.
 //!
-//! All nodes are started from one thread that lives as long as the run: they end when it does.
+//! Nodes exit when the thread that started them does, so all are started from one thread that lasts for the
+//! whole run.
 
 mod damage;
 mod disk;
@@ -30,21 +32,21 @@ use std::{
 };
 use toml::Value;
 
-/// What a cluster is made of.
+/// The settings of a test cluster.
 pub struct ClusterOptions<'a> {
-    /// The `conclave` program.
+    /// The `conclave` binary.
     pub program: &'a Path,
-    /// An empty folder.
+    /// An empty directory for the cluster's files.
     pub folder: &'a Path,
     pub nodes: usize,
     pub accounts: &'a [ClientAccount],
-    /// A variable in the environment of every node.
+    /// An environment variable to set for every node.
     pub environment: Option<(&'a str, &'a str)>,
-    /// Who operates it for the harness; one of `accounts`.
+    /// The account with which the harness operates the cluster; one of `accounts`.
     pub operator: &'a ClientAccount,
 }
 
-/// A cluster and its faults.
+/// A running test cluster.
 pub struct Cluster {
     nodes: Vec<Node>,
     files: ClusterFiles,
@@ -61,10 +63,10 @@ struct Node {
 }
 
 impl Cluster {
-    /// Makes the network and the files, and starts every node. Does not wait until they serve.
+    /// Creates the network and the files, and starts every node. It does not wait until they are ready.
     ///
     /// # Errors
-    /// When something of it cannot be made.
+    /// Fails if any of these steps does.
     pub fn start(options: &ClusterOptions<'_>) -> Result<Self, HarnessError> {
         let network = Network::make(options.nodes)?;
         let mut disks = Vec::new();
@@ -77,7 +79,7 @@ impl Cluster {
         }
         let addresses: Vec<_> = (0..options.nodes).map(|node| network.address(node)).collect();
         let settings = [
-            // Small, so that snapshots are taken, and sent, during a run.
+            // Small, so that snapshots are taken and sent during a run.
             ("cluster", "snapshot_log_bytes", Value::from(1_i64 << 20)),
             ("cluster", "snapshot_keep_log_bytes", Value::from(4_i64 << 20)),
             ("cluster", "reserve_bytes", Value::from(RESERVE_MIB << 20)),
@@ -86,7 +88,7 @@ impl Cluster {
                 "last_reserve_bytes",
                 Value::from(LAST_RESERVE_MIB << 20),
             ),
-            // Below the clients' patience: they are told that no majority answers.
+            // Shorter than the clients' timeout, so that they receive the node's no-quorum error.
             ("limits", "request_timeout_ms", Value::from(1_800)),
             ("log", "format", Value::from("json")),
         ];
@@ -128,35 +130,35 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// How many nodes there are, running or not.
+    /// Returns the number of nodes, running or not.
     pub fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Never: a cluster has nodes.
+    /// Always false, because a cluster has nodes.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    /// Its files.
+    /// Returns the paths of the cluster's files.
     pub fn files(&self) -> &ClusterFiles {
         &self.files
     }
 
-    /// `https://…` of a node's API.
+    /// Returns the base URL of a node's API.
     pub fn api(&self, node: usize) -> String {
         format!("https://{}:{API_PORT}", self.network.address(node))
     }
 
-    /// A client that may operate the cluster and read its audit, and knows all nodes.
+    /// Returns a client of all nodes that has the `operate` and `audit` permissions.
     pub fn operator(&self) -> &Client {
         &self.operator
     }
 
-    /// Starts a node that is down; does nothing where it runs.
+    /// Starts a node unless it is running.
     ///
     /// # Errors
-    /// When the process cannot be started.
+    /// Fails if the process cannot be started.
     pub fn start_node(&mut self, node: usize) -> Result<(), HarnessError> {
         if self.runs(node) {
             return Ok(());
@@ -172,7 +174,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether a node's process runs (or is paused).
+    /// Whether a node's process is running or paused.
     pub fn runs(&mut self, node: usize) -> bool {
         self.nodes[node]
             .process
@@ -180,7 +182,7 @@ impl Cluster {
             .is_some_and(|process| process.ended().is_none())
     }
 
-    /// Describes nodes whose process ended although nobody ended it.
+    /// Returns the nodes that exited unexpectedly, each with its exit status.
     pub fn ended_by_themselves(&mut self) -> Vec<(usize, String)> {
         let mut ended = Vec::new();
         for (position, node) in self.nodes.iter_mut().enumerate() {
@@ -192,7 +194,7 @@ impl Cluster {
         ended
     }
 
-    /// `kill -9`, of all of them before any is waited for.
+    /// Sends SIGKILL to all of these nodes, and only then waits for them.
     pub async fn kill(&mut self, nodes: &[usize]) {
         for node in nodes {
             if let Some(process) = &mut self.nodes[*node].process {
@@ -206,8 +208,8 @@ impl Cluster {
         }
     }
 
-    /// Cuts the power: kills them, and takes from their disks what was not synced. Returns how many
-    /// files and names were lost.
+    /// Simulates a power cut: kills the nodes and discards their unsynced writes. Returns how many files and
+    /// directory entries were affected.
     pub async fn cut_power(&mut self, nodes: &[usize]) -> usize {
         self.kill(nodes).await;
         let lost = nodes.iter().map(|node| {
@@ -217,14 +219,14 @@ impl Cluster {
         lost.sum()
     }
 
-    /// Lets the fault layers keep only what a power cut may still bring back.
+    /// Lets the fault layers drop the deleted files that a power cut can no longer bring back.
     pub fn tidy_disks(&self) {
         self.nodes
             .iter()
             .for_each(|node| node.faults.forget_durable_removals());
     }
 
-    /// SIGTERM, and waits until the process is gone. False: it had to be killed.
+    /// Sends SIGTERM and waits for the exit. Returns false if the node did not exit cleanly.
     pub async fn stop(&mut self, node: usize) -> bool {
         match self.nodes[node].process.take() {
             Some(mut process) => process.stop(STOP_GRACE).await.0.success(),
@@ -242,37 +244,38 @@ impl Cluster {
         self.signal(node, Signal::CONT);
     }
 
-    /// Moves a node's wall clock, whether it runs or not.
+    /// Offsets a node's wall clock, whether it is running or not.
     pub fn set_clock_offset_ms(&self, node: usize, offset_ms: i64) {
         self.nodes[node].faults.set_clock_offset_ms(offset_ms);
     }
 
-    /// A node's clock, for who moves it often.
+    /// Returns a handle for changing a node's clock repeatedly.
     pub fn clock(&self, node: usize) -> FaultLayer {
         self.nodes[node].faults.clone()
     }
 
-    /// Lets the links between nodes be these from now on.
+    /// Replaces the state of all links between nodes.
     ///
     /// # Errors
-    /// When iptables refuses.
+    /// Fails if iptables does.
     pub fn set_links(&mut self, links: Links) -> Result<(), HarnessError> {
         self.network.set_links(links)
     }
 
-    /// Takes a node's seal key away; it is read at a start and on a reload.
+    /// Removes a node's seal key file, which it reads at startup and on reload.
     ///
     /// # Errors
-    /// When the file cannot be moved.
+    /// Fails if the file cannot be moved.
     pub fn take_seal_key(&self, node: usize) -> Result<(), HarnessError> {
         let key = self.files.seal_key(node);
         move_if_there(&key, &key.with_extension("taken"))
     }
 
-    /// Gives it back, and asks the node to try it. Does nothing where it was not taken.
+    /// Restores a removed seal key file and asks the node to unseal. Does nothing if the file was not
+    /// removed.
     ///
     /// # Errors
-    /// When the file cannot be moved.
+    /// Fails if the file cannot be moved.
     pub async fn give_seal_key_back(&self, node: usize) -> Result<(), HarnessError> {
         let key = self.files.seal_key(node);
         let taken = key.with_extension("taken");
@@ -280,7 +283,7 @@ impl Cluster {
             return Ok(());
         }
         move_if_there(&taken, &key)?;
-        // SIGHUP would do as well, but ends a process that has not asked for it yet.
+        // SIGHUP would work too, but it kills a process that has not installed its handler yet.
         let operator = self.operator.at(node).with_timeout(ASK_TIMEOUT);
         for _ in 0..SEAL_TRIES {
             if operator.seal_retry().await.is_ok_and(|seal| !seal.sealed) {
@@ -291,10 +294,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Empties the data directory of a node that is down.
+    /// Empties the data directory of a stopped node.
     ///
     /// # Errors
-    /// When it cannot be deleted.
+    /// Fails if it cannot be deleted.
     pub fn wipe(&mut self, node: usize) -> Result<(), HarnessError> {
         assert!(!self.runs(node), "a running node's disk is not wiped");
         let data_dir = &self.files.nodes[node].data_dir;
@@ -305,10 +308,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Turns a bit in a file of a node that is down. `None`: it has no such file yet.
+    /// Flips a bit in a file of a stopped node. Returns `None` if it has no such file yet.
     ///
     /// # Errors
-    /// When a file cannot be read or written.
+    /// Fails if a file cannot be read or written.
     pub fn flip_a_byte(
         &mut self,
         node: usize,
@@ -319,32 +322,32 @@ impl Cluster {
         damage::flip_a_byte(&self.files.nodes[node].data_dir, region, draw)
     }
 
-    /// Whether a node found its disk to be older than it should be, and set it aside.
+    /// Whether a node detected that its disk was reverted, and set its data aside.
     pub fn has_set_its_data_aside(&self, node: usize) -> bool {
         self.files.nodes[node].data_dir.join("set-aside").exists()
     }
 
-    /// How much a node has said so far, in bytes.
+    /// Returns the size of a node's log file.
     pub fn said_bytes(&self, node: usize) -> u64 {
         fs::metadata(&self.files.nodes[node].log).map_or(0, |log| log.len())
     }
 
-    /// What a node has said since.
+    /// Returns a node's log from this byte offset on.
     pub fn said_since(&self, node: usize, bytes: u64) -> String {
         let said = fs::read(&self.files.nodes[node].log).unwrap_or_default();
         let from = usize::try_from(bytes).unwrap_or(usize::MAX).min(said.len());
         String::from_utf8_lossy(&said[from..]).into_owned()
     }
 
-    /// Where a node stores everything.
+    /// Returns a node's data directory.
     pub fn data_dir(&self, node: usize) -> &Path {
         &self.files.nodes[node].data_dir
     }
 
-    /// Takes a node's free space: below its first reserve, or below the last one too.
+    /// Fills a node's disk to below its first free-space reserve, or below the last one.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// Fails if the filler file cannot be written.
     pub fn fill_disk(&self, node: usize, below_the_last_reserve: bool) -> Result<(), HarnessError> {
         let reserve_mib = if below_the_last_reserve {
             LAST_RESERVE_MIB
@@ -355,24 +358,24 @@ impl Cluster {
         self.nodes[node].disk.fill(leave_bytes)
     }
 
-    /// Gives it back.
+    /// Frees the space that `fill_disk` took.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// Fails if the filler file cannot be removed.
     pub fn empty_disk(&self, node: usize) -> Result<(), HarnessError> {
         self.nodes[node].disk.empty()
     }
 
-    /// Keeps a copy of the disk of a node that is down.
+    /// Saves a copy of a stopped node's data directory.
     pub fn keep_copy_of_disk(&mut self, node: usize) {
         assert!(!self.runs(node), "a running node's disk is not copied");
         copy_directory(&self.files.nodes[node].data_dir, &self.kept_copy(node));
     }
 
-    /// Gives a node that is down the disk that was kept.
+    /// Replaces a stopped node's data directory with the saved copy.
     ///
     /// # Errors
-    /// When files cannot be moved.
+    /// Fails if the files cannot be moved.
     pub fn put_kept_disk_back(&mut self, node: usize) -> Result<(), HarnessError> {
         assert!(!self.runs(node), "a running node's disk is not replaced");
         let data_dir = &self.files.nodes[node].data_dir;
@@ -385,8 +388,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether a node of this name is a member; `None`: nobody says, or the membership is changing. The
-    /// others are asked: who was removed may not know it.
+    /// Whether the node is a member, according to the other nodes, because a removed node may not know.
+    /// Returns `None` if none responds or a membership change is in progress.
     pub async fn is_member(&self, node: usize) -> Option<bool> {
         let mut newest = None;
         for other in (0..self.len()).filter(|other| *other != node) {
@@ -404,8 +407,7 @@ impl Cluster {
         Some(members.members.iter().any(|member| member.name == *name))
     }
 
-    /// Whether a node has a vote as the incarnation that it is now, which is another than the one that it
-    /// was.
+    /// Whether the node is a voter under a Raft ID other than `former`.
     pub async fn votes_anew(&self, node: usize, former: u64) -> bool {
         let own = self.status(node).await.and_then(|status| status.node_id);
         let own = own.filter(|own| *own != former);
@@ -416,31 +418,31 @@ impl Cluster {
         own.is_some_and(|own| voters.any(|voter| voter.id == own))
     }
 
-    /// Takes a node out of the membership.
+    /// Removes a node from the membership.
     ///
     /// # Errors
-    /// Why it cannot be done.
+    /// Returns the reason for the failure.
     pub async fn remove_member(&self, node: usize) -> Result<(), String> {
         let request = self.member(node).await?;
         let removed = self.operator.remove_member(&request).await;
         removed.map(drop).map_err(|error| error.to_string())
     }
 
-    /// Gives a member's place to the node of the same name that waits with an empty disk, as an
-    /// operator does where it came back by itself not long ago.
+    /// Replaces a member with the wiped node of the same name. An operator must do this if the node already
+    /// rejoined automatically a short time ago.
     ///
     /// # Errors
-    /// Why it cannot be done.
+    /// Returns the reason for the failure.
     pub async fn replace_member(&self, node: usize) -> Result<(), String> {
         let request = self.member(node).await?;
         let replaced = self.operator.replace_member(&request).await;
         replaced.map(drop).map_err(|error| error.to_string())
     }
 
-    /// Under which id a node is a member.
+    /// Returns the Raft ID under which a node is a member.
     ///
     /// # Errors
-    /// It is none, or nobody tells.
+    /// Fails if it is not a member, or no node responds.
     pub async fn member_id(&self, node: usize) -> Result<u64, String> {
         let members = self.operator.members().await.map_err(|error| error.to_string())?;
         let name = &self.files.nodes[node].name;
@@ -448,7 +450,7 @@ impl Cluster {
         Ok(member.ok_or_else(|| format!("{name} is no member"))?.id)
     }
 
-    /// How much of its log the leader knows that a node does not have, in bytes.
+    /// Returns how many bytes of the log a node lags behind, according to the leader.
     pub async fn bytes_behind(&self, node: usize) -> Option<u64> {
         let name = &self.files.nodes[node].name;
         for other in (0..self.len()).filter(|other| *other != node) {
@@ -469,10 +471,10 @@ impl Cluster {
         })
     }
 
-    /// Lets a node that waits with an empty disk join, without a vote. Returns its id.
+    /// Adds a node that is waiting with an empty disk as a learner. Returns its Raft ID.
     ///
     /// # Errors
-    /// Why it cannot be done.
+    /// Returns the reason for the failure.
     pub async fn add_learner(&self, node: usize) -> Result<u64, String> {
         let name = self.files.nodes[node].name.clone();
         let members = self.operator.members().await.map_err(|error| error.to_string())?;
@@ -487,10 +489,10 @@ impl Cluster {
         added.map(|added| added.id).map_err(|error| error.to_string())
     }
 
-    /// Lets a node that waits with an empty disk, or is a learner, vote.
+    /// Makes a learner, or a node that is waiting with an empty disk, a voter.
     ///
     /// # Errors
-    /// Why it cannot be done.
+    /// Returns the reason for the failure.
     pub async fn add_voter(&self, node: usize) -> Result<(), String> {
         let id = self.add_learner(node).await?;
         let members = self.operator.members().await.map_err(|error| error.to_string())?;
@@ -509,7 +511,7 @@ impl Cluster {
         promoted.map(drop).map_err(|error| error.to_string())
     }
 
-    /// A node's status, now.
+    /// Queries a node's status.
     pub async fn status(&self, node: usize) -> Option<Status> {
         self.operator
             .at(node)
@@ -519,11 +521,11 @@ impl Cluster {
             .ok()
     }
 
-    /// Waits until every node runs, is unsealed, follows one leader, votes, and has applied what any
-    /// had committed.
+    /// Waits until every node is a running, unsealed voter, follows the same leader and has applied all
+    /// committed entries.
     ///
     /// # Errors
-    /// What is lacking when it does not come to that in time.
+    /// On timeout, returns the condition that is not met.
     pub async fn wait_until_whole(&self, time: Duration) -> Result<(), String> {
         let deadline = Instant::now() + time;
         loop {
@@ -581,7 +583,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // Processes before their namespaces.
+        // Kill the processes before their namespaces are removed.
         for node in &mut self.nodes {
             if let Some(process) = &mut node.process {
                 process.signal(Signal::KILL);
@@ -592,12 +594,12 @@ impl Drop for Cluster {
 }
 
 const ASK_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Above what RocksDB may still write after a file system has become full at once.
+/// More than RocksDB can still write after the file system suddenly fills up.
 const RESERVE_MIB: i64 = 512;
 const LAST_RESERVE_MIB: i64 = 256;
-/// A node that stays sealed all the same is seen when the cluster does not become whole.
+/// If a node stays sealed after these tries, the wait for a healthy cluster reports it.
 const SEAL_TRIES: usize = 25;
-/// For one step of a change of the membership; below the operator's own.
+/// The timeout for one step of a membership change. It is shorter than the operator client's timeout.
 const MEMBER_PATIENCE_MS: u64 = 8_000;
 const STOP_GRACE: Duration = Duration::from_secs(30);
 

@@ -1,11 +1,11 @@
-//! A namespace for each node, joined by a bridge, and what the links between them let through.
+//! The test network: one namespace per node, joined by a bridge, with iptables rules for faults on the links.
 //!
 //! ```text
 //! bridge   conclave-jN        10.213.N.1, where the clients are
-//! node K   namespace conclave-jN-K, its interface 10.213.N.(10+K) inside, cjNnK at the bridge
+//! node K   namespace conclave-jN-K, interface 10.213.N.(10+K) inside and cjNnK at the bridge
 //! ```
-//! N is the first number that no other harness holds. Everything of a number is removed before it is
-//! used, and by [`watch_and_sweep`] when the harness ends, however it ends: nothing is left behind.
+//! N is the first network number that no other harness has locked. Its leftovers are removed before use, and
+//! [`watch_and_sweep`] cleans up however the harness exits.
 
 use super::{
     files::CLUSTER_PORT,
@@ -20,30 +20,30 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// The network of one run. What it made is removed when it is dropped.
+/// The network of one run. Dropping it removes the namespaces and the bridge.
 pub struct Network {
     number: u8,
     nodes: usize,
     links: Links,
-    /// What slows each node's links, where they are slow.
+    /// Each node's delay proxy, if it has slow links.
     proxies: Vec<Option<Proxy>>,
-    /// Held as long as the number is ours.
+    /// The lock on the network number.
     _lock: File,
-    /// Sweeps when its standard input closes.
+    /// A child process that cleans up when its standard input closes.
     sweeper: std::process::Child,
 }
 
-/// What each ordered pair of nodes' link lets through.
+/// The packet loss and slowdown of the link between each ordered pair of nodes.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Links {
-    /// `lost[to][from]`: the share of packets that is lost, 0 to 1.
+    /// `lost[to][from]`: the fraction of packets dropped, from 0 to 1.
     lost: Vec<Vec<f64>>,
-    /// `slow[from][to]`: how slow the connections are that one makes to the other.
+    /// `slow[from][to]`: the slowdown of connections that `from` opens to `to`.
     slow: Vec<Vec<Option<Pace>>>,
 }
 
 impl Links {
-    /// Everything gets through.
+    /// Returns links without faults.
     pub fn open(nodes: usize) -> Self {
         Self {
             lost: vec![vec![0.0; nodes]; nodes],
@@ -51,24 +51,25 @@ impl Links {
         }
     }
 
-    /// Loses this share of what one node sends to another; the greater of two losses counts.
+    /// Drops this fraction of the packets from one node to another. A higher existing loss wins.
     pub fn lose(&mut self, from: usize, to: usize, share: f64) {
         let lost = &mut self.lost[to][from];
         *lost = lost.max(share);
     }
 
-    /// Lets nothing through from one node to another.
+    /// Drops all packets from one node to another.
     pub fn cut(&mut self, from: usize, to: usize) {
         self.lose(from, to, 1.0);
     }
 
-    /// Slows the connections that one node makes to another, each way; of two paces the slower counts.
+    /// Slows both directions of the connections that one node opens to another. A slower existing setting
+    /// wins.
     pub fn slow(&mut self, from: usize, to: usize, pace: Pace) {
         let slow = &mut self.slow[from][to];
         *slow = Some(slow.map_or(pace, |other| other.and(pace)));
     }
 
-    /// Takes also what these take.
+    /// Adds the faults of `others`.
     pub fn add(&mut self, others: &Self) {
         for (from, to) in others.slow.iter().enumerate() {
             for (to, pace) in to.iter().enumerate() {
@@ -84,7 +85,7 @@ impl Links {
         }
     }
 
-    /// The rules of iptables within one node's namespace.
+    /// Returns the iptables rules for one node's namespace.
     fn rules(&self, node: usize, address: impl Fn(usize) -> Ipv4Addr) -> String {
         let mut filter = "*filter\n:INPUT ACCEPT\n:FORWARD ACCEPT\n:OUTPUT ACCEPT\n".to_owned();
         for (from, share) in self.lost[node].iter().enumerate() {
@@ -107,14 +108,14 @@ impl Links {
                     address(to)
                 );
                 nat += &format!("{the_nodes_own} REDIRECT --to-ports {}\n", slow::port(to));
-                // What is not redirected was connected before.
+                // Reset existing connections, which the redirect does not affect.
                 filter += &format!("{the_nodes_own} REJECT --reject-with tcp-reset\n");
             }
         }
         format!("{filter}COMMIT\n{nat}COMMIT\n")
     }
 
-    /// What a node's proxy has to do.
+    /// Returns the links that a node's proxy must slow.
     fn slow_links(&self, node: usize, address: impl Fn(usize) -> Ipv4Addr) -> Vec<SlowLink> {
         let slow = self.slow[node].iter().enumerate();
         slow.filter_map(|(to, pace)| {
@@ -129,10 +130,10 @@ impl Links {
 }
 
 impl Network {
-    /// Makes the namespaces of so many nodes. Needs root, and the programs `ip` and `iptables`.
+    /// Creates the namespaces for `nodes` nodes. It needs root, `ip` and `iptables`.
     ///
     /// # Errors
-    /// When one of those is missing, with what to do; when the kernel refuses.
+    /// Fails if one of those is missing or a command fails.
     pub fn make(nodes: usize) -> Result<Self, HarnessError> {
         require_tools()?;
         fs::create_dir_all(LOCKS).map_err(|error| HarnessError::about(LOCKS, error))?;
@@ -160,16 +161,15 @@ impl Network {
         Err(HarnessError(format!("{} harnesses run already", MOST_NUMBER)))
     }
 
-    /// Where a node is reached.
+    /// Returns a node's IP address.
     pub fn address(&self, node: usize) -> Ipv4Addr {
         address(self.number, node)
     }
 
-    /// Starts the program of its arguments within a node's namespace, as the same process: a script
-    /// that is written into `folder`.
+    /// Writes a script into `folder` that executes `program` in the node's namespace, and returns its path.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails if the script cannot be written.
     pub fn program_within(
         &self,
         node: usize,
@@ -190,10 +190,10 @@ impl Network {
         Ok(script)
     }
 
-    /// Lets the links between nodes be these from now on.
+    /// Replaces the state of all links between nodes.
     ///
     /// # Errors
-    /// When iptables refuses.
+    /// Fails if iptables does.
     pub fn set_links(&mut self, links: Links) -> Result<(), HarnessError> {
         for node in 0..self.nodes {
             let slow_links = |links: &Links| links.slow_links(node, |to| self.address(to));
@@ -267,26 +267,26 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // Its input closes, it sweeps, and then it is gone.
+        // Closing the sweeper's input makes it clean up and exit.
         drop(self.sweeper.stdin.take());
         let _ = self.sweeper.wait();
     }
 }
 
-/// Waits until standard input closes, and removes what was made under a number: so that a harness
-/// that was killed leaves nothing behind.
+/// Waits until standard input closes, then removes the network with this number. So even a killed harness
+/// leaves nothing behind.
 pub fn watch_and_sweep(number: u8) {
-    // At a terminal, Ctrl-C is for the harness.
+    // Leave the terminal's session, so that Ctrl-C reaches only the harness.
     let _ = rustix::process::setsid();
     let mut rest = Vec::new();
     let _ = std::io::stdin().read_to_end(&mut rest);
     sweep(number);
 }
 
-/// Removes what dead harnesses left. Those that run are left alone.
+/// Removes the networks of harnesses that are no longer running.
 ///
 /// # Errors
-/// When a lock's file cannot be opened.
+/// Fails if a lock file cannot be opened.
 pub fn sweep_all() -> Result<(), HarnessError> {
     fs::create_dir_all(LOCKS).map_err(|error| HarnessError::about(LOCKS, error))?;
     for number in 0..=MOST_NUMBER {
@@ -299,7 +299,7 @@ pub fn sweep_all() -> Result<(), HarnessError> {
 
 const LOCKS: &str = "/run/conclave-jepsen";
 const MOST_NUMBER: u8 = 31;
-/// Nodes that a number has at most.
+/// The maximum number of nodes in one network.
 const MOST_NODES: usize = 9;
 
 fn hold(number: u8) -> Result<Option<File>, HarnessError> {
@@ -317,7 +317,7 @@ fn hold(number: u8) -> Result<Option<File>, HarnessError> {
     }
 }
 
-/// Ends what runs within the namespaces of a number, and removes them and their bridge.
+/// Kills the processes in a network's namespaces, and removes the namespaces and the bridge.
 fn sweep(number: u8) {
     if !Path::new(&format!("/sys/class/net/{}", bridge(number))).exists() {
         return;
@@ -335,7 +335,8 @@ fn sweep(number: u8) {
                 let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
             }
         }
-        // The kernel takes its time over a namespace; its interface's name is wanted again at once.
+        // Delete the interface explicitly. The kernel removes a namespace lazily, and the name is reused
+        // immediately.
         let _ = run(&["ip", "link", "del", &interface(number, node)]);
         let _ = run(&["ip", "netns", "del", &namespace]);
     }

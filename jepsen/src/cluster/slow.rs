@@ -1,12 +1,12 @@
-//! Slow links without loss. netem is not in every kernel, so a proxy within a node's namespace carries
-//! what that node sends to others, and what comes back, with a delay and at a rate.
+//! A TCP proxy that adds latency and limits bandwidth, because not every kernel has netem. It runs in a
+//! node's namespace and relays the connections that the node opens to its peers.
 //!
 //! ```text
 //! node K ──▶ peer:8201   REDIRECT   ▶ 127.0.0.1:(9000 + peer)   this program   ──delay──▶ peer:8201
 //! ```
-//! The proxy's own connections are told from the node's by their local ports, and pass. Connections that
-//! were there before are reset when the delay begins, and the proxy's when it ends: the rules are
-//! `Links::rules`.
+//! The proxy's own connections are recognized by their local ports and are not redirected. Existing
+//! connections are reset when the fault begins, and the proxy's when it ends. `Links::rules` has the iptables
+//! rules.
 
 use crate::HarnessError;
 use std::{
@@ -27,16 +27,16 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-/// How slow a link is, each way.
+/// The latency and bandwidth of a link, in each direction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pace {
     pub delay_ms: u64,
-    /// Each connection's rate; `None`: any.
+    /// The bandwidth per connection. `None` is unlimited.
     pub kib_per_s: Option<u64>,
 }
 
 impl Pace {
-    /// The slower of two in each respect.
+    /// Combines the higher latency with the lower bandwidth.
     pub(super) fn and(self, other: Self) -> Self {
         let rates = self.kib_per_s.into_iter().chain(other.kib_per_s);
         Self {
@@ -46,10 +46,11 @@ impl Pace {
     }
 }
 
-/// One link that a proxy slows: `PORT/ADDRESS/DELAY_MS/KIB_PER_S`, 0 for any rate.
+/// One link that a proxy slows. Its text form is `PORT/ADDRESS/DELAY_MS/KIB_PER_S`, with 0 for unlimited
+/// bandwidth.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlowLink {
-    /// Where the proxy listens.
+    /// The port on which the proxy listens.
     pub port: u16,
     pub to: SocketAddr,
     pub pace: Pace,
@@ -89,13 +90,13 @@ impl FromStr for SlowLink {
     }
 }
 
-/// A proxy that runs within a namespace. Ends when this is dropped, or the harness ends.
+/// A proxy process in a node's namespace. It exits when this is dropped or the harness exits.
 pub(super) struct Proxy {
     child: Child,
 }
 
 impl Proxy {
-    /// Starts one, and returns once it listens.
+    /// Starts a proxy and waits until it listens.
     pub(super) fn start(namespace: &str, links: &[SlowLink]) -> Result<Self, HarnessError> {
         let program = std::env::current_exe().map_err(|error| HarnessError::about("this program", error))?;
         let about = |error: std::io::Error| HarnessError::about(program.display(), error);
@@ -119,30 +120,31 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Where a node's proxy listens for what goes to a peer.
+/// Returns the port on which a proxy accepts connections for a peer.
 pub(super) fn port(peer: usize) -> u16 {
     FIRST_PORT + u16::try_from(peer).expect("there are few nodes")
 }
 
-/// The local ports of a proxy's own connections, below those that the kernel gives out.
+/// The local ports of a proxy's own connections, below the kernel's ephemeral range.
 pub(super) const OWN_PORTS: std::ops::RangeInclusive<u16> = 20_000..=29_999;
 const FIRST_PORT: u16 = 9_001;
-/// What one connection may hold each way while it waits.
+/// A connection buffers at most `PIECES` chunks of this size in each direction.
 const PIECE_BYTES: usize = 16 << 10;
 const PIECES: usize = 256;
 
-/// Is the proxy of [`Proxy`]: says a byte once it listens, and ends when its standard input closes.
+/// The main function of the [`Proxy`] process. It prints one byte once it listens, and exits when its
+/// standard input closes.
 ///
 /// # Errors
-/// When it cannot listen.
+/// Fails if it cannot listen.
 pub fn slow_links(links: &[SlowLink]) -> Result<(), HarnessError> {
-    // At a terminal, Ctrl-C is for the harness.
+    // Leave the terminal's session, so that Ctrl-C reaches only the harness.
     let _ = rustix::process::setsid();
     let about = |error: std::io::Error| HarnessError::about("slow links", error);
     tokio::runtime::Runtime::new().map_err(about)?.block_on(async {
@@ -155,7 +157,7 @@ pub fn slow_links(links: &[SlowLink]) -> Result<(), HarnessError> {
         out.flush().await.map_err(about)?;
         let mut rest = Vec::new();
         let _ = tokio::io::stdin().read_to_end(&mut rest).await;
-        // Its thread would wait for input for ever, were the runtime dropped.
+        // Dropping the runtime would wait forever for its stdin thread.
         std::process::exit(0)
     })
 }
@@ -164,7 +166,7 @@ async fn serve(listener: TcpListener, to: SocketAddr, pace: Pace) {
     loop {
         if let Ok((inner, _)) = listener.accept().await {
             tokio::spawn(async move {
-                // As a connection over such a link takes its round trip.
+                // Simulate the round trip of the TCP handshake.
                 sleep(Duration::from_millis(2 * pace.delay_ms)).await;
                 if let Ok(outer) = connect(to).await {
                     relay(inner, outer, pace).await;
@@ -186,17 +188,17 @@ async fn connect(to: SocketAddr) -> std::io::Result<TcpStream> {
         socket.set_reuseaddr(true)?;
         socket.bind((Ipv4Addr::UNSPECIFIED, own).into())?;
         match socket.connect(to).await {
-            // Still in use for a connection that ended a little while ago.
+            // A recently closed connection still uses this port.
             Err(error) if error.kind() == std::io::ErrorKind::AddrNotAvailable && tries < 100 => {}
             connected => return connected,
         }
     }
 }
 
-/// Ends both connections once either does.
+/// Relays in both directions until either connection closes.
 async fn relay(inner: TcpStream, outer: TcpStream, pace: Pace) {
     for stream in [&inner, &outer] {
-        // Only the delay shall delay.
+        // Nagle's algorithm would add its own delay.
         let _ = stream.set_nodelay(true);
     }
     let (from_inner, to_inner) = inner.into_split();
@@ -280,7 +282,7 @@ mod tests {
         let began = Instant::now();
         let mut heard = vec![0; 128 << 10];
         other.read_exact(&mut heard).await.expect("it arrives");
-        // The last piece is not waited for.
+        // There is no pause after the last chunk.
         assert!(began.elapsed() >= Duration::from_millis(400));
         drop(sending.await);
         serving.abort();
@@ -308,7 +310,7 @@ mod tests {
         let mut answer = [0; 5];
         here.read_exact(&mut answer).await.expect("it comes back");
         assert_eq!(&answer, b"three");
-        // A round trip for the connection, then one way and the other.
+        // One round trip for the handshake, and one for the data.
         assert!(began.elapsed() >= Duration::from_millis(400));
         drop(other);
         assert_eq!(here.read(&mut answer).await.expect("an end"), 0);

@@ -1,13 +1,14 @@
-//! Jepsen's own format, which its tools and Knossos read: one map an event, in order of time.
+//! Writes a history in Jepsen's EDN format, which its tools and Knossos read: one map per event, in time
+//! order.
 
 use super::{Answer, Call, History, KeyCall, Listed, Operation, Outcome};
 use std::io::{self, Write};
 
-/// Writes the events of a history: an `:invoke` for each operation, and what it completed as. The
-/// value of an event is `[secret arguments...]`, of an answer `[secret answer...]`.
+/// Writes an `:invoke` event and a completion event for each operation. The value is `[secret arguments...]`,
+/// or `[secret answer...]` for `:ok`.
 ///
 /// # Errors
-/// Those of the writer.
+/// Returns the writer's errors.
 pub fn write_edn(history: &History, out: &mut impl Write) -> io::Result<()> {
     let mut events = Vec::new();
     for operation in &history.operations {
@@ -111,7 +112,7 @@ fn numbers(numbers: &[u32]) -> String {
     format!("[{}]", numbers.join(" "))
 }
 
-/// EDN's strings are escaped as JSON's are.
+/// EDN escapes strings as JSON does.
 fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

@@ -1,7 +1,7 @@
-//! What clients asked, when, and what they were told.
+//! The history of a run: each client's requests, their times and their outcomes.
 //!
-//! The invariant: an operation is *ok* only with the node's answer, *fail* only when it certainly did
-//! not happen, and *info* otherwise. Times are nanoseconds of one monotonic clock since the run began.
+//! Invariant: an operation is *ok* only if the node responded, *fail* only if it certainly did not happen,
+//! and *info* otherwise. Times are nanoseconds since the start of the run, on one monotonic clock.
 
 mod edn;
 mod recorder;
@@ -16,29 +16,28 @@ use std::io::{self, Write};
 /// One operation of one client.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Operation {
-    /// Position in the history, in order of invocation.
+    /// The index in the history, which is in order of invocation.
     pub id: usize,
-    /// Jepsen's process: a client, which becomes another process once it does not know what became
-    /// of an operation.
+    /// The Jepsen process. A client becomes a new process after each operation with an unknown outcome.
     pub process: u64,
-    /// Who called, as grants name principals.
+    /// The caller's principal.
     pub principal: String,
-    /// The workload that it belongs to.
+    /// The name of the workload.
     pub workload: String,
-    /// The position of the node that was asked.
+    /// The index of the node that received the request.
     pub node: usize,
-    /// The secret; `None` for a list.
+    /// The secret's name; `None` for a listing.
     pub secret: Option<String>,
     pub call: Call,
     pub invoked_ns: u64,
-    /// `None` while it is under way.
+    /// `None` while the operation is in progress.
     pub completed_ns: Option<u64>,
     pub outcome: Outcome,
-    /// The node's id of the request, by which its audit record is found.
+    /// The request ID that the node assigned, which identifies the audit entry.
     pub request_id: Option<String>,
 }
 
-/// What is asked. Values are numbers here; on the wire each is a text that holds its number.
+/// A request. Values are numbers here, and strings that contain the number on the wire.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "f")]
 pub enum Call {
@@ -56,7 +55,7 @@ pub enum Call {
     GetVersion {
         version: u32,
     },
-    /// A conditional get: the active value unless this version is active.
+    /// A conditional get: returns the active value unless this version is the active one.
     Poll {
         version: u32,
     },
@@ -66,65 +65,65 @@ pub enum Call {
     },
     Delete,
     List,
-    /// The audit's stream, after the record with this number, for so long.
+    /// Reads the audit stream after this sequence number, for `for_ms`.
     Follow {
         after: u64,
         for_ms: u64,
     },
-    /// A signed checkpoint of the audit, and that it continues the one of so many records.
+    /// Requests a signed audit checkpoint, with a consistency proof from `previous_size`.
     Checkpoint {
         previous_size: Option<u64>,
     },
-    /// Vault's write, if this version is the active one; 0: if none is.
+    /// A Vault write that requires this version to be active; 0 requires that none is.
     CheckAndSet {
         version: u32,
         value: u64,
     },
-    /// Makes a token of Vault's API, which has this number here, and so many uses; 0: any number.
+    /// Creates a Vault token with this number and use limit; 0 is unlimited.
     MakeToken {
         token: u64,
         uses: u32,
     },
-    /// Makes one with another, which it ends with.
+    /// Creates a child token of `above`.
     MakeTokenBelow {
         token: u64,
         above: u64,
     },
-    /// Reads a secret by a token.
+    /// Reads a secret with a token.
     UseToken {
         token: u64,
     },
-    /// Has a token live longer, by itself.
+    /// Renews a token with `renew-self`.
     RenewToken {
         token: u64,
     },
     RevokeToken {
         token: u64,
     },
-    /// Of Scaleway's API.
+    /// A request to Scaleway's API.
     ByKey(KeyCall),
 }
 
-/// What is asked of Scaleway's API, which knows secrets by ids. They have numbers here.
+/// A request to Scaleway's API. Secrets are identified by numbers that map to their IDs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "call")]
 pub enum KeyCall {
-    /// Makes a version, whatever name the secret has.
+    /// Creates a version, whatever the secret's current name is.
     Add { secret: u32, value: u64 },
-    /// Reads a version that can be read once.
+    /// Reads a single-access version.
     ReadOnce { version: u32 },
-    /// Gives the secret another name, which is a number too.
+    /// Renames a secret to the name with the number `to`.
     Rename { secret: u32, to: u32 },
 }
 
 impl Call {
-    /// Whether it discloses no value: of many equal ones most share a record with a count.
+    /// Whether this is a metadata read, whose audit entry can be aggregated.
     pub fn is_look(&self) -> bool {
         matches!(self, Self::Info | Self::List)
     }
 }
 
-/// What a node answered.
+/// A node's response.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "is")]
 pub enum Answer {
@@ -143,29 +142,29 @@ pub enum Answer {
         active: u32,
     },
     NotFound,
-    /// 412: the number had a value before.
+    /// 412: the version number was used before.
     VersionUsed,
-    /// 400: the active version is not deleted alone.
+    /// 400: the active version cannot be deleted individually.
     ActiveVersion,
-    /// 400: check-and-set named another version than the active one.
+    /// 400: the check-and-set version is not the active one.
     AnotherVersion,
     /// 403.
     Denied,
-    /// 412: the version could be read once, and was.
+    /// 412: the single-access version was already read.
     UsedUp,
     /// 409: another secret has the name.
     NameTaken,
-    /// 412: another secret had versions of the same numbers at that name.
+    /// 412: another secret used the same version numbers under that name.
     NumbersOverlap,
     Listing {
         secrets: Vec<Listed>,
     },
-    /// What a stream told until it ended, however it did.
+    /// The entries that a stream delivered before it ended, for whatever reason.
     Told {
         records: Vec<ToldRecord>,
-        /// Where it said to go on.
+        /// The position from which to resume.
         position: u64,
-        /// Whether it told of its own opening, and so of all that was recorded before.
+        /// Whether the stream delivered the entry of its own request, and therefore all earlier ones.
         is_caught_up: bool,
     },
     Checkpoint {
@@ -174,13 +173,13 @@ pub enum Answer {
         /// Hashes in base64.
         consistency_proof: Vec<String>,
     },
-    /// Bytes that no client of this run ever put. It fits nothing, so that checkers refuse it.
+    /// An unexpected response, such as a value that no client wrote. Every checker rejects it.
     Foreign {
         text: String,
     },
 }
 
-/// A secret in a list.
+/// A secret in a listing.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Listed {
     pub name: String,
@@ -188,15 +187,15 @@ pub struct Listed {
     pub active: u32,
 }
 
-/// An audit record as a stream told it.
+/// An audit entry that a stream delivered.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct ToldRecord {
     pub number: u64,
-    /// Of all that is said about it, but for what only lists say of an access about which nobody was asked to decide.
+    /// A checksum of the entry. It excludes the derived access fields, which only listings have.
     pub checksum: u32,
 }
 
-/// What became of an operation.
+/// The outcome of an operation, in Jepsen's terms.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "type")]
 pub enum Outcome {
@@ -207,7 +206,7 @@ pub enum Outcome {
     Fail {
         reason: String,
     },
-    /// It may have happened, or may happen yet.
+    /// It may have happened, or may still happen.
     Info {
         reason: String,
     },
@@ -220,7 +219,7 @@ pub struct History {
 }
 
 impl Call {
-    /// Jepsen's name of the function.
+    /// Returns the operation's `:f` in Jepsen's format.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Put { .. } => "put",
@@ -247,7 +246,7 @@ impl Call {
         }
     }
 
-    /// The token that it is about.
+    /// Returns the number of the token that the call concerns.
     pub fn token(&self) -> Option<u64> {
         match self {
             Self::MakeToken { token, .. }
@@ -259,7 +258,7 @@ impl Call {
         }
     }
 
-    /// Whether it may change a secret.
+    /// Whether the call can change a secret.
     pub fn writes(&self) -> bool {
         match self {
             Self::Put { .. }
@@ -286,7 +285,7 @@ impl Call {
 }
 
 impl ToldRecord {
-    /// The record with this number.
+    /// Summarizes the audit entry with this sequence number.
     pub fn new(number: u64, record: &AuditEntry) -> Self {
         let mut record = record.clone();
         if record.access.decided_by.is_none() {
@@ -301,7 +300,7 @@ impl ToldRecord {
 }
 
 impl Operation {
-    /// The answer of an operation that was answered.
+    /// Returns the response, if the outcome is *ok*.
     pub fn answer(&self) -> Option<&Answer> {
         match &self.outcome {
             Outcome::Ok { answer } => Some(answer),
@@ -309,17 +308,17 @@ impl Operation {
         }
     }
 
-    /// Whether nobody knows what became of it.
+    /// Whether the outcome is unknown.
     pub fn is_unknown(&self) -> bool {
         matches!(self.outcome, Outcome::Info { .. })
     }
 }
 
 impl History {
-    /// One JSON object a line, each an operation with its call and its outcome.
+    /// Writes one JSON object per operation and line.
     ///
     /// # Errors
-    /// Those of the writer.
+    /// Returns the writer's errors.
     pub fn write_json_lines(&self, out: &mut impl Write) -> io::Result<()> {
         for operation in &self.operations {
             serde_json::to_writer(&mut *out, operation)?;
@@ -328,10 +327,10 @@ impl History {
         Ok(())
     }
 
-    /// Reads what [`Self::write_json_lines`] wrote.
+    /// Parses the output of [`Self::write_json_lines`].
     ///
     /// # Errors
-    /// When a line is no operation.
+    /// Fails if a line is not an operation.
     pub fn read_json_lines(text: &str) -> serde_json::Result<Self> {
         let operations = text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
         Ok(Self { operations })

@@ -1,4 +1,4 @@
-//! Takes down operations as they happen.
+//! Records the history of a run as operations start and complete.
 
 use super::{Call, History, Operation, Outcome};
 use std::{
@@ -6,17 +6,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The history of a run that goes on.
+/// The history of a run in progress.
 pub struct Recorder {
     began: Instant,
     operations: Mutex<Vec<Operation>>,
 }
 
-/// An operation that was invoked.
+/// A handle to an invoked operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OperationId(usize);
 
-/// Who invokes what.
+/// The details of an operation that are known when it starts.
 #[derive(Clone, Debug)]
 pub struct Invocation<'a> {
     pub process: u64,
@@ -28,7 +28,7 @@ pub struct Invocation<'a> {
 }
 
 impl Recorder {
-    /// Time begins now.
+    /// Creates an empty history and starts its clock.
     pub fn new() -> Self {
         Self {
             began: Instant::now(),
@@ -46,7 +46,7 @@ impl Recorder {
         self.began.elapsed()
     }
 
-    /// Takes down that a client is about to send a request.
+    /// Records that a client is about to send a request.
     pub fn invoke(&self, invocation: Invocation<'_>) -> OperationId {
         let mut operations = self.operations();
         let id = operations.len();
@@ -68,7 +68,7 @@ impl Recorder {
         OperationId(id)
     }
 
-    /// Takes down what became of it.
+    /// Records an operation's outcome.
     pub fn complete(&self, id: OperationId, outcome: Outcome, request_id: Option<String>) {
         let mut operations = self.operations();
         let operation = &mut operations[id.0];
@@ -77,7 +77,7 @@ impl Recorder {
         operation.request_id = request_id;
     }
 
-    /// What was taken down so far.
+    /// Returns a copy of the history so far.
     pub fn history(&self) -> History {
         History {
             operations: self.operations().clone(),

@@ -1,6 +1,5 @@
-//! One page without anything from elsewhere: the verdict, the faults, and a timeline for each secret
-//! that something was found about, and for some others. A bar is an operation, from call to answer, in
-//! the row of its client; bands are faults.
+//! The self-contained HTML report: the verdict, the faults, and timelines of the secrets with findings and of
+//! some others. In a timeline, each client has a row, each operation is a bar, and faults are shaded bands.
 
 use super::{Report, name};
 use crate::{
@@ -246,7 +245,7 @@ fn seconds(at_ns: u64) -> String {
     format!("{}.{:03}", at_ns / 1_000_000_000, at_ns / 1_000_000 % 1_000)
 }
 
-/// For drawing: a run has far fewer nanoseconds than a float has exact integers.
+/// Converts to a float for drawing. A run is short enough that no precision is lost.
 fn nanoseconds(time_ns: u64) -> f64 {
     std::time::Duration::from_nanos(time_ns).as_secs_f64()
 }

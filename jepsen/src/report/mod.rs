@@ -1,14 +1,14 @@
-//! What a run leaves: a folder that tells everything about it.
+//! Writes the output directory of a run.
 //!
 //! ```text
-//! verdict.json      what every checker said, and the figures
-//! schedule.json     the seed, the faults that were planned, and what was really done
-//! history.edn       every event in Jepsen's format
-//! history.jsonl     every operation with its answer
-//! report.html       the verdict and timelines, for people
-//! audit.jsonl       the audit as it was read at the end
-//! cluster/logs/     what each node said
-//! cluster/disks/    the nodes' file systems, unless the verdict is valid: mount them with `-o loop`
+//! verdict.json      each checker's result and figures
+//! schedule.json     the seed, the planned faults and the injected faults
+//! history.edn       every event, in Jepsen's format
+//! history.jsonl     every operation with its outcome
+//! report.html       the verdict and timelines
+//! audit.jsonl       the audit log at the end of the run
+//! cluster/logs/     each node's log
+//! cluster/disks/    the nodes' file systems, unless the verdict is valid; mount them with `-o loop`
 //! ```
 
 mod html;
@@ -28,7 +28,7 @@ use std::{
     path::Path,
 };
 
-/// Everything about a run.
+/// All results of a run.
 pub struct Report<'a> {
     pub history: &'a History,
     pub schedule: &'a Schedule,
@@ -37,7 +37,7 @@ pub struct Report<'a> {
     pub summary: Summary,
 }
 
-/// What the run was and what came out.
+/// A run's parameters and verdict.
 #[derive(Clone, Debug, Serialize)]
 pub struct Summary {
     pub verdict: Verdict,
@@ -46,18 +46,18 @@ pub struct Summary {
     pub seconds: u64,
     pub mixed: bool,
     pub workloads: Vec<String>,
-    /// `conclave version` of the program under test.
+    /// The output of `conclave version` for the tested binary.
     pub version: String,
-    /// The line that repeats it.
+    /// The command line that repeats the run.
     pub command: String,
     pub checks: Vec<Check>,
 }
 
 impl Report<'_> {
-    /// Writes it all into a folder.
+    /// Writes all files into a directory.
     ///
     /// # Errors
-    /// When a file cannot be written.
+    /// Fails if a file cannot be written.
     pub fn write(&self, folder: &Path) -> Result<(), HarnessError> {
         let file = |name: &str, write: &dyn Fn(&mut BufWriter<File>) -> std::io::Result<()>| {
             let path = folder.join(name);
@@ -89,7 +89,7 @@ impl Report<'_> {
 }
 
 impl Summary {
-    /// What stands on the last lines of a run.
+    /// Formats the summary that is printed at the end of a run.
     pub fn for_people(&self) -> String {
         let verdict = name(self.verdict).to_uppercase();
         format!(
@@ -100,7 +100,7 @@ impl Summary {
     }
 }
 
-/// Each check with its verdict and the first of its findings.
+/// Formats each check's verdict and its first findings.
 pub fn checks_for_people(checks: &[Check]) -> String {
     let mut text = String::new();
     for check in checks {

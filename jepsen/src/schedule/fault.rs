@@ -1,74 +1,74 @@
-//! The faults that there are.
+//! The faults that the nemesis can inject.
 
 use serde::Serialize;
 
-/// One fault, with roles instead of nodes: who plays them is known only when it strikes.
+/// A fault. It names its targets by role, and the nodes are chosen when it starts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case", tag = "is")]
 pub enum Fault {
-    /// `kill -9`; they start again at the end.
+    /// SIGKILL. The nodes restart at the end.
     Kill { who: Who },
-    /// `kill -9`, and what was not synced is gone from their disks.
+    /// SIGKILL, and unsynced writes are discarded.
     PowerCut { who: Who },
     /// SIGSTOP, then SIGCONT.
     Pause { who: Who, length: Length },
-    /// Both ways, between nodes; clients reach all of them.
+    /// A symmetric partition between nodes. Clients still reach all of them.
     Partition { between: Partition },
-    /// One node hears nothing from the others, or is not heard by them.
+    /// An asymmetric partition: one node cannot receive, or cannot send.
     OneWay { who: Who, direction: Direction },
-    /// Every link between nodes loses this share of its packets.
+    /// Every link between nodes drops this percentage of its packets.
     Lossy { percent: u8 },
-    /// Every link of these nodes delays what it carries, each way, or carries so much in a second.
+    /// Every link of these nodes has added latency in each direction, or limited bandwidth.
     Slow {
         who: Who,
         delay_ms: u64,
         kib_per_s: Option<u64>,
     },
-    /// The wall clock jumps, and back at the end.
+    /// The wall clock jumps, and jumps back at the end.
     ClockJump { who: Who, offset_ms: i64 },
-    /// The wall clock drifts, by many small jumps.
+    /// The wall clock drifts, in many small steps.
     ClockDrift { who: Who, ms_per_s: i64 },
-    /// The leader is asked to hand over, again and again.
+    /// Leadership is transferred repeatedly.
     Transfers,
-    /// SIGTERM and start, node by node.
+    /// Each node in turn gets SIGTERM and restarts.
     RollingRestart,
-    /// Its seal key is gone, and it starts anew; the key comes back at the end.
+    /// The node restarts without its seal key, which is restored at the end.
     SealKeyLoss { who: Who },
-    /// `kill -9`, and the disk is empty; it joins as a new incarnation at the end.
+    /// SIGKILL, and the disk is wiped. The node rejoins under a new Raft ID at the end.
     Wipe { who: Who },
-    /// Followers are down for a while; then all others are, and one of those loses its disk. Those that
-    /// are behind and the one that was wiped start alone: they are a majority, and must not elect.
+    /// Some followers are down for a while. Then all other nodes stop, and one of those is wiped. Only the
+    /// stale nodes and the wiped node start: they are a majority, but must not elect a leader.
     WipeBesideStale,
-    /// `kill -9`, and one byte of one of its files is another when it starts again. It refuses, halts or
-    /// is unharmed; at the end an operator wipes and replaces it.
+    /// SIGKILL, and one bit in one file is flipped. The node refuses to start, halts or is unaffected. At the
+    /// end it is wiped and replaced.
     FlippedByte { region: Region },
-    /// It gets the disk that it had when this began, and must be found out.
+    /// At the end, the node's disk is reverted to its state at the start, which the cluster must detect.
     OldDisk { who: Who },
-    /// Little space is left on its file system: less than the first reserve, or than the last.
+    /// The node's free space falls below its first reserve, or below the last one.
     FullDisk { who: Who, below_the_last_reserve: bool },
-    /// It is no member any more; at the end its disk is emptied, it joins and votes again.
+    /// The node is removed from the membership. At the end it is wiped and added as a voter.
     Removal { who: Who },
-    /// It is removed, and joins with an empty disk as a learner, which nobody replaced; it votes at the end.
+    /// The node is removed, wiped and added as a new learner. It is promoted at the end.
     Learner { who: Who },
 }
 
-/// Which nodes.
+/// The nodes that a fault targets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Who {
-    /// Any one.
+    /// Any one node.
     One,
     Leader,
-    /// One that does not lead.
+    /// One follower.
     Follower,
-    /// So few that a majority is left.
+    /// The largest minority, without the leader.
     Minority,
-    /// Just more than half.
+    /// The smallest majority.
     Majority,
     All,
 }
 
-/// Beside the election time-out.
+/// The length of a pause, compared with the election timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Length {
@@ -76,20 +76,20 @@ pub enum Length {
     Longer,
 }
 
-/// What is cut off from what.
+/// The shape of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Partition {
     LeaderAlone,
     /// A minority of followers.
     Minority,
-    /// A majority without the leader is cut off from the leader and the rest.
+    /// A majority of followers is separated from the leader and the rest.
     MajorityWithoutLeader,
-    /// Each node sees its two neighbours only; of three nodes, two do not see each other.
+    /// Each node reaches only its two neighbours. With three nodes, one pair is disconnected.
     Ring,
 }
 
-/// What a one-way cut takes.
+/// The direction that an asymmetric partition blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Direction {
@@ -97,20 +97,20 @@ pub enum Direction {
     IsNotHeard,
 }
 
-/// Which files a fault damages.
+/// The files that a fault corrupts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Region {
-    /// The log's segments.
+    /// The Raft log's segments.
     Log,
     /// Tables, write-ahead logs and manifests of the state.
     State,
-    /// Small files that say which others count.
+    /// Small marker files, such as `CURRENT`.
     Marks,
 }
 
 impl Fault {
-    /// Every fault, in one size each.
+    /// Returns every fault, with fixed parameters.
     pub fn all() -> Vec<Self> {
         let minute_ms = 60_000;
         vec![
@@ -169,7 +169,7 @@ impl Fault {
                 delay_ms: 50,
                 kib_per_s: None,
             },
-            // The whole cluster at a distance, and one node.
+            // Wide-area latency: for the whole cluster, then for one node.
             Self::Slow {
                 who: Who::All,
                 delay_ms: 75,
@@ -195,7 +195,8 @@ impl Fault {
                 delay_ms: 5,
                 kib_per_s: Some(128),
             },
-            // Heartbeats get through, and less than is written: it does not catch up before this ends.
+            // Heartbeats get through, but the bandwidth is below the write rate, so the follower falls
+            // behind.
             Self::Slow {
                 who: Who::Follower,
                 delay_ms: 0,
@@ -258,7 +259,7 @@ impl Fault {
         ]
     }
 
-    /// What people and the command line call it.
+    /// Returns the fault's name in reports and on the command line.
     pub fn name(&self) -> String {
         match self {
             Self::Kill { who } => format!("kill-{}", who.name()),
@@ -310,8 +311,8 @@ impl Fault {
         }
     }
 
-    /// Whether it takes from a disk what was acknowledged: until the node is a voter again, no other
-    /// disk may lose anything, or a majority may have lost it.
+    /// Whether the fault makes a node lose acknowledged data. Until that node is a voter again, no other node
+    /// may lose any, or a majority could have lost the same write.
     pub fn loses_a_disk(&self) -> bool {
         matches!(
             self,
@@ -324,15 +325,15 @@ impl Fault {
         )
     }
 
-    /// Whether it may leave a disk that is older than what it acknowledged. That is found out by a leader
-    /// that knows what was acknowledged, and not by one that was elected since (docs/threat-model.md):
-    /// no other fault may strike meanwhile.
+    /// Whether the fault can leave a disk older than what it acknowledged. Only the leader that saw the
+    /// acknowledgement detects that, not one elected later (docs/security.md). So no other fault may run
+    /// concurrently.
     pub fn reverts_a_disk(&self) -> bool {
         matches!(self, Self::OldDisk { .. } | Self::FlippedByte { .. })
     }
 
-    /// Whether it is done to processes and disks, rather than to links, clocks and roles: of each two
-    /// at once, one is of this kind.
+    /// Whether the fault affects processes and disks, as opposed to links, clocks and roles. A mixed run
+    /// overlaps one fault of each group.
     pub fn is_of_processes(&self) -> bool {
         match self {
             Self::Kill { .. }
@@ -358,7 +359,7 @@ impl Fault {
     }
 }
 
-/// What the names of all faults begin with that flip a byte.
+/// The name prefix of the faults that flip a byte.
 pub const FLIPPED_BYTE: &str = "flipped-byte";
 
 impl Who {
@@ -373,7 +374,7 @@ impl Who {
         }
     }
 
-    /// The positions of the nodes, of so many with this leader. `draw` decides where it is free.
+    /// Returns the indexes of the targeted nodes. `draw` makes any random choice.
     pub fn among(self, nodes: usize, leader: usize, draw: u64) -> Vec<usize> {
         let any = pick(draw, nodes);
         let from = |first: usize, count: usize| (0..count).map(|step| (first + step) % nodes).collect();
@@ -403,7 +404,7 @@ impl Region {
 }
 
 impl Partition {
-    /// The ordered pairs of nodes between which nothing gets through.
+    /// Returns the ordered pairs of nodes that are disconnected.
     pub fn cuts(self, nodes: usize, leader: usize, draw: u64) -> Vec<(usize, usize)> {
         let side: Vec<usize> = match self {
             Self::LeaderAlone => vec![leader],
@@ -421,12 +422,13 @@ impl Partition {
     }
 }
 
-/// One of so many.
+/// Picks an index below `count`.
 pub(crate) fn pick(draw: u64, count: usize) -> usize {
     usize::try_from(draw).unwrap_or(0) % count
 }
 
-/// Of three nodes every two are neighbours: there, one pair is cut.
+/// Returns the disconnected pairs of a ring. With three nodes all are neighbours, so one pair is disconnected
+/// instead.
 fn ring(nodes: usize, draw: u64) -> Vec<(usize, usize)> {
     let first = pick(draw, nodes);
     let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));

@@ -1,8 +1,8 @@
-//! Which faults strike when: a pure function of a seed, so that a run can be repeated.
+//! The fault schedule. It is a pure function of a seed, so that a run can be repeated.
 //!
-//! The same seed gives the same faults at the same times to the same roles, and the same draws to the
-//! clients. It does not decide how threads and packets interleave, nor who leads: a run that found
-//! something is likely, not sure, to find it again.
+//! The same seed gives the same faults at the same times on the same roles, and the same random choices for
+//! clients. It does not control how threads and packets interleave, or which node leads. So a repeated run is
+//! likely, but not certain, to reproduce a finding.
 
 mod fault;
 
@@ -20,23 +20,23 @@ pub struct Schedule {
     pub strikes: Vec<Strike>,
 }
 
-/// A fault at a time.
+/// A scheduled fault.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Strike {
-    /// Since the load began.
+    /// The start, measured from the start of the load.
     pub at_ms: u64,
     pub lasts_ms: u64,
     pub fault: Fault,
-    /// Decides which nodes play the roles that are open.
+    /// The random number that selects the targeted nodes.
     pub draw: u64,
 }
 
 impl Schedule {
-    /// Draws faults for so long. Each one strikes before any strikes again. With `mixed`, two tracks
-    /// run at once: one of processes and disks, one of links, clocks and roles.
+    /// Generates a schedule of this duration. Every fault occurs once before any repeats. With `mixed`, two
+    /// tracks run concurrently: one for processes and disks, and one for links, clocks and roles.
     ///
     /// # Panics
-    /// When there are no faults.
+    /// Panics if `faults` is empty.
     pub fn draw(seed: u64, time: Duration, faults: &[Fault], mixed: bool) -> Self {
         assert!(!faults.is_empty(), "a schedule needs faults");
         let mut random = StdRng::seed_from_u64(seed);
@@ -56,7 +56,7 @@ impl Schedule {
     }
 }
 
-/// Before the first fault, so that there is something to be lost.
+/// The delay before the first fault, so that there is data to lose.
 const WARM_UP_MS: u64 = 3_000;
 
 fn draw_track(random: &mut impl Rng, time: Duration, faults: Vec<Fault>) -> Vec<Strike> {
@@ -70,13 +70,13 @@ fn draw_track(random: &mut impl Rng, time: Duration, faults: Vec<Fault>) -> Vec<
         }
         let fault = left.pop().expect("it was filled above");
         let lasts_ms = match &fault {
-            // Shorter than the lower end of the election time-out, 150 ms.
+            // Shorter than the minimum election timeout of 150 ms.
             Fault::Pause {
                 length: Length::Shorter,
                 ..
             } => random.random_range(60..140),
             Fault::Kill { .. } | Fault::PowerCut { .. } => random.random_range(500..4_000),
-            // Nodes start first, or come in.
+            // These need extra time for nodes to start or rejoin.
             Fault::WipeBesideStale | Fault::FlippedByte { .. } => random.random_range(4_000..7_000),
             _ => random.random_range(2_000..6_000),
         };

@@ -1,5 +1,5 @@
-//! Clients that watch the audit while others fill it: readers of its stream, and a witness that keeps
-//! checkpoints. Both go from node to node, and finish what they began once the others have stopped.
+//! Workloads that watch the audit log: stream readers, and a witness that collects checkpoints. Both switch
+//! between nodes, and finish their work after the other clients have stopped.
 
 use super::{AFTER_FAILURE, Shared};
 use crate::{
@@ -10,14 +10,14 @@ use rand::{RngExt, rngs::StdRng};
 use std::{ops::RangeInclusive, time::Duration};
 use tokio::time::sleep;
 
-/// How long a reader stays with a node that serves it.
+/// How long a reader stays connected to one node.
 const STAY_MS: RangeInclusive<u64> = 300..=3_000;
 const BETWEEN_CHECKPOINTS: Duration = Duration::from_millis(500);
-/// For what is left to do at the end, where all nodes serve.
+/// The maximum number of attempts after the run has ended, when all nodes are healthy.
 const LAST_TRIES: usize = 30;
 
-/// Reads the stream from the first record on, at any node, until it had enough or is cut off; then at any
-/// other, after the last number that it saw. Ends with a stream that told all that was there.
+/// Reads the audit stream from the first entry, switching to a random node after a random time or a
+/// disconnect, and resuming after the last entry seen. The last stream must catch up with the log.
 pub(super) async fn follow(mut caller: Caller, shared: &Shared, mut random: StdRng) {
     let (mut after, mut last_tries) = (0, 0);
     while last_tries < LAST_TRIES {
@@ -44,7 +44,8 @@ pub(super) async fn follow(mut caller: Caller, shared: &Shared, mut random: StdR
     }
 }
 
-/// Takes checkpoints at any node, each to continue the one before; at the end one at each node.
+/// Fetches checkpoints from random nodes, each with a consistency proof from the previous one. At the end it
+/// fetches one from every node.
 pub(super) async fn witness(mut caller: Caller, shared: &Shared, mut random: StdRng) {
     let mut previous_size = None;
     while !shared.is_over() {
@@ -63,7 +64,7 @@ pub(super) async fn witness(mut caller: Caller, shared: &Shared, mut random: Std
     }
 }
 
-/// Takes a checkpoint, and returns of how many records it is.
+/// Fetches a checkpoint and returns its tree size.
 async fn take(caller: &mut Caller, node: usize, previous_size: Option<u64>) -> Option<u64> {
     match caller.call(node, None, Call::Checkpoint { previous_size }).await {
         Outcome::Ok {

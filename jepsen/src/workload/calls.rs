@@ -1,8 +1,8 @@
-//! Kinds of calls and how often each is made.
+//! The kinds of calls, and their weighted random selection.
 
 use rand::{Rng, RngExt};
 
-/// What a client may do next.
+/// A kind of call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     Put,
@@ -17,12 +17,12 @@ pub(super) enum Kind {
     List,
 }
 
-/// How often each kind is drawn, beside the others.
+/// The relative frequency of each kind.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Weights(pub [(Kind, u32); 10]);
 
 impl Weights {
-    /// Those that are left out are never drawn.
+    /// Kinds that are not listed have weight 0.
     pub(super) fn of(some: &[(Kind, u32)]) -> Self {
         let mut weights = [(Kind::Put, 0); 10];
         weights[..some.len()].copy_from_slice(some);

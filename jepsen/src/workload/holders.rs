@@ -1,5 +1,4 @@
-//! Clients of Vault's API: writers that follow the version that they know, and holders of tokens whose uses are counted, or
-//! that somebody revokes.
+//! Workloads for Vault's API: check-and-set writes, limited-use tokens and token revocation.
 
 use super::{AFTER_FAILURE, Pool, Shared};
 use crate::{
@@ -13,28 +12,28 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// The mean of the time between two calls of a client, in milliseconds.
+/// The mean pause between a client's calls, in milliseconds.
 const THINK_MS: u64 = 25;
-/// Tokens that the clients of a workload share at once: few, so that they race for their last uses.
+/// The number of tokens that a workload's clients share. It is small, so that they race for the last use.
 const TOKENS: usize = 2;
-/// The most uses of a counted token.
+/// The highest use limit of a token.
 const USES_MAX: u32 = 6;
-/// Of a hundred calls by a token that can be revoked, so many revoke it, and so many renew it.
+/// The percentages of calls that revoke and that renew a token.
 const REVOCATIONS_OF_100: u32 = 8;
 const RENEWALS_OF_100: u32 = 20;
 
-/// Tokens in use.
+/// The tokens that a workload is using.
 #[derive(Default)]
 pub struct Held(Mutex<Vec<u64>>);
 
 impl Held {
-    /// One of them; `None` where there are too few.
+    /// Picks a random token, or returns `None` if there are fewer than `TOKENS`.
     fn draw(&self, random: &mut StdRng) -> Option<u64> {
         let held = self.held();
         held.choose(random).copied().filter(|_| held.len() >= TOKENS)
     }
 
-    /// One of them, however few there are.
+    /// Picks a random token, however few there are.
     fn any(&self, random: &mut StdRng) -> Option<u64> {
         self.held().choose(random).copied()
     }
@@ -52,7 +51,7 @@ impl Held {
     }
 }
 
-/// Reads secrets, and writes them where they are as they were read.
+/// Reads secrets, and writes them with check-and-set on the last version seen.
 pub(super) async fn check_and_set(mut caller: Caller, pool: &Pool, shared: &Shared, mut random: StdRng) {
     while !shared.is_over() {
         let secret = pool.draw(&mut random);
@@ -70,7 +69,7 @@ pub(super) async fn check_and_set(mut caller: Caller, pool: &Pool, shared: &Shar
     }
 }
 
-/// Uses tokens with few uses up, with others at once.
+/// Races the other clients to use up limited-use tokens.
 pub(super) async fn counted(mut caller: Caller, held: &Held, shared: &Shared, mut random: StdRng) {
     while !shared.is_over() {
         let Some(token) = held.draw(&mut random) else {
@@ -89,8 +88,8 @@ pub(super) async fn counted(mut caller: Caller, held: &Held, shared: &Shared, mu
     }
 }
 
-/// Uses and renews tokens, some of which were made with others, and now and then revokes one. Then it asks every node at
-/// once whether that holds.
+/// Uses and renews tokens, some of them child tokens, and occasionally revokes one. Immediately after a
+/// revocation it tries the token on every node.
 pub(super) async fn revoked(mut caller: Caller, held: &Held, shared: &Shared, mut random: StdRng) {
     while !shared.is_over() {
         let Some(token) = held.draw(&mut random) else {
@@ -127,7 +126,7 @@ pub(super) async fn revoked(mut caller: Caller, held: &Held, shared: &Shared, mu
     }
 }
 
-/// Makes a token. One that is refused because the other ended is none.
+/// Creates a token and adds it to `held`. If the parent was revoked, it drops the parent instead.
 async fn make(caller: &mut Caller, held: &Held, token: u64, call: Call, random: &mut StdRng) {
     let node = random.random_range(0..caller.nodes());
     let above = match call {

@@ -1,5 +1,5 @@
-//! Clients of Scaleway's API: many who race for a version that can be read once, and some who give secrets other names while
-//! they poll those names.
+//! Workloads for Scaleway's API: clients that race to read a single-access version, and clients that rename
+//! secrets while they poll the names.
 
 use super::{AFTER_FAILURE, Shared};
 use crate::{
@@ -18,11 +18,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// What clients of these workloads tell one another.
+/// The state that the clients of these workloads share.
 pub struct Told {
-    /// The newest version that can be read once; 0: none.
+    /// The newest single-access version; 0 if there is none.
     once: watch::Sender<u32>,
-    /// How often secrets got other names.
+    /// The number of successful renames.
     renamed: AtomicU32,
 }
 
@@ -35,21 +35,22 @@ impl Default for Told {
     }
 }
 
-/// How long clients wait for a version before they make one.
+/// How long a client waits for a new version before it creates one.
 const WAIT_MS: RangeInclusive<u64> = 60..=240;
-/// How often each asks for it: some have to be refused.
+/// How often each client reads a version, so that some reads must be rejected.
 const TRIES: usize = 2;
 
-/// Of a hundred calls, so many give a secret another name, and so many make a version.
+/// The percentages of calls that rename a secret and that create a version.
 const RENAMES_OF_100: u32 = 25;
 const ADDITIONS_OF_100: u32 = 4;
-/// Names that secrets get at the same time: few, so that they come where others were.
+/// The number of rename targets in use. It is small, so that secrets take names that others had.
 const NAMES: u32 = 6;
-/// After so many renames the first of them is given up for a new one: numbers that were used there stay used.
+/// After this many renames, the oldest target is replaced with a new name, because its version numbers stay
+/// used.
 const RENAMES_A_NAME: u32 = 12;
 const THINK_MS: u64 = 25;
 
-/// Waits with the others for a version that can be read once, and asks for it when they do.
+/// Waits for a new single-access version, and races the other clients to read it.
 pub(super) async fn single_access(mut caller: Caller, shared: &Shared, mut random: StdRng) {
     let told = &shared.by_key;
     let mut newest = told.once.subscribe();
@@ -79,7 +80,7 @@ pub(super) async fn single_access(mut caller: Caller, shared: &Shared, mut rando
     }
 }
 
-/// Gives secrets other names, and polls names with the version that it last got there.
+/// Renames secrets, and polls each name with the version that it last returned.
 pub(super) async fn renames(mut caller: Caller, shared: &Shared, mut random: StdRng) {
     let mut held: HashMap<u32, u32> = HashMap::new();
     while !shared.is_over() {

@@ -1,7 +1,8 @@
-//! What clients ask for. Each workload is one row of weights over a pool of secrets of its own; its
-//! clients have rights to these alone, so that a list shows them and nothing else. Those that watch the audit
-//! have no secrets: see `auditors`. Nor have holders of Vault's tokens: see `holders`; and clients of Scaleway's API have
-//! some of their own: see `keys`.
+//! The workloads. Most are a weighted mix of calls on their own pool of secrets. Their clients have
+//! permissions only on that pool, so a listing shows nothing else.
+//!
+//! The others have their own modules: `auditors` for the audit log, `vault` for Vault's API and `scaleway`
+//! for Scaleway's.
 
 mod auditors;
 mod calls;
@@ -29,70 +30,71 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// A kind of load.
+/// A kind of client load.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Workload {
-    /// All calls over a few secrets, which are much contended.
+    /// All calls, on a few heavily contended secrets.
     Registers,
-    /// All calls over many secrets.
+    /// All calls, on many secrets.
     Wide,
-    /// Unique values that are read much, so that each disclosure can be looked up in the audit.
+    /// Frequent reads of unique values, so that each read can be found in the audit log.
     Ledger,
-    /// Lists beside writes.
+    /// Listings, concurrent with writes.
     List,
-    /// Conditional gets answered by followers, beside few writes.
+    /// Conditional gets on followers, with a few writes.
     Polling,
-    /// Somebody without any right asks for what is there.
+    /// A caller without permission reads existing secrets.
     Denied,
-    /// Impatient clients that stay with a node until it fails them: how long writes and polls stand
-    /// still is measured by these.
+    /// Clients with a short timeout that stay on one node until it fails. They measure how long writes and
+    /// polls stall.
     Probe,
-    /// Readers of the audit's stream, which go from node to node.
+    /// Readers of the audit stream that switch between nodes.
     Stream,
-    /// Keeps checkpoints of the audit, taken at any node.
+    /// A client that collects audit checkpoints from random nodes.
     Witness,
-    /// Vault's writes that follow the version that their writer knows, over a few secrets.
+    /// Check-and-set writes through Vault's API, on a few secrets.
     CheckAndSet,
-    /// Holders of tokens with a few uses, who race for the last one.
+    /// Clients that race for the last use of limited-use tokens.
     CountedTokens,
-    /// Holders of tokens that one of them revokes.
+    /// Clients that use tokens while one of them revokes them.
     RevokedTokens,
-    /// Many who race for a version that can be read once, by Scaleway's API.
+    /// Clients that race to read a single-access version through Scaleway's API.
     SingleAccess,
-    /// Pollers of names that secrets come to and leave, by Scaleway's API.
+    /// Clients that poll names while secrets are renamed through Scaleway's API.
     Renames,
 }
 
-/// How a workload's clients behave.
+/// The parameters of a workload's clients.
 struct Shape {
     clients: usize,
     limits: PoolLimits,
     weights: Weights,
-    /// Of ten puts, how many repeat a value of that secret.
+    /// How many puts in ten repeat an earlier value of the secret.
     repeated_of_ten: u32,
     nodes: Nodes,
-    /// The mean of the time between two calls of a client.
+    /// The mean pause between a client's calls.
     think_ms: u64,
 }
 
-/// Which nodes a client asks.
+/// How a client chooses a node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Nodes {
     Any,
-    /// With polls one follower, also after it failed; anything else at the leader. Only polls that come late to a
-    /// follower that is cut off tell something, and a poll that finds a change fails there, as a write does.
+    /// Polls go to one follower, even after it fails; all other calls go to the leader. Staleness shows only
+    /// in polls that reach a follower long after it was partitioned. A poll that finds a change fails there,
+    /// as a write does.
     OneFollower,
-    /// One, until it fails.
+    /// One node, until it fails.
     Same,
 }
 
-/// What all clients share.
+/// The state that all clients share.
 pub struct Shared {
-    /// The next value that nobody has put yet.
+    /// The next unused value.
     next_value: AtomicU64,
-    /// Set when clients shall stop.
+    /// Set when the clients must stop.
     stop: AtomicBool,
-    /// The position of the node that leads, as far as the harness knows.
+    /// The index of the leader, as far as the harness knows.
     leader: watch::Receiver<Option<usize>>,
     counted: Held,
     revocable: Held,
@@ -100,7 +102,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// For clients that shall know the leader.
+    /// `leader` reports the index of the current leader.
     pub fn new(leader: watch::Receiver<Option<usize>>) -> Self {
         Self {
             next_value: AtomicU64::new(1),
@@ -112,12 +114,12 @@ impl Shared {
         }
     }
 
-    /// A number that nobody had yet.
+    /// Returns a number that was not used before.
     fn new_value(&self) -> u64 {
         self.next_value.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Lets all clients stop after the call that they make.
+    /// Makes all clients stop after their current call.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
@@ -128,7 +130,7 @@ impl Shared {
 }
 
 impl Workload {
-    /// All of them.
+    /// All workloads.
     pub const ALL: [Self; 14] = [
         Self::Registers,
         Self::Wide,
@@ -146,7 +148,7 @@ impl Workload {
         Self::Renames,
     ];
 
-    /// Its name in histories, grants and secrets' names.
+    /// Returns the workload's name in histories, grants and secret names.
     pub fn name(self) -> &'static str {
         match self {
             Self::Registers => "registers",
@@ -166,7 +168,8 @@ impl Workload {
         }
     }
 
-    /// Its clients. Those of [`Workload::Denied`] have rights that cover none of the secrets they ask for.
+    /// Returns the accounts of the workload's clients. Those of [`Workload::Denied`] have no permission on
+    /// the secrets that they request.
     pub fn accounts(self) -> Vec<ClientAccount> {
         let account = |client| ClientAccount {
             name: format!("{}-{client}", self.name()),
@@ -180,8 +183,7 @@ impl Workload {
         (0..self.shape().clients).map(account).collect()
     }
 
-    /// The secrets that its clients share. Those of [`Workload::Denied`] ask for a secret of the
-    /// ledger's.
+    /// Creates the workload's pool of secrets. [`Workload::Denied`] requests a secret of the ledger workload.
     pub fn pool(self) -> Pool {
         let prefix = match self {
             Self::Denied => Self::Ledger.name(),
@@ -190,7 +192,7 @@ impl Workload {
         Pool::new(prefix, self.shape().limits)
     }
 
-    /// How long its clients wait for an answer.
+    /// Returns the request timeout of the workload's clients.
     pub fn call_timeout(self) -> Duration {
         match self {
             Self::Probe => PROBE_TIMEOUT,
@@ -199,7 +201,7 @@ impl Workload {
         }
     }
 
-    /// Makes one call after the other until told to stop.
+    /// Runs one client until it is told to stop.
     pub async fn run(self, mut caller: Caller, pool: Arc<Pool>, shared: Arc<Shared>, seed: u64) {
         let mut random = StdRng::seed_from_u64(seed);
         match self {
@@ -214,7 +216,7 @@ impl Workload {
         }
         let shape = self.shape();
         let mut same = random.random_range(0..caller.nodes());
-        // As a real poller it knows of changes by its own polls alone.
+        // Like a real polling client, this one learns of changes only from its own polls.
         let mut held: HashMap<String, u32> = HashMap::new();
         while !shared.is_over() {
             let kind = shape.weights.draw(&mut random);
@@ -243,7 +245,7 @@ impl Workload {
                     same = (same + 1) % caller.nodes();
                 }
                 if matches!(outcome, Outcome::Fail { .. }) {
-                    // Whoever was refused asks another node a little later.
+                    // Back off briefly after a failure.
                     tokio::time::sleep(AFTER_FAILURE).await;
                 }
             }
@@ -361,7 +363,7 @@ impl Workload {
                 weights: some(&[(Kind::Get, 1)]),
                 repeated_of_ten: 0,
                 nodes: Nodes::Any,
-                // A node keeps a record of its own for ten refusals in ten seconds.
+                // Slow, because a node logs only a burst of ten denials individually.
                 think_ms: 1_500,
             },
             Self::Stream => Shape::without_secrets(3),
@@ -381,7 +383,7 @@ impl Workload {
 }
 
 impl Shape {
-    /// Of so many clients that make no calls about secrets.
+    /// Returns the parameters of a workload that does not use the weighted mix of calls.
     fn without_secrets(clients: usize) -> Self {
         Self {
             clients,
@@ -398,9 +400,10 @@ impl Shape {
     }
 }
 
-/// Of a probe: so much too long its figures may be.
+/// The probe's timeout, and therefore the most by which it overstates a stall.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
-/// A poll that finds a change waits at a node that is cut off. Its poller has to ask for other secrets before that heals.
+/// A poll that finds a change blocks on a partitioned node. The client must move on to other secrets before
+/// the partition heals.
 const POLLER_TIMEOUT: Duration = Duration::from_millis(300);
 const AFTER_FAILURE: Duration = Duration::from_millis(40);
 
@@ -424,10 +427,10 @@ fn choose_node(
 }
 
 impl pool::PooledSecret {
-    /// A call of this kind that makes sense for what is known of the secret.
+    /// Builds a call of this kind with arguments that are plausible for the secret.
     fn call(&self, kind: Kind, repeats: bool, new: impl Fn() -> u64, random: &mut StdRng) -> Call {
         let highest = self.highest_version();
-        // Now and then one that is not there.
+        // Sometimes choose a version that does not exist.
         let version = random.random_range(1..=highest + 1);
         match kind {
             Kind::Put => Call::Put {
@@ -452,7 +455,7 @@ impl pool::PooledSecret {
         }
     }
 
-    /// Remembers what an answer says, so that later calls make sense. No checker relies on it.
+    /// Remembers a response, to choose plausible later calls. No checker relies on this.
     fn learn(&self, call: &Call, outcome: &Outcome) {
         let answer = match outcome {
             Outcome::Ok { answer } => answer,

@@ -1,5 +1,5 @@
-//! Secrets that clients share. A secret is retired after so many calls, or writes of unknown outcome:
-//! each of these doubles what a checker has to search.
+//! A pool of secrets that clients share. A secret is retired after a number of calls, or of writes with an
+//! unknown outcome, because each such write doubles the checker's search space.
 
 use rand::{Rng, RngExt, seq::IndexedRandom};
 use std::sync::{
@@ -14,14 +14,14 @@ pub struct Pool {
     secrets: Mutex<Secrets>,
 }
 
-/// How large a pool is and when a secret is retired.
+/// The size of a pool, and the limits at which a secret is retired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PoolLimits {
-    /// Secrets in use at once.
+    /// The number of secrets in use at any time.
     pub secrets: usize,
-    /// Calls to one secret.
+    /// The maximum number of calls per secret.
     pub calls: u32,
-    /// Writes of unknown outcome to one secret.
+    /// The maximum number of writes with an unknown outcome per secret.
     pub unknown: u32,
 }
 
@@ -30,7 +30,7 @@ struct Secrets {
     next: u64,
 }
 
-/// A secret, and what clients learned about it: enough to make calls that make sense.
+/// A secret, with enough of its observed state to generate plausible calls.
 pub(super) struct PooledSecret {
     pub(super) name: String,
     calls: AtomicU32,
@@ -46,7 +46,7 @@ struct Known {
 }
 
 impl Pool {
-    /// Secrets named `PREFIX/1`, `PREFIX/2`, and so on.
+    /// Creates a pool of secrets named `PREFIX/1`, `PREFIX/2`, and so on.
     pub fn new(prefix: &str, limits: PoolLimits) -> Self {
         let mut secrets = Secrets {
             in_use: Vec::new(),
@@ -63,13 +63,13 @@ impl Pool {
         }
     }
 
-    /// Every secret that was ever in use.
+    /// Returns the name of every secret that was ever in the pool.
     pub fn names(&self) -> Vec<String> {
         let next = self.secrets().next;
         (1..next).map(|number| name(&self.prefix, number)).collect()
     }
 
-    /// One of those in use.
+    /// Picks a random secret, and replaces it if it is due to retire.
     pub(super) fn draw(&self, random: &mut impl Rng) -> Arc<PooledSecret> {
         let mut secrets = self.secrets();
         let position = random.random_range(0..secrets.in_use.len());
@@ -102,17 +102,17 @@ impl Secrets {
 }
 
 impl PooledSecret {
-    /// The highest version that anybody heard of.
+    /// Returns the highest version that any client has seen.
     pub(super) fn highest_version(&self) -> u32 {
         self.known().highest
     }
 
-    /// The version that somebody last heard to be active.
+    /// Returns the version that a client last saw as active.
     pub(super) fn polled_version(&self) -> Option<u32> {
         self.known().active
     }
 
-    /// A value that was stored here once.
+    /// Picks a value that the secret once had.
     pub(super) fn known_value(&self, random: &mut impl Rng) -> Option<u64> {
         self.known().values.choose(random).copied()
     }
