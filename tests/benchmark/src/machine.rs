@@ -1,9 +1,9 @@
-//! What was measured, and on what: nobody can read a figure without it.
+//! Describes the hardware, software versions and command of a run, for the report.
 
 use crate::{Failure, options::Setup};
 use std::{fmt, fs, path::Path, process::Command};
 
-/// The machine and the programs' versions, each fact with its name.
+/// Returns labelled facts about the host and the programs' versions.
 pub fn facts(setup: &Setup) -> Result<Vec<(&'static str, String)>, Failure> {
     let conclave = setup.conclave()?;
     let mut facts = vec![
@@ -23,9 +23,9 @@ pub fn facts(setup: &Setup) -> Result<Vec<(&'static str, String)>, Failure> {
     Ok(facts)
 }
 
-/// Where figures come from: the same for all of a run.
+/// The time, commit and command of a run.
 pub struct Provenance {
-    /// When the run began, as `2026-12-22 18:44 UTC`.
+    /// When the run started, as `2026-12-22 18:44 UTC`.
     pub began: String,
     commit: String,
     command: String,
@@ -42,7 +42,7 @@ impl fmt::Display for Provenance {
     }
 }
 
-/// Of the run that begins now.
+/// Describes the run that starts now.
 pub fn provenance() -> Result<Provenance, Failure> {
     let began = said(Path::new("date"), &["-u", "+%Y-%m-%d %H:%M UTC"])?;
     let commit = said(
@@ -50,7 +50,7 @@ pub fn provenance() -> Result<Provenance, Failure> {
         &["describe", "--always", "--dirty", "--exclude=*"],
     )
     .unwrap_or_else(|_| "unknown".to_owned());
-    // Where things lie on this machine says nothing to others.
+    // Hide local paths, which mean nothing to readers.
     let shown = |argument: String| match argument.contains('/') {
         true => "PATH".to_owned(),
         false => argument,
@@ -63,7 +63,7 @@ pub fn provenance() -> Result<Provenance, Failure> {
     })
 }
 
-/// The first line that a program says.
+/// Runs a program and returns the first line of its output.
 fn said(program: &Path, arguments: &[&str]) -> Result<String, Failure> {
     let output = Command::new(program)
         .args(arguments)
@@ -95,7 +95,7 @@ fn memory() -> String {
     kib.map_or_else(|| "unknown".to_owned(), |kib| format!("{} MiB", kib / 1024))
 }
 
-/// The device and file system of a folder.
+/// Describes the file system and device that hold a directory.
 fn disk(folder: &Path) -> String {
     let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();

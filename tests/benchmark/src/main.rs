@@ -1,20 +1,20 @@
-//! `make bench`: Conclave beside etcd and a bare handler, in turns on one machine, and the figures written
-//! into `docs/dev/benchmark-report.md`.
+//! The benchmark behind `make bench`. It compares Conclave with etcd and a bare HTTP handler on one host, and
+//! writes the results to `docs/dev/benchmark-report.md`.
 //!
-//! One generator drives all of them: `conclave bench`'s own (`conclave_load`), with a driver for each
-//! program. The invariant: whatever is compared had the same number of clients and connections, the same
-//! sizes, certificates, fill and disk, and its rounds lie between those of what it is compared with.
+//! The load generator of `conclave bench` (`conclave_load`) drives all of them, with one driver per program.
+//! Invariant: compared measurements have the same number of clients and connections, value sizes,
+//! certificates, data set and disk, and their rounds are interleaved.
 //!
-//! | file or folder | idea                                                              |
-//! |----------------|-------------------------------------------------------------------|
-//! | `peers`        | the programs: how each is started, found, killed and asked         |
-//! | `measure`      | instruments: rounds, processor time, disk, moments, spread         |
-//! | `parts`        | the rows of the table, one file a row or group of rows             |
-//! | `options`      | the command line                                                   |
-//! | `machine`      | what this was measured on                                          |
-//! | `report`       | the tables between the markers of `docs/dev/benchmark-report.md`             |
-//! | `summary`      | the ten lines at its top                                           |
-//! | `progress`     | lines for who waits                                                |
+//! | module | purpose |
+//! |---|---|
+//! | `peers` | starts, kills and calls each measured program |
+//! | `measure` | instruments: rounds, CPU time, disk usage, pauses and statistics |
+//! | `parts` | the benchmarks, one per file |
+//! | `options` | the command line |
+//! | `machine` | describes the host |
+//! | `report` | writes the tables between the report's markers |
+//! | `summary` | the summary at the top of the report |
+//! | `progress` | progress messages |
 
 mod machine;
 mod measure;
@@ -30,7 +30,7 @@ use mimalloc::MiMalloc;
 use options::Command;
 use std::process::ExitCode;
 
-/// As in `conclave`, for the bare handler.
+/// The allocator that `conclave` uses, so that the bare handler is comparable.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
@@ -39,7 +39,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 fn main() -> ExitCode {
     let command = Command::parse();
-    // Nodes end with the thread that started them, so that everything is started from this one.
+    // Nodes exit with the thread that started them, so everything is started from this one.
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -1,10 +1,10 @@
-//! The command line.
+//! The benchmark's command line.
 
 use crate::peers::BareHandler;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
-/// Measures Conclave beside etcd and a bare handler, and writes docs/dev/benchmark-report.md.
+/// Compares Conclave with etcd and a bare HTTP handler, and writes docs/dev/benchmark-report.md.
 #[derive(Parser, Debug)]
 #[command(name = "conclave-benchmark")]
 pub struct Command {
@@ -14,79 +14,79 @@ pub struct Command {
 
 #[derive(Subcommand, Debug)]
 pub enum Task {
-    /// Everything but the hour of mixed load, or the parts that are named.
+    /// Run all benchmarks except the hour of mixed load, or only the named ones.
     Run(Options),
-    /// Mixed load for long: memory, files and latency over time.
+    /// Run a long mixed load and track memory, files and latency over time.
     Hour(Hour),
-    /// The handler that polls are compared with.
+    /// Run the bare HTTP handler that polls are compared with.
     #[command(hide = true)]
     BareHandler(BareHandler),
 }
 
-/// Parts of a run, each with tables of its own.
+/// The benchmarks. Each has its own tables in the report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Part {
-    /// Durable puts beside etcd's.
+    /// Durable puts, compared with etcd's.
     Put,
-    /// Audited gets beside etcd's linearizable ones.
+    /// Audited gets, compared with etcd's linearizable reads.
     Get,
-    /// Gets by a token through Vault's API beside those by a certificate through setec's.
+    /// Vault's API with a token, compared with setec's API with a certificate.
     Kv,
     /// The latency of a get while unauthenticated clients flood each route that needs no credential.
     Flood,
-    /// Accesses by an API key through Scaleway's API beside gets by a certificate through setec's.
+    /// Reads through Scaleway's API with an API key, compared with setec's API with a certificate.
     Scaleway,
-    /// Puts, gets and logins through Vault's API beside OpenBao's, where its program is given.
+    /// Puts, gets and logins through Vault's API, compared with OpenBao. Needs --openbao.
     #[value(name = "openbao")]
     OpenBao,
-    /// Polls answered 304 by a follower beside a bare handler.
+    /// Unchanged polls on a follower, compared with a bare HTTP handler.
     Poll,
-    /// Latency at half of the highest rate.
+    /// Latency at half of the maximum throughput.
     Half,
-    /// Syncs of all processes.
+    /// The number of disk syncs by all processes.
     Syncs,
-    /// The writes' pause when the leader is killed, beside etcd's.
+    /// Failover time after the leader is killed, compared with etcd's.
     LeaderKilled,
     /// A rolling restart under load.
     RollingRestart,
-    /// Disk at 100,000 secrets beside etcd's.
+    /// Disk usage with 100,000 secrets, compared with etcd's.
     Disk,
-    /// Listings of 100,000 secrets, and pages of them.
+    /// Full and paged listings of 100,000 secrets.
     List,
-    /// Machines that join: rates, memory, and for how long one that was deleted is still served.
+    /// Device enrollment: throughput, memory, and how long a deleted device is still served.
     Machines,
-    /// Many secrets: rates, memory, restart, a wiped node.
+    /// Many secrets: throughput, memory, restart time and recovery of a wiped node.
     Many,
-    /// Open streams of the audit beside puts: latency, memory, lag.
+    /// Puts while audit streams are open: latency, memory and delivery lag.
     Streams,
-    /// A year of the audit by calculation: disk, export, verification.
+    /// A year of audit log, extrapolated: disk usage, export and verification.
     Year,
 }
 
 #[derive(Args, Clone, Debug)]
 pub struct Options {
-    /// Only these parts, as in: --only put,get
+    /// Run only these benchmarks, as in: --only put,get
     #[arg(long, value_delimiter = ',')]
     pub only: Vec<Part>,
-    /// Rounds of each measurement.
+    /// The number of rounds of each measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub rounds: u32,
-    /// How long a round is counted, after two seconds of warm-up.
+    /// The measured duration of a round, after two seconds of warm-up.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     pub seconds: u32,
     /// How often the leader is killed.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub kills: u32,
-    /// What "many secrets" means.
+    /// The number of secrets in the "many" benchmark.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
     pub secrets: u32,
-    /// What the parts about disk and listings fill in.
+    /// The number of secrets in the "disk" and "list" benchmarks.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
     pub disk_secrets: u32,
-    /// How many machines join for the figures of memory.
+    /// The number of devices that enroll for the memory measurement.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
     pub machines: u32,
-    /// How many records the part about a year makes and measures.
+    /// The number of audit entries that the "year" benchmark writes and measures.
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
     pub records: u32,
     #[command(flatten)]
@@ -97,48 +97,49 @@ pub struct Options {
 pub struct Hour {
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub minutes: u32,
-    /// Operations a second: one put, two gets, seven polls of ten.
+    /// Operations per second: 10% puts, 20% gets and 70% polls.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: u32,
     #[command(flatten)]
     pub setup: Setup,
 }
 
-/// What is the same for all.
+/// The options that all benchmarks share.
 #[derive(Args, Clone, Debug)]
 pub struct Setup {
-    /// Clients, each with one connection and one request at a time.
+    /// The number of clients, each with one connection and one request at a time.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(2..=500))]
     pub clients: u32,
-    /// Secrets in use where nothing else is said. Each operation draws one of them.
+    /// The number of secrets in benchmarks that have no option of their own. Each operation picks one at
+    /// random.
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
     pub in_use: u32,
-    /// All data directories lie in here, on one disk. What an earlier run left there is deleted.
+    /// The parent of all data directories, on one disk. Data from earlier runs is deleted.
     #[arg(long, default_value = "target/benchmark")]
     pub folder: PathBuf,
-    /// The tables are written into this file, between its markers.
+    /// The report file. The tables are written between its markers.
     #[arg(long, default_value = "docs/dev/benchmark-report.md")]
     pub report: PathBuf,
-    /// The `conclave` program. Default: the one beside this program.
+    /// The `conclave` binary. Default: the one next to this binary.
     #[arg(long)]
     pub conclave: Option<PathBuf>,
-    /// The `etcd` program.
+    /// The `etcd` binary.
     #[arg(long, default_value = "etcd")]
     pub etcd: PathBuf,
-    /// The `bao` program (OpenBao 2.6). Without it there is no such part.
+    /// The `bao` binary (OpenBao 2.6). Without it, the "openbao" benchmark is skipped.
     #[arg(long)]
     pub openbao: Option<PathBuf>,
 }
 
 impl Options {
-    /// Whether a part is to be measured.
+    /// Whether a benchmark is selected.
     pub fn wants(&self, part: Part) -> bool {
         self.only.is_empty() || self.only.contains(&part)
     }
 }
 
 impl Setup {
-    /// The `conclave` program.
+    /// Returns the path of the `conclave` binary.
     pub fn conclave(&self) -> std::io::Result<PathBuf> {
         match &self.conclave {
             Some(path) => Ok(path.clone()),

@@ -1,8 +1,8 @@
-//! Lines for who waits, each with the time since the start.
+//! Progress messages on standard error, each with the elapsed time.
 
 use std::{fmt::Display, sync::OnceLock, time::Instant};
 
-/// Says what happens now.
+/// Prints a progress message.
 pub fn say(line: impl Display) {
     static STARTED: OnceLock<Instant> = OnceLock::new();
     let elapsed_s = STARTED.get_or_init(Instant::now).elapsed().as_secs();

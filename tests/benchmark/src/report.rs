@@ -1,5 +1,5 @@
-//! The tables between the markers of `docs/dev/benchmark-report.md`. What stands outside of markers is written by
-//! hand, and stays; so do the tables of parts that were not measured this time.
+//! Writes tables between the markers in `docs/dev/benchmark-report.md`. Text outside the markers is
+//! preserved, as are the sections that this run does not measure.
 
 use crate::{
     Failure,
@@ -9,34 +9,34 @@ use crate::{
 };
 use std::{fmt::Write, fs, ops::Range, path::Path};
 
-/// The document, and the run that writes into it.
+/// The report file, and the run that updates it.
 pub struct Report<'s> {
     path: &'s Path,
     provenance: Provenance,
 }
 
-/// The markers of the summary.
+/// The marker name of the summary.
 pub const SUMMARY: &str = "summary";
 
-/// What one part came to.
+/// The results of one benchmark.
 pub struct Section {
-    /// As the marker names it.
+    /// The section's marker name.
     pub name: &'static str,
     pub tables: Vec<Table>,
-    /// For the summary at the top.
+    /// The section's lines in the summary.
     pub lines: Vec<Line>,
 }
 
-/// Rows under headings, and what follows from them.
+/// A Markdown table with remarks.
 pub struct Table {
     pub headings: Vec<&'static str>,
     pub rows: Vec<Vec<String>>,
-    /// Below the table, one a line: targets, and whether they were met.
+    /// The list items below the table, such as targets and whether they were met.
     pub remarks: Vec<String>,
 }
 
 impl Table {
-    /// A table without rows.
+    /// Creates an empty table.
     pub fn new(headings: &[&'static str]) -> Self {
         Self {
             headings: headings.to_vec(),
@@ -51,7 +51,7 @@ impl Table {
         self.rows.push(cells.to_vec());
     }
 
-    /// Adds a line below.
+    /// Adds a remark below the table.
     pub fn remark(&mut self, remark: impl Into<String>) {
         self.remarks.push(remark.into());
     }
@@ -62,12 +62,12 @@ impl Table {
         self.remark(format!("Target: {target}. Found: {found}. **{verdict}**"));
     }
 
-    /// Shows it to whoever runs this, and to nobody else: what accounts for a figure of the document.
+    /// Prints the table to the terminal only. It is for breakdowns that are not part of the report.
     pub fn show(&self) {
         println!("\n{}", self.text());
     }
 
-    /// As the document has it, with an empty line below.
+    /// Formats the table as Markdown, followed by an empty line.
     pub fn text(&self) -> String {
         let line = |cells: &[&str]| format!("| {} |\n", cells.join(" | "));
         let mut text = line(&self.headings) + &line(&vec!["---"; self.headings.len()]);
@@ -86,7 +86,7 @@ impl Table {
 }
 
 impl Section {
-    /// One of which the summary says nothing.
+    /// Creates a section without summary lines.
     pub fn new(name: &'static str, tables: Vec<Table>) -> Self {
         Self {
             name,
@@ -102,10 +102,10 @@ impl Section {
 }
 
 impl<'s> Report<'s> {
-    /// Of a run that begins now. What it is measured on is the first section.
+    /// Starts a run's report by writing the section that describes the host.
     ///
     /// # Errors
-    /// When a program cannot be asked for its version, or as [`Self::write`].
+    /// Fails if a program's version cannot be read, or as [`Self::write`] does.
     pub fn begin(setup: &'s Setup) -> Result<Self, Failure> {
         fs::create_dir_all(&setup.folder)?;
         let mut table = Table::new(&["what", "which"]);
@@ -120,10 +120,10 @@ impl<'s> Report<'s> {
         Ok(report)
     }
 
-    /// Replaces a section in the document, as a whole, with its lines of the summary, and shows it.
+    /// Prints a section, and replaces it and its summary lines in the report file.
     ///
     /// # Errors
-    /// When the file cannot be read or written, or has no markers of this name.
+    /// Fails if the file cannot be read or written, or lacks the section's markers.
     pub fn write(&self, section: &Section) -> Result<(), Failure> {
         let text = section.text(&self.provenance);
         println!("\n## {}\n{text}", section.name);
@@ -139,7 +139,7 @@ impl<'s> Report<'s> {
     }
 }
 
-/// The document with this section, or the name of the markers that it lacks.
+/// Returns the document with this section replaced, or the name of the missing markers.
 fn with_section(document: &str, section: &Section, text: &str, began: &str) -> Result<String, &'static str> {
     let document = replaced(document, section.name, text).ok_or(section.name)?;
     if section.lines.is_empty() {
@@ -155,7 +155,7 @@ fn replaced(document: &str, name: &str, text: &str) -> Option<String> {
     Some(format!("{}{text}{}", &document[..start], &document[end..]))
 }
 
-/// What lies between the markers of this name.
+/// Returns the byte range between a section's markers.
 fn between(document: &str, name: &str) -> Option<Range<usize>> {
     let (begin, end) = (format!("<!-- begin {name} -->\n"), format!("<!-- end {name} -->"));
     let from = document.find(&begin)? + begin.len();

@@ -1,20 +1,20 @@
-//! The ten lines at the top of `docs/dev/benchmark-report.md`, each beside what it is compared with. A run of some parts replaces
-//! their lines alone, so that each says which run it comes from.
+//! The summary table at the top of `docs/dev/benchmark-report.md`. A partial run replaces only its own lines,
+//! so each line has the date of its run.
 
 use crate::report::Table;
 
-/// One line.
+/// One line of the summary.
 pub struct Line {
     pub about: About,
-    /// In use.
+    /// The size of the data set.
     pub secrets: usize,
     pub found: String,
-    /// With another program, or with less.
+    /// The comparison with another program or a smaller data set.
     pub compared: String,
     pub target: String,
 }
 
-/// What a line is about, in their order.
+/// The subject of a summary line, in the table's order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum About {
     PutsAtLeader,
@@ -69,7 +69,7 @@ const HEADINGS: [&str; 6] = [
     "measured in the run of",
 ];
 
-/// The summary with these lines in place of what it had about the same.
+/// Returns the summary with these lines replacing the old ones on the same subjects.
 pub fn renewed(summary: &str, lines: &[Line], began: &str) -> String {
     let mut table = Table::new(&HEADINGS);
     for (about, what) in LINES {
@@ -89,7 +89,7 @@ pub fn renewed(summary: &str, lines: &[Line], began: &str) -> String {
     table.text()
 }
 
-/// Of a line of a table; any other line is one cell.
+/// Splits a table row into cells. Any other line gives one cell.
 fn cells(line: &str) -> Vec<String> {
     let row = line.strip_prefix("| ").and_then(|row| row.strip_suffix(" |"));
     let cells = row.unwrap_or(line).split(" | ");

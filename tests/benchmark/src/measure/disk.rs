@@ -1,4 +1,4 @@
-//! What a data directory takes on its disk, and what accounts for it.
+//! Measures a data directory's disk usage, in total and by column family.
 
 use crate::Failure;
 use rocksdb::{DB, Options};
@@ -9,18 +9,18 @@ use std::{
     path::Path,
 };
 
-/// What a folder takes.
+/// The disk usage of a directory.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Taken {
-    /// Blocks on the disk; a file with several names counts once.
+    /// The allocated bytes. Hard links count once.
     pub bytes: u64,
     pub files: u64,
 }
 
-/// What a folder takes, whatever lies in it.
+/// Measures a directory recursively.
 ///
 /// # Errors
-/// When it cannot be read.
+/// Fails if it cannot be read.
 pub fn taken(folder: &Path) -> io::Result<Taken> {
     let mut taken = Taken::default();
     add(folder, &mut taken, &mut BTreeSet::new())?;
@@ -30,7 +30,7 @@ pub fn taken(folder: &Path) -> io::Result<Taken> {
 fn add(folder: &Path, taken: &mut Taken, seen: &mut BTreeSet<u64>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        // A running node removes files; what is gone takes nothing.
+        // A running node can delete a file during the scan.
         let Ok(metadata) = entry.metadata() else { continue };
         if metadata.is_dir() {
             add(&entry.path(), taken, seen)?;
@@ -42,10 +42,10 @@ fn add(folder: &Path, taken: &mut Taken, seen: &mut BTreeSet<u64>) -> io::Result
     Ok(())
 }
 
-/// The bytes of each table in the state of a node that is stopped.
+/// Returns the size of each column family in a stopped node's state.
 ///
 /// # Errors
-/// When it cannot be opened.
+/// Fails if the database cannot be opened.
 pub fn state_tables(data_dir: &Path) -> Result<BTreeMap<String, u64>, Failure> {
     let state = data_dir.join("state");
     let generation = state.join(fs::read_to_string(state.join("current"))?.trim());
@@ -59,7 +59,7 @@ pub fn state_tables(data_dir: &Path) -> Result<BTreeMap<String, u64>, Failure> {
     Ok(sizes)
 }
 
-/// Bytes as MiB.
+/// Converts bytes to MiB.
 pub fn mebibytes(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }

@@ -1,5 +1,5 @@
-//! Streams of the audit that are read all the time, each by one task over a connection of its own. Of what comes
-//! only the events' numbers are looked at, so that reading takes little from the nodes beside it.
+//! Readers of the audit stream, each with its own task and connection. They parse only the event IDs, so that
+//! they take little CPU from the nodes on the same host.
 
 use crate::Failure;
 use conclave_load::{Measured, Target};
@@ -12,35 +12,35 @@ use tokio::{
 };
 use tokio_rustls::client::TlsStream;
 
-/// Open streams.
+/// A set of open streams.
 pub struct Listeners {
     tasks: JoinSet<Heard>,
     is_over: watch::Sender<bool>,
 }
 
-/// What one stream told.
+/// What one stream delivered.
 #[derive(Default)]
 pub struct Heard {
     arrivals: Vec<Arrival>,
-    /// Whether it ended before it was closed here.
+    /// Whether the node closed the stream.
     pub was_disconnected: bool,
 }
 
-/// All events up to a number had come, the last one perhaps in part.
+/// The time by which all events up to an ID had arrived, the last one perhaps partially.
 struct Arrival {
-    /// Since 1970.
+    /// In Unix milliseconds.
     at_ms: u64,
     through: u64,
 }
 
-/// What a task reads at once.
+/// The size of each task's read buffer.
 const BUFFER_BYTES: usize = 16 << 10;
 
 impl Listeners {
-    /// Opens so many streams at a node, which tell what is recorded from now on.
+    /// Opens `count` streams of new audit entries on a node.
     ///
     /// # Errors
-    /// When one is refused.
+    /// Fails if one is rejected.
     pub async fn open(target: &Target, count: usize) -> Result<Self, Failure> {
         let (mut tasks, is_over) = (JoinSet::new(), watch::Sender::new(false));
         for _ in 0..count {
@@ -50,7 +50,7 @@ impl Listeners {
         Ok(Self { tasks, is_over })
     }
 
-    /// Closes them.
+    /// Closes the streams and returns what each delivered.
     pub async fn close(self) -> Vec<Heard> {
         self.is_over.send_replace(true);
         self.tasks.join_all().await
@@ -58,8 +58,8 @@ impl Listeners {
 }
 
 impl Heard {
-    /// Adds how long after its record each event came. The records follow the one with the number `after`, and
-    /// have these times. Returns how many never came.
+    /// Adds each event's delivery lag to `lags`. `recorded_ms` has the times of the entries after sequence
+    /// number `after`. Returns how many never arrived.
     pub fn add_lags(&self, after: u64, recorded_ms: &[u64], lags: &mut Measured) -> usize {
         let mut waited_for = recorded_ms.iter().zip(after + 1..).peekable();
         for arrival in &self.arrivals {
@@ -105,7 +105,7 @@ async fn listen(mut stream: TlsStream<TcpStream>, mut is_over: watch::Receiver<b
     }
 }
 
-/// The number of the last event that begins in these bytes.
+/// Returns the last complete event ID in these bytes.
 fn last_number(bytes: &[u8]) -> Option<u64> {
     const FIELD: &[u8] = b"\nid: ";
     let start = bytes.windows(FIELD.len()).rposition(|window| window == FIELD)?;
@@ -113,7 +113,7 @@ fn last_number(bytes: &[u8]) -> Option<u64> {
     let value = &value[FIELD.len()..];
     match value.iter().position(|byte| *byte == b'\n') {
         Some(end) => std::str::from_utf8(&value[..end]).ok()?.parse().ok(),
-        // The rest of it is still to come.
+        // This ID is cut off, so use the previous one.
         None => last_number(before),
     }
 }
@@ -143,7 +143,7 @@ mod tests {
             was_disconnected: false,
         };
         let mut lags = Measured::new(Duration::from_secs(1));
-        // Of 5 to 9.
+        // The entries are 5 to 9.
         assert_eq!(heard.add_lags(4, &[100, 105, 110, 120, 120], &mut lags), 2);
         assert_eq!(lags.operations(), 3);
         assert!((lags.latency_ms(0.01) - 5.0).abs() < 0.1);

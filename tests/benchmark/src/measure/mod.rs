@@ -1,15 +1,15 @@
-//! Instruments.
+//! The measuring instruments.
 //!
-//! | file        | idea                                                           |
-//! |-------------|----------------------------------------------------------------|
-//! | `round`     | one round of load, and what it cost each process                |
-//! | `usage`     | what the kernel counts for a process                            |
-//! | `sent`      | what the machine's disks were sent                              |
-//! | `spread`    | the figures of several rounds                                   |
-//! | `moments`   | when operations succeeded, for pauses and rates over a while    |
-//! | `listeners` | open streams, and how long after its record each event came     |
-//! | `disk`      | what a data directory takes, and what accounts for it           |
-//! | `tables`    | what RocksDB wrote as tables                                    |
+//! | module | purpose |
+//! |---|---|
+//! | `round` | one round of load, and its cost for each process |
+//! | `usage` | a process's CPU time and memory |
+//! | `disk_writes` | the bytes written to the host's disks |
+//! | `spread` | the median and range of several rounds |
+//! | `timeline` | the times of successful operations, for pauses and rates |
+//! | `listeners` | open audit streams and their delivery lag |
+//! | `disk` | a data directory's disk usage |
+//! | `tables` | the bytes that RocksDB wrote to SST files |
 
 mod disk;
 mod listeners;

@@ -1,4 +1,4 @@
-//! When operations succeeded: the longest pause, and the rate over any while.
+//! Records when operations succeed, to compute the longest pause or the rate in any interval.
 
 use conclave_load::Driver;
 use std::{
@@ -7,11 +7,11 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Moments at which operations succeeded. Clones share them.
+/// The times of successful operations. Clones share them.
 #[derive(Clone, Default)]
 pub struct Moments(Arc<Mutex<Vec<Instant>>>);
 
-/// A driver whose successes are noted. An operation that takes longer than `patience` has failed.
+/// Wraps a driver to record its successes. An operation that exceeds the timeout counts as failed.
 pub struct Noting<D> {
     pub driver: D,
     pub moments: Moments,
@@ -28,23 +28,23 @@ impl<D: Driver> Driver for Noting<D> {
 }
 
 impl Moments {
-    /// Something succeeded now.
+    /// Records a success at the current time.
     pub fn note(&self) {
         self.lock().push(Instant::now());
     }
 
-    /// How many there were in a while.
+    /// Returns the number of successes in an interval.
     pub fn count(&self, from: Instant, until: Instant) -> usize {
         let within = |moment: &&Instant| (from..until).contains(*moment);
         self.lock().iter().filter(within).count()
     }
 
-    /// How many there were a second in a while.
+    /// Returns the successes per second in an interval.
     pub fn per_second(&self, from: Instant, until: Instant) -> f64 {
         self.count(from, until) as f64 / (until - from).as_secs_f64()
     }
 
-    /// The longest time without any in a while, its ends included.
+    /// Returns the longest gap without a success in an interval, including the gaps at its ends.
     pub fn longest_pause(&self, from: Instant, until: Instant) -> Duration {
         let mut moments = self.lock().clone();
         moments.retain(|moment| (from..until).contains(moment));

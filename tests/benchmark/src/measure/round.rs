@@ -1,4 +1,4 @@
-//! One round of load, and what it cost each process.
+//! Runs one round of load and measures its cost for each process.
 
 use super::{Spread, Usage, sent::sent_to_disks};
 use crate::{
@@ -9,29 +9,29 @@ use crate::{
 use conclave_load::{Drawing, Driver, Measured, Pace, Plan, Progress, Secrets, run};
 use std::time::Duration;
 
-/// Before what is counted.
+/// The unmeasured time at the start of a round.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// Clients that fill; more than measure, for nothing is learnt meanwhile.
+/// The number of clients that load the data set. It is high, because loading only needs to be fast.
 pub const FILLERS: usize = 256;
 
-/// What one round came to.
+/// The results of one round.
 pub struct Round {
     pub measured: Measured,
-    /// All that were done, those of the warm-up too.
+    /// The number of operations, including the warm-up.
     pub operations: f64,
-    /// Processor time of each server for one operation, in microseconds, in the order given.
+    /// Each server's CPU time per operation, in microseconds, in the order of the PIDs given.
     pub server_us: Vec<f64>,
-    /// The generator's own.
+    /// The load generator's CPU time per operation, in microseconds.
     pub client_us: f64,
-    /// Bytes that the machine's disks were sent for one operation, if it shows any.
+    /// The bytes written to disk per operation, if the host exposes its disks.
     pub written_bytes: Option<f64>,
 }
 
-/// Rounds of the same.
+/// Repeated rounds of one measurement.
 #[derive(Default)]
 pub struct Rounds(Vec<Round>);
 
-/// A closed loop, or so many operations a second.
+/// Builds a plan with a fixed rate, or a closed loop if `per_second` is `None`.
 pub fn plan(per_second: Option<f64>, seconds: u32) -> Plan {
     Plan {
         pace: per_second.map_or(Pace::Closed, |per_second| Pace::Open { per_second }),
@@ -41,10 +41,10 @@ pub fn plan(per_second: Option<f64>, seconds: u32) -> Plan {
     }
 }
 
-/// Drives servers with these process ids.
+/// Runs one round against the servers with these PIDs.
 ///
 /// # Errors
-/// When nothing succeeded, or a process cannot be looked into.
+/// Fails if no operation succeeded or a process cannot be inspected.
 pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> Result<Round, Failure> {
     let look = || -> Result<Vec<Usage>, Failure> {
         let pids = servers.iter().copied().chain([std::process::id()]);
@@ -54,7 +54,7 @@ pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> R
     let drivers = drivers.into_iter().map(|driver| Drawing::new(driver, round));
     let drivers = drivers.collect();
     let progress = Progress::default();
-    // What earlier rounds left unsent is not this one's.
+    // Flush earlier rounds' writes, so that they are not counted here.
     rustix::fs::sync();
     let (before, sent_before) = (look()?, sent_to_disks()?);
     let measured = run(plan, drivers, progress.clone()).await;
@@ -67,7 +67,7 @@ pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> R
     if measured.operations() == 0 {
         return Err("no operation succeeded".into());
     }
-    // Those of the warm-up cost as much.
+    // The CPU time includes the warm-up, so the count must too.
     let operations = progress.operations() as f64;
     let mut processor_us: Vec<f64> = before
         .iter()
@@ -85,10 +85,10 @@ pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> R
     })
 }
 
-/// Makes each secret once, with clients at every node. Returns the time that it took.
+/// Creates each secret once, with clients on every node. Returns the elapsed time.
 ///
 /// # Errors
-/// When one was not made.
+/// Fails if any secret was not created.
 pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration, Failure> {
     let count = secrets.count() as u64;
     say(format!("{}: filling in {count} secrets", cluster.name()));
@@ -118,41 +118,41 @@ pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration
 }
 
 impl Rounds {
-    /// One more.
+    /// Adds a round.
     pub fn push(&mut self, round: Round) {
         self.0.push(round);
     }
 
-    /// A figure of each.
+    /// Collects one figure from each round.
     pub fn spread(&self, figure: impl Fn(&Round) -> f64) -> Spread {
         Spread::of(self.0.iter().map(figure))
     }
 
-    /// Operations a second.
+    /// Returns the operations per second.
     pub fn per_second(&self) -> Spread {
         self.spread(|round| round.measured.per_second())
     }
 
-    /// The latency that this share of operations did not exceed.
+    /// Returns the latency at the quantile `share`.
     pub fn latency_ms(&self, share: f64) -> Spread {
         self.spread(|round| round.measured.latency_ms(share))
     }
 
-    /// `6,216 a second, 9.87 ms`, the medians.
+    /// Formats the median rate and latency.
     pub fn in_short(&self) -> String {
         let (rate, latency_ms) = (self.per_second().median(), self.latency_ms(0.5).median());
         let (rate, latency_ms) = (super::thousands(rate), super::thousands(latency_ms));
         format!("{rate} a second, {latency_ms} ms")
     }
 
-    /// Processor time of each server for one operation, in microseconds: `186 + 104 + 104`.
+    /// Formats each server's CPU time per operation in microseconds, as in `186 + 104 + 104`.
     pub fn server_us(&self) -> String {
         let servers = self.0.first().map_or(0, |round| round.server_us.len());
         let each = (0..servers).map(|server| self.spread(|round| round.server_us[server]).median());
         each.map(super::thousands).collect::<Vec<_>>().join(" + ")
     }
 
-    /// What the disks were sent for one operation, in bytes.
+    /// Formats the median bytes written to disk per operation.
     pub fn written_bytes(&self) -> String {
         let each: Option<Vec<f64>> = self.0.iter().map(|round| round.written_bytes).collect();
         each.map_or_else(
@@ -161,18 +161,18 @@ impl Rounds {
         )
     }
 
-    /// How many failed, over all rounds.
+    /// Returns the number of failed operations in all rounds.
     pub fn errors(&self) -> u64 {
         self.0.iter().map(|round| round.measured.errors()).sum()
     }
 
-    /// A figure of each round divided by another's of the same round: neighbours in time.
+    /// Divides each round's figure by that of the matching round of `other`, which ran next to it in time.
     pub fn ratio(&self, other: &Self, figure: impl Fn(&Round) -> f64) -> Spread {
         let pairs = self.0.iter().zip(&other.0);
         Spread::of(pairs.map(|(one, other)| figure(one) / figure(other)))
     }
 
-    /// Its rates divided by those of another.
+    /// Divides each round's rate by that of the matching round of `other`.
     pub fn rate_ratio(&self, other: &Self) -> Spread {
         self.ratio(other, |round| round.measured.per_second())
     }

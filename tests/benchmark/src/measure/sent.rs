@@ -1,16 +1,17 @@
-//! What this machine's disks were sent. The kernel counts it for a process as well, but there a page counts as a whole
-//! with all others of its folio: ten times what is sent, where logs are synced often.
+//! Measures the bytes written to the host's disks. The kernel's per-process counter is not used, because it
+//! counts a whole folio for each dirty page, which is ten times too much for a log that is synced often.
 
 use crate::Failure;
 use std::{fs, path::Path};
 
-/// So long is a sector in what the kernel counts, whatever the disk has.
+/// The kernel counts in sectors of this size, whatever the disk uses.
 const SECTOR_BYTES: u64 = 512;
 
-/// Bytes since the machine started, by whatever runs on it; `None` where no disk is to be seen, as in some containers.
+/// Returns the bytes that all processes have written since boot, or `None` if no disk is visible, as in some
+/// containers.
 ///
 /// # Errors
-/// When what the kernel says cannot be read.
+/// Fails if the kernel's statistics cannot be read.
 pub fn sent_to_disks() -> Result<Option<u64>, Failure> {
     let Ok(blocks) = fs::read_dir("/sys/block") else {
         return Ok(None);
@@ -18,7 +19,7 @@ pub fn sent_to_disks() -> Result<Option<u64>, Failure> {
     let mut sent = None;
     for block in blocks {
         let block = block?.path();
-        // What lies on other disks, or in memory, has none.
+        // Virtual devices, which are backed by other disks or by memory, have no `device` link.
         if block.join("device").exists() {
             *sent.get_or_insert(0) += sent_to(&block.join("stat"))?;
         }
@@ -28,7 +29,7 @@ pub fn sent_to_disks() -> Result<Option<u64>, Failure> {
 
 fn sent_to(stat: &Path) -> Result<u64, Failure> {
     let text = fs::read_to_string(stat)?;
-    // The seventh field: Documentation/block/stat.rst of Linux.
+    // Sectors written are the seventh field; see Documentation/block/stat.rst in Linux.
     let sectors = text
         .split_whitespace()
         .nth(6)

@@ -1,16 +1,16 @@
-//! The figures of several rounds: the median, and how far they lie apart.
+//! The median and range of the figures from several rounds.
 
 use std::fmt;
 
-/// At least one figure.
+/// A sorted, non-empty list of figures.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Spread(Vec<f64>);
 
 impl Spread {
-    /// Of these figures, in any order.
+    /// Collects figures in any order.
     ///
     /// # Panics
-    /// Without any.
+    /// Panics if there are none.
     pub fn of(figures: impl IntoIterator<Item = f64>) -> Self {
         let mut figures: Vec<f64> = figures.into_iter().collect();
         assert!(!figures.is_empty(), "a measurement has rounds");
@@ -18,7 +18,7 @@ impl Spread {
         Self(figures)
     }
 
-    /// The middle one; of an even number of them, the mean of the two in the middle.
+    /// Returns the median. For an even count, that is the mean of the middle two.
     pub fn median(&self) -> f64 {
         let middle = self.0.len() / 2;
         if self.0.len() % 2 == 1 {
@@ -28,12 +28,12 @@ impl Spread {
         }
     }
 
-    /// The smallest.
+    /// Returns the minimum.
     pub fn least(&self) -> f64 {
         self.0[0]
     }
 
-    /// The largest.
+    /// Returns the maximum.
     pub fn most(&self) -> f64 {
         self.0[self.0.len() - 1]
     }
@@ -49,7 +49,7 @@ impl fmt::Display for Spread {
     }
 }
 
-/// Three digits, or all before the point: `1,234`, `56.7`, `0.89`.
+/// Formats a figure with at least three digits and thousands separators: `1,234`, `56.7`, `0.89`.
 pub fn thousands(figure: f64) -> String {
     match figure.abs() {
         small if small < 10.0 => format!("{figure:.2}"),

@@ -1,15 +1,15 @@
-//! What RocksDB wrote as tables, by column family, from the message logs that it keeps beside them. What a node wrote
-//! besides is its log.
+//! Reads from RocksDB's info logs how many bytes of SST files it wrote per column family. The rest of a
+//! node's writes is its Raft log.
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
-/// Bytes of all table files ever written, also of those that are gone, by `state: COLUMN FAMILY`.
+/// The bytes of all SST files ever written, including deleted ones, by `state: COLUMN FAMILY`.
 pub type TablesWritten = BTreeMap<String, u64>;
 
-/// What was written in a node's data directory since it was made, or as far back as messages are kept.
+/// Sums the SST files written in a data directory, as far back as the info logs reach.
 ///
 /// # Errors
-/// When it cannot be read.
+/// Fails if the directory cannot be read.
 pub fn tables_written(data_dir: &Path) -> io::Result<TablesWritten> {
     let mut written = TablesWritten::new();
     add(&data_dir.join("state"), &mut written)?;
@@ -30,7 +30,7 @@ fn add(folder: &Path, written: &mut TablesWritten) -> io::Result<()> {
     Ok(())
 }
 
-/// The column family and size of a table, if this line tells that one was written.
+/// Returns the column family and size, if this log line reports a new SST file.
 fn table(line: &str) -> Option<(&str, u64)> {
     let event = line.split_once("EVENT_LOG_v1 ")?.1;
     let field = |name: &str| {

@@ -1,31 +1,31 @@
-//! What the kernel counts for a process.
+//! Reads a process's CPU time and memory from `/proc`.
 
 use crate::Failure;
 use std::{fs, time::Duration};
 
-/// Totals of a process since it started, and its memory now.
+/// A process's total CPU time and current memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
-    /// Processor time, in user and kernel mode, of all threads.
+    /// The user and system CPU time of all threads.
     pub processor: Duration,
-    /// Memory that is its own, and that of files which it maps.
+    /// The resident set size, including mapped files.
     pub resident_bytes: u64,
-    /// The part of that which belongs to no file.
+    /// The resident memory that is not backed by a file.
     pub anonymous_bytes: u64,
 }
 
 impl Usage {
-    /// Of a process, from `/proc/PID/stat` and `status`.
+    /// Reads `/proc/PID/stat` and `/proc/PID/status`.
     ///
     /// # Errors
-    /// When there is no such process, or it is not ours to look into.
+    /// Fails if the process does not exist or may not be inspected.
     pub fn of(pid: u32) -> Result<Self, Failure> {
         let read = |file: &str| {
             let path = format!("/proc/{pid}/{file}");
             fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))
         };
         let stat = read("stat")?;
-        // The second field is the program's name in brackets, and may hold anything.
+        // The second field is the program's name in parentheses, and can contain any character.
         let after_name = stat.rsplit_once(") ").ok_or("a stat without a name")?.1;
         let fields: Vec<&str> = after_name.split(' ').collect();
         let ticks = |index: usize| fields.get(index).and_then(|text| text.parse::<u64>().ok());

@@ -1,4 +1,4 @@
-//! What accounts for the bytes that the disks were sent while Conclave's nodes worked.
+//! Breaks down the bytes that Conclave's nodes wrote to disk by column family.
 
 use super::work::{Load, Work};
 use crate::{
@@ -9,20 +9,20 @@ use crate::{
 };
 use conclave_load::Secrets;
 
-/// Sums over rounds of one kind of work.
+/// Write totals over the rounds of one workload.
 #[derive(Default)]
 pub(super) struct Accounts {
     operations: f64,
-    /// What the disks were sent, if the machine shows any.
+    /// The bytes written to disk; 0 if the host exposes no disks.
     bytes: f64,
     tables: TablesWritten,
 }
 
 impl Accounts {
-    /// One more round.
+    /// Runs a round and adds its writes.
     ///
     /// # Errors
-    /// As the work itself, or when a node's notes cannot be read.
+    /// Fails if the round does, or a node's RocksDB info log cannot be read.
     pub(super) async fn round(
         &mut self,
         work: Work,
@@ -41,7 +41,7 @@ impl Accounts {
         Ok(round)
     }
 
-    /// Says it on the terminal.
+    /// Prints the breakdown to the terminal.
     pub(super) fn show(&self, name: &str) {
         if self.bytes == 0.0 {
             return;
@@ -51,7 +51,7 @@ impl Accounts {
         for (family, bytes) in &self.tables {
             let bytes = *bytes as f64;
             rest -= bytes;
-            // Less than a byte is of no interest.
+            // Omit column families with less than one byte per operation.
             if bytes >= self.operations {
                 table.row([format!("tables of {family}"), thousands(bytes / self.operations)]);
             }
@@ -68,7 +68,7 @@ impl Accounts {
     }
 }
 
-/// What all nodes have written as tables since they started.
+/// Returns the SST bytes that all nodes have written since they started.
 fn tables(cluster: &Conclave) -> Result<TablesWritten, Failure> {
     let mut written = TablesWritten::new();
     for node in 0..cluster.len() {

@@ -1,4 +1,4 @@
-//! What 100,000 secrets take on the disk of a node, beside etcd, and what accounts for it.
+//! Measures a node's disk usage with 100,000 secrets, compared with etcd's, and breaks it down.
 
 use super::{VALUE_BYTES, conclave, etcd, secrets};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 use std::{path::Path, time::Duration};
 use tokio::time::sleep;
 
-/// For what both programs do a moment later: snapshots, compactions.
+/// Time for both programs to finish snapshots and compactions.
 const SETTLING: Duration = Duration::from_secs(15);
 
 pub async fn run(options: &Options) -> Result<Section, Failure> {
@@ -68,7 +68,8 @@ fn row<C: Cluster>(cluster: &C, filled: Duration) -> Result<[String; 4], Failure
     ])
 }
 
-/// What accounts for a stopped node's directory, and the MiB of it that are not the audit's own tables.
+/// Returns the breakdown of a stopped node's data directory, and its size in MiB without the audit column
+/// families.
 fn accounts(data_dir: &Path) -> Result<(Table, f64), Failure> {
     let mut table = Table::new(&["of a follower of conclave's, stopped", "MiB"]);
     let total = taken(data_dir)?.bytes;

@@ -1,4 +1,5 @@
-//! Latency at half of the highest rate, in turns with etcd's: what users see of a cluster that is not overloaded.
+//! Measures latency at half of the maximum throughput, interleaved with etcd. This is what users see of a
+//! cluster that is not overloaded.
 
 use super::{
     rates::Peers,
@@ -13,9 +14,9 @@ use crate::{
 };
 use conclave_load::Kind;
 
-/// To find the highest rate.
+/// The duration of the round that finds the maximum throughput.
 const HIGHEST_SECONDS: u32 = 5;
-/// What the slowest hundredth may take, beside the median.
+/// The target for p99, as a multiple of the median.
 const P99_TIMES: f64 = 5.0;
 
 pub async fn run(options: &Options, peers: &Peers) -> Result<Section, Failure> {
@@ -75,7 +76,7 @@ pub async fn run(options: &Options, peers: &Peers) -> Result<Section, Failure> {
     })
 }
 
-/// Rounds at the highest rate, each followed by one at half of it.
+/// Rounds at the maximum throughput, each followed by one at half of it.
 #[derive(Default)]
 struct Half {
     highest: Rounds,
@@ -106,7 +107,7 @@ impl Half {
         self.at_half.spread(ratio)
     }
 
-    /// The median of all rounds.
+    /// Formats the median p99 of all rounds.
     fn p99_ms(&self) -> String {
         thousands(self.at_half.latency_ms(0.99).median())
     }

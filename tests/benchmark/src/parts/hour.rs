@@ -1,4 +1,4 @@
-//! An hour of mixed load at a steady rate: memory, files and latency over time.
+//! Runs an hour of mixed load at a fixed rate, and tracks memory, files and latency over time.
 
 use super::{
     conclave, in_use,
@@ -13,7 +13,7 @@ use crate::{
 };
 use conclave_load::Kind;
 
-/// Beside the first minute's.
+/// The number of table rows after the one for the first minute.
 const ROWS: u32 = 3;
 
 pub async fn run(options: &Hour) -> Result<Section, Failure> {
@@ -37,7 +37,7 @@ pub async fn run(options: &Hour) -> Result<Section, Failure> {
     let load = Load {
         clients: setup.clients,
         per_second: Some(options.rate.into()),
-        // With the warm-up of each round, a minute.
+        // With the warm-up, each round takes a minute.
         seconds: 58,
     };
     let step = (options.minutes / ROWS).max(1);

@@ -1,5 +1,5 @@
-//! Gets and puts by a service token through Vault's API beside those by a certificate through setec's, of the same secrets
-//! at the same node, in turns.
+//! Compares gets and puts through Vault's API with a service token against setec's API with a certificate.
+//! The rounds are interleaved, on the same secrets and node.
 
 use super::{
     conclave, in_use, openbao,
@@ -40,7 +40,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
             "conclave, by a certificate (setec's API)",
             &by_certificate,
         ));
-        // In a closed loop the time of an operation is one over the rate.
+        // In a closed loop, latency is inversely proportional to throughput.
         let ratio = by_certificate.rate_ratio(&by_token);
         match times {
             Some(times) => table.verdict(

@@ -1,6 +1,7 @@
-//! How long writes stand still when the leader is killed. Clients of the two survivors try a put each ten
-//! milliseconds, from a crowd large enough that one is always free; each gives up after a second, and asks
-//! anew. The pause is the longest time, from the kill on, in which no put succeeded. The same for etcd.
+//! Measures failover time: how long writes stall when the leader is killed, for Conclave and for etcd.
+//!
+//! A pool of clients sends a put to the two surviving nodes every 10 ms, with a timeout of one second. The
+//! result is the longest time after the kill in which no put succeeded.
 
 use super::{conclave, etcd, in_use};
 use crate::{
@@ -15,13 +16,13 @@ use conclave_load::{Kind, Pace, Plan, Progress, Secrets, run as drive};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// So many that some are free even if nothing is answered for longer than they wait.
+/// Enough that some clients are free even if every request times out.
 const CLIENTS: usize = 160;
 const PER_SECOND: f64 = 100.0;
 const CLIENT_PATIENCE: Duration = Duration::from_secs(1);
-/// Until every client is connected.
+/// The time before the kill, in which every client connects.
 const LEAD: Duration = Duration::from_secs(2);
-/// Writes go on when so many succeeded after the kill.
+/// Writes have resumed once this many succeeded after the kill.
 const ENOUGH: usize = 200;
 
 pub async fn run(options: &Options) -> Result<Section, Failure> {

@@ -1,5 +1,5 @@
-//! How long listings take: every name of a store with its versions, as setec's clients ask for them, a page of a folder, as
-//! Vault's do, and pages in each order and by a name, as Scaleway's do: `conclave-benchmark run --only list`
+//! Measures the latency of listings: a whole store with versions (setec), one page of a folder (Vault), and
+//! sorted or filtered pages (Scaleway). Run it with `conclave-benchmark run --only list`.
 
 use super::{conclave, secrets, work::At};
 use crate::{
@@ -12,12 +12,12 @@ use crate::{
 use conclave_load::{Kind, Plan, Progress, Secrets, Target, run as drive};
 use tokio::time::Instant;
 
-/// Listings of each kind in a round.
+/// The number of listings of each kind per round.
 const LISTINGS: u32 = 5;
-/// Values that are put between two listings.
+/// The number of puts between two listings.
 const PUTS: u64 = 1_000;
 const PAGE: usize = 100;
-/// Orders in Scaleway's API.
+/// The sort orders of Scaleway's API.
 const ORDERS: [&str; 6] = [
     "name_asc",
     "name_desc",
@@ -73,7 +73,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     Ok(Section::new("list", vec![table]))
 }
 
-/// Milliseconds until all names were read.
+/// Returns the milliseconds that a listing of all names takes.
 async fn list(cluster: &Conclave, node: usize, secrets: &Secrets) -> Result<f64, Failure> {
     let client = cluster.client().at(node);
     let started = Instant::now();
@@ -85,7 +85,7 @@ async fn list(cluster: &Conclave, node: usize, secrets: &Secrets) -> Result<f64,
     Ok(elapsed.as_secs_f64() * 1_000.0)
 }
 
-/// Milliseconds until a page from the middle was read, on a connection that is there.
+/// Returns the milliseconds that a page from the middle takes, on an open connection.
 async fn page(node: &Target, root_token: &str, secrets: &Secrets) -> Result<f64, Failure> {
     let (folder, after) = (super::PREFIX, secrets.name(secrets.count() / 2));
     let after = after.strip_prefix(folder).unwrap_or(&after);
@@ -100,7 +100,7 @@ async fn page(node: &Target, root_token: &str, secrets: &Secrets) -> Result<f64,
     Ok(elapsed_ms)
 }
 
-/// What Scaleway's clients ask for, and how many secrets they get.
+/// Returns the label, query and expected result count of each Scaleway listing.
 fn asked_of_scaleway(secrets: &Secrets) -> Vec<(String, String, usize)> {
     let middle = secrets.count() / 2;
     let page = |order: &str| {
@@ -113,7 +113,7 @@ fn asked_of_scaleway(secrets: &Secrets) -> Vec<(String, String, usize)> {
     ORDERS.into_iter().map(page).chain([one]).collect()
 }
 
-/// Milliseconds until a page was read, on a connection that is there.
+/// Measures the milliseconds that a page takes, on an open connection.
 async fn scaleway_page(
     lister: &mut ScalewayLister,
     query: &str,

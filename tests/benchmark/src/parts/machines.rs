@@ -1,5 +1,6 @@
-//! Machines that join: how many a second, and how many keys are made for them; how long any node still serves one that was
-//! deleted; and what a hundred thousand of them take in memory: `conclave-benchmark run --only machines`
+//! Measures devices: the throughput of creating auth keys and of enrolling, how long any node still serves a
+//! deleted device, and the memory that 100,000 devices take. Run it with `conclave-benchmark run --only
+//! machines`.
 
 use super::{
     many::Memory,
@@ -21,17 +22,18 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// More than are made here.
+/// Limits that the benchmark never reaches.
 const SETTINGS: [(&str, &str); 2] = [("limits.api_keys", "10000000"), ("limits.devices", "10000000")];
-/// How often a machine is deleted.
+/// The number of devices that are deleted.
 const TRIES: usize = 100;
-/// What it reads.
+/// The secret that the devices read.
 const SECRET: &str = "bench/read-by-machines";
-/// `cluster.staleness_bound_ms`'s default, with time to answer.
+/// The default of `cluster.staleness_bound_ms`, plus time for a response.
 const BOUND: Duration = Duration::from_millis(2_250);
-/// More clients join than measure, for nothing is learnt meanwhile.
+/// The number of clients that enroll devices for the memory measurement. It is high, because that only needs
+/// to be fast.
 const JOINERS: u32 = 256;
-/// For what a node does a moment after the load has ended.
+/// Time for a node's background work after the load ends.
 const SETTLING: Duration = Duration::from_secs(10);
 
 pub async fn run(options: &Options) -> Result<Section, Failure> {
@@ -82,7 +84,7 @@ async fn rates(
     Ok(table)
 }
 
-/// What a machine still got of one node after its deletion was answered.
+/// How long one node kept serving a device after its deletion was acknowledged.
 struct Served {
     gets_ms: f64,
     polls_ms: f64,
@@ -94,7 +96,7 @@ async fn deleted(cluster: &Conclave, tailnet: &Tailnet, auth_key: &Arc<str>) -> 
     let (mut gets_ms, mut polls_ms) = (Vec::new(), Vec::new());
     for number in 0..TRIES {
         let machine = joiner.machine(&cluster.settings(), cluster.path()).await?;
-        // One node after the other is told.
+        // Send each deletion to the next node in turn.
         let mut teller = Connection::new(cluster.target(number % cluster.len()).clone());
         for served in served_after_deletion(&machine, tailnet, &mut teller).await? {
             gets_ms.push(served.gets_ms);
@@ -125,7 +127,7 @@ async fn deleted(cluster: &Conclave, tailnet: &Tailnet, auth_key: &Arc<str>) -> 
     Ok(table)
 }
 
-/// Calls every node all the time, on connections that are open, until each refuses.
+/// Deletes a device while it calls every node in a loop on open connections, until each node denies it.
 async fn served_after_deletion(
     machine: &Machine,
     tailnet: &Tailnet,
@@ -138,7 +140,7 @@ async fn served_after_deletion(
             callers.spawn(async move { (is_poll, calling.await) });
         }
     }
-    // Each has been served some times by then.
+    // Give each caller time for a few successful requests.
     sleep(Duration::from_millis(100)).await;
     tailnet.delete(teller, machine).await?;
     let answered = Instant::now();
@@ -167,7 +169,7 @@ async fn served_after_deletion(
     Ok(served)
 }
 
-/// When the last call began that was served.
+/// Calls until the node denies the request, and returns the start time of the last successful call.
 async fn last_served(mut connection: Connection, is_poll: bool) -> Result<Instant, String> {
     let body = match is_poll {
         true => json!({ "Name": SECRET, "Version": 1, "UpdateIfChanged": true }),

@@ -1,4 +1,5 @@
-//! A million secrets: rates beside those of a thousand, memory, restart, and a node that lost its disk.
+//! Measures a cluster with a million secrets: throughput compared with a thousand secrets, memory, restart
+//! time, and recovery of a wiped node.
 
 use super::{
     FEW_SECRETS, conclave, secrets,
@@ -17,11 +18,11 @@ use conclave_load::{Kind, Plan, Progress, Secrets, run as drive};
 use std::{fs, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// For what a node does a moment after the load has ended.
+/// Time for a node's background work after the load ends.
 const SETTLING: Duration = Duration::from_secs(10);
-/// What an operation may take, beside one with few secrets in use.
+/// The target for an operation's time, as a multiple of its time with few secrets.
 const TIMES: f64 = 1.3;
-/// What a node may take with a million.
+/// The target for a node's memory with a million secrets.
 const MEMORY_MIB: f64 = 512.0;
 
 pub async fn run(options: &Options) -> Result<Section, Failure> {
@@ -92,7 +93,7 @@ async fn rates(
                 rounds.errors().to_string(),
             ]);
         }
-        // In a closed loop the time of an operation is one over the rate.
+        // In a closed loop, latency is inversely proportional to throughput.
         let ratio = of_few.rate_ratio(&of_many);
         let target = format!("{}: at most {TIMES} × the time", work.name());
         table.verdict(&target, format!("{ratio} ×"), ratio.median() <= TIMES);
@@ -114,7 +115,7 @@ async fn rates(
     Ok((table, line))
 }
 
-/// Of all nodes, the leader's first.
+/// The memory of all nodes, with the leader first.
 pub(super) struct Memory {
     resident_mib: Vec<f64>,
     anonymous_mib: Vec<f64>,
@@ -131,12 +132,12 @@ impl Memory {
         })
     }
 
-    /// `71, 70, 70`
+    /// Formats the resident memory in MiB, as in `71, 70, 70`.
     pub(super) fn resident(&self) -> String {
         shown(&self.resident_mib)
     }
 
-    /// What of it belongs to no file.
+    /// Formats the resident memory that is not backed by a file.
     pub(super) fn anonymous(&self) -> String {
         shown(&self.anonymous_mib)
     }
@@ -297,7 +298,7 @@ async fn wiped(options: &Options, cluster: &mut Conclave, secrets: &Secrets) -> 
     Ok(table)
 }
 
-/// A voter again, as a new incarnation.
+/// Waits until the node is a voter again, under its new Raft ID.
 async fn wait_until_voter(cluster: &Conclave, node: usize) -> Result<(), Failure> {
     let name = cluster.node_name(node);
     let (asker, started) = ((node + 1) % cluster.len(), Instant::now());

@@ -1,25 +1,25 @@
-//! The rows of the table in `docs/dev/benchmark-report.md`, one file a row or a group of rows that share clusters.
+//! The benchmarks in `docs/dev/benchmark-report.md`. Each file has one, or a group that shares clusters.
 //!
-//! | file              | idea                                                           |
-//! |-------------------|----------------------------------------------------------------|
-//! | `work`            | one round of one kind of work at some nodes of a cluster        |
-//! | `accounts`        | what accounts for the bytes that the disks were sent            |
-//! | `rates`           | put, get and poll beside etcd and the bare handler              |
-//! | `half`            | latency at half of the highest rate                            |
-//! | `kv`              | a get by a token beside one by a certificate                    |
-//! | `flood`           | a get while unauthenticated clients flood a route               |
-//! | `scaleway`        | an access by an API key beside a get by a certificate           |
-//! | `openbao`         | the same work through Vault's API beside OpenBao                |
-//! | `syncs`           | syncs of all processes, counted by the kernel's tracer          |
-//! | `leader_killed`   | how long writes stand still                                     |
-//! | `rolling_restart` | each node stopped and started under load                        |
-//! | `disk`            | what 100,000 secrets take, and what accounts for it             |
-//! | `list`            | listings of 100,000 secrets, and pages of them                 |
-//! | `machines`        | machines that join, and one that was deleted                   |
-//! | `many`            | a million secrets: rates, memory, restart, a wiped node         |
-//! | `streams`         | a thousand open streams beside a thousand puts a second         |
-//! | `year`            | a year of the audit by calculation: disk, export, verification   |
-//! | `hour`            | an hour of mixed load                                           |
+//! | module | purpose |
+//! |---|---|
+//! | `work` | one round of one workload on some nodes of a cluster |
+//! | `write_breakdown` | disk writes by column family |
+//! | `rates` | put, get and poll throughput, compared with etcd and the bare handler |
+//! | `half` | latency at half of the maximum throughput |
+//! | `kv` | Vault tokens compared with client certificates |
+//! | `flood` | get latency while unauthenticated clients flood a route |
+//! | `scaleway` | Scaleway API keys compared with client certificates |
+//! | `openbao` | Vault's API, compared with OpenBao |
+//! | `syncs` | disk syncs, counted with strace |
+//! | `leader_killed` | failover time |
+//! | `rolling_restart` | a rolling restart under load |
+//! | `disk` | disk usage with 100,000 secrets |
+//! | `list` | full and paged listings of 100,000 secrets |
+//! | `machines` | device enrollment and deletion |
+//! | `many` | a million secrets: throughput, memory, restart and a wiped node |
+//! | `streams` | 1,000 open audit streams during 1,000 puts per second |
+//! | `year` | a year of audit log, extrapolated: disk usage, export and verification |
+//! | `hour` | an hour of mixed load |
 
 mod accounts;
 mod disk;
@@ -48,7 +48,7 @@ use crate::{
 };
 use conclave_load::Secrets;
 
-/// Every section that is ever written.
+/// The names of all report sections.
 #[cfg(test)]
 pub const SECTIONS: [&str; 20] = [
     crate::report::SUMMARY,
@@ -73,16 +73,16 @@ pub const SECTIONS: [&str; 20] = [
     "hour",
 ];
 
-/// Bytes of a value, everywhere.
+/// The size of every value.
 const VALUE_BYTES: usize = 256;
-/// What many secrets in use are compared with.
+/// The small data set that large ones are compared with.
 const FEW_SECRETS: usize = 1_000;
 const PREFIX: &str = "bench/";
 
-/// Does what the command line says.
+/// Runs the task that the command line selects.
 ///
 /// # Errors
-/// When something could not be measured or written; what was measured before is written.
+/// Fails if a measurement or the report does. Sections that were already measured stay written.
 pub async fn run(command: Command) -> Result<(), Failure> {
     match command.task {
         Task::BareHandler(handler) => handler.serve().await,
@@ -155,7 +155,7 @@ async fn etcd(setup: &Setup, folder: &str) -> Result<Etcd, Failure> {
     Etcd::start(&setup.etcd, &setup.folder.join(folder)).await
 }
 
-/// The secrets that are worked on where nothing else is said.
+/// Returns the default data set.
 fn in_use(setup: &Setup) -> Secrets {
     secrets(setup.in_use as usize)
 }

@@ -1,4 +1,5 @@
-//! Puts, gets and logins through Vault's API, by the same clients at Conclave's leader and at OpenBao's, in turns.
+//! Compares Conclave with OpenBao on puts, gets and logins through Vault's API. The same clients call each
+//! leader, in interleaved rounds.
 
 use super::{
     conclave, in_use,
@@ -17,10 +18,10 @@ use crate::{
 use conclave_load::{Plan, Progress, Secrets, run as drive};
 use std::path::Path;
 
-/// How much faster than OpenBao Conclave is meant to be, and where that is said.
+/// The target throughput as a multiple of OpenBao's, and the summary line that reports it.
 type Target = (f64, About);
 
-/// What is done.
+/// The workloads, each with its label and target.
 const WORKS: [(VaultWork, &str, Option<Target>); 3] = [
     (VaultWork::Put, "put", Some((8.0, About::VaultPuts))),
     (VaultWork::Get, "get", Some((3.0, About::VaultGets))),
@@ -79,7 +80,7 @@ pub async fn run(options: &Options, program: &Path) -> Result<Section, Failure> 
     })
 }
 
-/// One round of such work at the leader.
+/// Runs one round of a workload on the leader.
 pub(super) async fn round_of<C: ServesVault>(
     cluster: &C,
     application: &Application,
@@ -98,7 +99,7 @@ pub(super) async fn round_of<C: ServesVault>(
     Ok(done)
 }
 
-/// Makes an application, and has it make each secret once.
+/// Sets up an application and creates each secret with its token.
 async fn ready<C: ServesVault>(cluster: &C, secrets: &Secrets) -> Result<Application, Failure> {
     say(format!(
         "{}: filling in {} secrets by Vault's API",
@@ -108,7 +109,7 @@ async fn ready<C: ServesVault>(cluster: &C, secrets: &Secrets) -> Result<Applica
     let (leader, _) = cluster.leading().await?;
     let mut root = VaultClient::new(leader.clone(), cluster.root_token().await?);
     let application = Application::make_with_role(&mut root).await?;
-    // Its other nodes would only hand on what they are asked.
+    // Use only the leader, because OpenBao's other nodes would just forward the requests.
     let callers = (0..FILLERS).map(|_| application.caller(&leader, secrets, VaultWork::Fill));
     let filling = Plan::of_operations(secrets.count() as u64);
     let filled = drive(filling, callers.collect(), Progress::default()).await;

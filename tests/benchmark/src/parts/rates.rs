@@ -1,4 +1,5 @@
-//! Put, get and poll beside etcd and the bare handler, in turns; put and get beside the same with few secrets in use as well.
+//! Measures put, get and poll throughput, interleaved with etcd and the bare handler. Puts and gets are also
+//! measured on a small data set.
 
 use super::{
     FEW_SECRETS,
@@ -17,7 +18,7 @@ use crate::{
 };
 use conclave_load::{Kind, Secrets};
 
-/// The programs, filled alike.
+/// The compared programs, loaded with the same data.
 pub(super) struct Peers {
     pub conclave: Conclave,
     pub etcd: Etcd,
@@ -25,14 +26,14 @@ pub(super) struct Peers {
     pub secrets: Secrets,
 }
 
-/// What is meant to be so many times as fast as etcd's.
+/// A target throughput as a multiple of etcd's.
 struct Goal {
     at: At,
     times: f64,
     about: About,
 }
 
-/// Measures the parts that are wanted, and writes each when it is done.
+/// Runs the selected benchmarks, and writes each section as it finishes.
 pub async fn run(options: &Options, report: &Report<'_>) -> Result<(), Failure> {
     let setup = &options.setup;
     let peers = Peers {
@@ -81,7 +82,7 @@ impl Peers {
         for Goal { at, times, about } in goals {
             let work = Work { kind, at };
             let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());
-            // At one place it is enough to see what it costs that more are in use.
+            // Measuring the small data set on the leader is enough to show the effect of its size.
             let mut of_few = (at == At::Leader).then(Rounds::default);
             for _ in 0..options.rounds {
                 if let Some(of_few) = &mut of_few {
@@ -96,7 +97,7 @@ impl Peers {
             table.row(row(&what, "etcd", &theirs));
             if let Some(of_few) = of_few {
                 table.row(row(&described(name, clients, at, &few), "conclave", &of_few));
-                // In a closed loop the time of an operation is one over the rate.
+                // In a closed loop, latency is inversely proportional to throughput.
                 let times = of_few.rate_ratio(&ours);
                 table.remark(format!(
                     "With {} secrets in use a {name} takes {times} × the time of one with {}.",
@@ -134,7 +135,7 @@ impl Peers {
     async fn beside_bare(&self, options: &Options) -> Result<Section, Failure> {
         let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());
         let work = Work::at_follower(Kind::Poll);
-        // The handler's secrets are all of version 1.
+        // All of the handler's secrets are at version 1.
         let (clients, of_bare) = (options.setup.clients, in_use(&options.setup));
         for _ in 0..options.rounds {
             ours.push(work.round(&self.conclave, &self.secrets, load(options)).await?);
@@ -171,7 +172,7 @@ impl Peers {
     }
 }
 
-/// Of a table with a [`row`] for each program.
+/// The headings of a table that is built with [`row`].
 pub(super) const HEADINGS: [&str; 8] = [
     "work",
     "program",
@@ -183,7 +184,7 @@ pub(super) const HEADINGS: [&str; 8] = [
     "errors",
 ];
 
-/// What a program did.
+/// Formats one program's results as a table row.
 pub(super) fn row(work: &str, program: &str, rounds: &Rounds) -> [String; 8] {
     [
         work.to_owned(),
@@ -201,7 +202,7 @@ pub(super) fn row(work: &str, program: &str, rounds: &Rounds) -> [String; 8] {
     ]
 }
 
-/// As fast as it goes.
+/// Returns a closed-loop load, which runs at maximum throughput.
 pub(super) fn load(options: &Options) -> Load {
     Load {
         clients: options.setup.clients,

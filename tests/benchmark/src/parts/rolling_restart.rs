@@ -1,5 +1,5 @@
-//! Each node in turn stopped (SIGTERM) and started again, when the one before serves, under load of clients as
-//! users have them: they know all nodes, and ask another when one is away.
+//! Measures a rolling restart under load. Each node gets SIGTERM and restarts once the previous one is ready.
+//! The load uses the real client, which knows all nodes and fails over between them.
 
 use super::{conclave, in_use};
 use crate::{
@@ -15,10 +15,10 @@ use conclave_load::{Driver, Pace, Plan, Progress, Secrets, run as drive};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A third each of puts, gets and polls.
+/// The total request rate: a third each of puts, gets and polls.
 const PER_SECOND: f64 = 600.0;
 const LEAD: Duration = Duration::from_secs(3);
-/// After a node serves again, and at the end.
+/// The pause after each node is ready again.
 const REST: Duration = Duration::from_secs(2);
 const KINDS: [&str; 3] = ["put", "get", "poll"];
 
@@ -59,14 +59,14 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     Ok(Section::new("rolling-restart", vec![table]))
 }
 
-/// One time round, for each kind.
+/// The results of one rolling restart, by kind of request.
 struct Round {
     succeeded: [usize; 3],
     failed: [usize; 3],
     pauses_ms: [f64; 3],
 }
 
-/// A client with all rights that knows all nodes.
+/// A client with full permissions that knows all nodes.
 struct User {
     client: Client,
     secrets: Secrets,
@@ -74,7 +74,7 @@ struct User {
     seen: Seen,
 }
 
-/// Clones share it.
+/// The times of successes and failures, by kind of request. Clones share them.
 #[derive(Clone, Default)]
 struct Seen {
     succeeded: [Moments; 3],

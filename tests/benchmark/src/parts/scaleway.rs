@@ -1,5 +1,5 @@
-//! An access by an API key through Scaleway's API beside a get by a certificate through setec's, of the same secrets from the
-//! same node, in turns.
+//! Compares reads through Scaleway's API with an API key against setec's API with a certificate. The rounds
+//! are interleaved, on the same secrets and node.
 
 use super::{
     conclave, in_use,

@@ -1,5 +1,5 @@
-//! A thousand open streams of the audit at the leader, while a thousand records a second are made there by puts;
-//! in turns with the same puts without any stream.
+//! Measures 1,000 puts per second on the leader with 1,000 open audit streams, interleaved with the same load
+//! without streams.
 
 use super::{
     conclave, in_use,
@@ -20,19 +20,19 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const STREAMS: usize = 1_000;
-/// Each is recorded once.
+/// Each put writes one audit entry.
 const PUTS_PER_S: f64 = 1_000.0;
-/// For what is still on its way when the load ends.
+/// Time for events that are still in flight when the load ends.
 const SETTLING: Duration = Duration::from_secs(2);
 
-/// The same puts, with or without streams.
+/// The results of one variant: with streams or without.
 #[derive(Default)]
 struct Side {
     rounds: Rounds,
     resident_mib: Vec<f64>,
 }
 
-/// What all streams of one round told.
+/// What all streams of one round delivered.
 struct Told {
     lags: Measured,
     disconnected: usize,
@@ -92,7 +92,7 @@ impl Side {
     }
 }
 
-/// When the records after one, and up to another, were made, in milliseconds since 1970.
+/// Returns the Unix times in milliseconds of the entries after `after`, up to and including `through`.
 async fn times_ms(client: &Client, after: u64, through: u64) -> Result<Vec<u64>, Failure> {
     let mut follower = client.follow_audit(StreamRequest {
         after: Some(after),

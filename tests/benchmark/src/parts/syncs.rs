@@ -1,5 +1,5 @@
-//! Syncs of all processes. Each is started under strace with a filter in the kernel, so that only the system
-//! calls that sync are stopped for, by clusters of their own: no other figure is taken of these.
+//! Counts each process's disk syncs. The processes run under strace with a seccomp filter, so that only sync
+//! calls stop them. That still slows them, so these clusters are used for no other benchmark.
 
 use super::{
     in_use,
@@ -96,7 +96,7 @@ fn new_folder(setup: &Setup) -> Result<PathBuf, Failure> {
     Ok(folder.canonicalize()?)
 }
 
-/// A program without slashes is looked for where the shell would.
+/// Resolves a program's path, searching `PATH` if it has no slash.
 fn absolute(program: &Path) -> Result<PathBuf, Failure> {
     if program.components().count() > 1 {
         return Ok(program.canonicalize()?);

@@ -1,4 +1,4 @@
-//! One round of one kind of work at some nodes of a cluster.
+//! Runs one round of one workload on some nodes of a cluster.
 
 use crate::{
     Failure,
@@ -16,29 +16,29 @@ pub enum At {
     All,
 }
 
-/// One kind of work.
+/// A workload: a kind of request and the nodes that receive it.
 #[derive(Clone, Copy, Debug)]
 pub struct Work {
     pub kind: Kind,
     pub at: At,
 }
 
-/// How much load, and for how long.
+/// The intensity and duration of a load.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     pub clients: u32,
-    /// `None`: each client asks again when it was answered.
+    /// The request rate. `None` is a closed loop: each client sends its next request when it has a response.
     pub per_second: Option<f64>,
     pub seconds: u32,
 }
 
 impl Work {
-    /// Clients at the leader.
+    /// A workload on the leader.
     pub fn at_leader(kind: Kind) -> Self {
         Self { kind, at: At::Leader }
     }
 
-    /// Clients at one follower.
+    /// A workload on one follower.
     pub fn at_follower(kind: Kind) -> Self {
         Self {
             kind,
@@ -46,7 +46,7 @@ impl Work {
         }
     }
 
-    /// As tables show it.
+    /// Returns the label in tables.
     pub fn name(self) -> &'static str {
         match self.kind {
             Kind::Put => "put",
@@ -56,10 +56,10 @@ impl Work {
         }
     }
 
-    /// Does it for one round. The servers' figures are the leader's first.
+    /// Runs one round. The leader comes first in the per-server figures.
     ///
     /// # Errors
-    /// When nothing succeeded, or there is no leader.
+    /// Fails if no operation succeeded or there is no leader.
     pub async fn round<C: Cluster>(
         self,
         cluster: &C,
@@ -86,14 +86,14 @@ impl Work {
     }
 }
 
-/// Such work as the first cell of a table has it: `put, 64 clients at the leader, 20,000 secrets`.
+/// Formats a row's label, as in `put, 64 clients at the leader, 20,000 secrets`.
 pub fn described(what: &str, clients: u32, at: At, secrets: &Secrets) -> String {
     let count = thousands(secrets.count() as f64);
     format!("{what}, {clients} clients at {}, {count} secrets", at.name())
 }
 
 impl At {
-    /// As tables show it.
+    /// Returns the label in tables.
     pub fn name(self) -> &'static str {
         match self {
             Self::Leader => "the leader",

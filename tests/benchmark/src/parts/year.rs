@@ -1,5 +1,5 @@
-//! What a year of the audit takes at a hundred records a second, by calculation from some that are made here: the disk
-//! of each node, a bundle with the proofs, and the time to export and to verify it.
+//! Extrapolates the cost of a year of audit log at 100 entries per second from a measured sample: each node's
+//! disk usage, the size of a bundle with proofs, and the time to export and verify it.
 
 use super::{conclave, in_use};
 use crate::{
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 const RECORDS_PER_S: f64 = 100.0;
 const DAY_S: f64 = 86_400.0;
 const YEAR_S: f64 = 365.0 * DAY_S;
-/// A hash of a proof in a bundle: 32 bytes in base64, quoted, and a comma.
+/// The size of one proof hash in a bundle: 32 bytes in base64, with quotes and a comma.
 const PROOF_HASH_BYTES: f64 = 47.0;
 const GIB: f64 = (1u64 << 30) as f64;
 
@@ -38,12 +38,12 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     let follower = (cluster.leader().await? + 1) % cluster.len();
     cluster.stop(follower).await?;
     let tables = state_tables(cluster.data_dir(follower))?;
-    // Records, their indexes, and the tree.
+    // These column families hold the entries, their indexes and the Merkle tree.
     let of_audit = tables.iter().filter(|(name, _)| name.starts_with("audit"));
     let stored_bytes: u64 = of_audit.map(|(_, bytes)| bytes).sum();
 
     let count = records as f64;
-    // Its proofs are longer: one hash more each time that the tree has twice as many records.
+    // A year's proofs are longer, by one hash for each doubling of the tree.
     let longer = ((YEAR_S * RECORDS_PER_S).log2().ceil() - count.log2().ceil()) * PROOF_HASH_BYTES;
     let mut table = Table::new(&["", "measured, for each record", "a day", "a year"]);
     for (what, bytes, later) in [
@@ -95,7 +95,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     Ok(Section::new("year", vec![table]))
 }
 
-/// Each reading is a record.
+/// Generates audit entries by reading secrets.
 async fn read_often(cluster: &Conclave, options: &Options) -> Result<(), Failure> {
     let secrets = in_use(&options.setup);
     fill(cluster, &secrets).await?;

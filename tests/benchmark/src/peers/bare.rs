@@ -1,5 +1,5 @@
-//! An axum handler that parses the same JSON as setec's get and answers 304, over the same TLS: what an
-//! unchanged poll could cost at least. It knows no caller, no rights and no secrets.
+//! The baseline for polls: an axum handler that parses the JSON of setec's get and returns 304, over the same
+//! TLS. It has no authorization and no secrets, so it shows the minimum cost of an unchanged poll.
 
 use super::{process::Process, site::Site};
 use crate::Failure;
@@ -18,14 +18,14 @@ use std::{ffi::OsString, net::SocketAddr, path::PathBuf, sync::Arc};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-/// The handler in a process of its own.
+/// The bare handler, running in its own process.
 pub struct Bare {
     process: Process,
     target: Target,
     _site: Site,
 }
 
-/// The arguments of that process.
+/// The arguments of the bare handler's process.
 #[derive(Args, Clone, Debug)]
 pub struct BareHandler {
     #[arg(long)]
@@ -39,10 +39,10 @@ pub struct BareHandler {
 }
 
 impl Bare {
-    /// Starts it, and waits until it answers.
+    /// Starts the handler and waits until it accepts connections.
     ///
     /// # Errors
-    /// When it does not.
+    /// Fails if it does not start in time.
     pub async fn start(folder: &std::path::Path) -> Result<Self, Failure> {
         let site = Site::make(folder, 1, &[])?;
         let node = site.node(0);
@@ -70,22 +70,22 @@ impl Bare {
         })
     }
 
-    /// Its process.
+    /// Returns the handler's PID.
     pub fn pid(&self) -> u32 {
         self.process.pid()
     }
 
-    /// A client that polls.
+    /// Returns a client that polls the handler.
     pub fn polling(&self, secrets: &Secrets) -> Caller {
         Caller::working(self.target.clone(), secrets.clone(), Kind::Poll, 0)
     }
 }
 
 impl BareHandler {
-    /// Serves until it is killed.
+    /// Serves until the process is killed.
     ///
     /// # Errors
-    /// When it cannot listen, or has no certificate.
+    /// Fails if it cannot listen or load its certificate.
     pub async fn serve(self) -> Result<(), Failure> {
         let listener = TcpListener::bind(self.listen).await?;
         let acceptor = TlsAcceptor::from(Arc::new(self.tls()?));
@@ -95,7 +95,7 @@ impl BareHandler {
             tcp.set_nodelay(true)?;
             let (acceptor, service) = (acceptor.clone(), service.clone());
             tokio::spawn(async move {
-                // Who breaks off is seen by the generator.
+                // The load generator reports failed connections.
                 let Ok(tls) = acceptor.accept(tcp).await else {
                     return;
                 };

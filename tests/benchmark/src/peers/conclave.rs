@@ -1,5 +1,6 @@
-//! Three nodes as in production: callers without a certificate are nobody. All limits and intervals are the
-//! defaults but those of one principal and of one address, for here one is all the load.
+//! A three-node Conclave cluster in production mode, where callers need a certificate. All settings are the
+//! defaults, except that the limits per principal and per address are raised, because one caller generates
+//! all the load.
 
 use super::{Cluster, NODES, PATIENCE, ServesVault, eventually, run_number, site::Site};
 use crate::Failure;
@@ -28,10 +29,10 @@ const SETTINGS: [(&str, &str); 4] = [
 ];
 
 impl Conclave {
-    /// Starts three nodes without any data, with these settings beside the usual ones, and waits until they serve.
+    /// Starts three empty nodes with these extra settings, and waits until they are ready.
     ///
     /// # Errors
-    /// When they do not.
+    /// Fails if they do not become ready.
     pub async fn start(program: &Path, folder: &Path, settings: &[(&str, &str)]) -> Result<Self, Failure> {
         let site = Site::make(folder, NODES, &[&SETTINGS, settings].concat())?;
         let mut cluster = Self {
@@ -48,24 +49,24 @@ impl Conclave {
         Ok(cluster)
     }
 
-    /// A client with all rights, as users have it: it knows all nodes, and asks another when one is away.
+    /// Returns the real client, with full permissions. It fails over between all nodes.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// How many records the audit has.
+    /// Returns the number of audit entries.
     ///
     /// # Errors
-    /// When no node answers.
+    /// Fails if no node responds.
     pub async fn records(&self) -> Result<u64, Failure> {
         let request = AuditCheckpointRequest::default();
         Ok(self.client.audit_checkpoint(&request).await?.size)
     }
 
-    /// Runs a command of the program as its users do, who have all rights. Returns what it printed.
+    /// Runs a CLI command with full permissions and returns its output.
     ///
     /// # Errors
-    /// When it fails.
+    /// Fails if the command does.
     pub async fn command(&self, arguments: &[&str]) -> Result<String, Failure> {
         let settings = self.site.settings();
         let (certificate, key) = settings.identity.ok_or("a client has a certificate")?;
@@ -84,10 +85,10 @@ impl Conclave {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// Gives a principal rights to all secrets, from now on.
+    /// Grants a principal these actions on all secrets, and waits until every node has reloaded its grants.
     ///
     /// # Errors
-    /// When the nodes cannot be told.
+    /// Fails if a node does not reload them.
     pub async fn grant(&mut self, principal: &str, actions: &[&str]) -> Result<(), Failure> {
         let path = self.site.layout.grants();
         let granted = format!("{principal:?} = [{{ action = {actions:?}, secret = [\"*\"] }}]\n");
@@ -107,30 +108,30 @@ impl Conclave {
         Ok(())
     }
 
-    /// What clients of all nodes are made from.
+    /// Returns the client settings for all nodes.
     pub fn settings(&self) -> Settings {
         self.site.settings()
     }
 
-    /// Where all files of the cluster lie.
+    /// Returns the directory of the cluster's files.
     pub fn path(&self) -> &Path {
         self.site.path()
     }
 
-    /// A node, for connections that the generator does not make.
+    /// Returns a node's address and TLS settings, for custom connections.
     pub fn target(&self, node: usize) -> &Target {
         &self.targets[node]
     }
 
-    /// A node's name, as the membership shows it.
+    /// Returns a node's name in the membership.
     pub fn node_name(&self, node: usize) -> &str {
         &self.site.node(node).name
     }
 
-    /// SIGTERM, and waits until the process is gone.
+    /// Sends SIGTERM and waits for the exit.
     ///
     /// # Errors
-    /// When it does not end by itself, or not well.
+    /// Fails if the node does not exit cleanly.
     pub async fn stop(&mut self, node: usize) -> Result<(), Failure> {
         let mut process = self.processes[node].take().ok_or("the node is down")?;
         let stopped = process.stop(PATIENCE).await;
@@ -141,10 +142,10 @@ impl Conclave {
         }
     }
 
-    /// Waits until a node answers reads, as well as all others do.
+    /// Waits until a node is unsealed, knows the leader and returns the secret `name`.
     ///
     /// # Errors
-    /// When it does not within [`PATIENCE`].
+    /// Fails after [`READY_TIMEOUT`].
     pub async fn wait_until_node_serves(&self, node: usize, name: &str) -> Result<(), Failure> {
         let client = self.client.at(node).with_timeout(ASK_TIMEOUT);
         eventually("a node that was started again", async || {

@@ -1,7 +1,7 @@
-//! Three nodes of etcd 3.4 with TLS for clients and peers and certificates on both sides; all else is its
-//! default, fsync and linearizable reads included.
+//! A three-node etcd 3.4 cluster with mutual TLS for clients and peers. Everything else is the default,
+//! including fsync and linearizable reads.
 //!
-//! The numbers of fields are those of its `rpc.proto` and `kv.proto`.
+//! The field numbers come from etcd's `rpc.proto` and `kv.proto`.
 
 use super::{
     Cluster, NODES, eventually, grpc::GrpcConnection, process::Process, protobuf, run_number, site::Site,
@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Beside each node's configuration.
+/// The file name of each node's certificate, next to its configuration.
 const CERTIFICATE: &str = "etcd.pem";
 const KEY: &str = "etcd.key";
 
@@ -43,10 +43,10 @@ enum Task {
 }
 
 impl Etcd {
-    /// Starts three nodes without any data, and waits until they serve.
+    /// Starts three empty nodes and waits until they are ready.
     ///
     /// # Errors
-    /// When they do not.
+    /// Fails if they do not become ready.
     pub async fn start(program: &Path, folder: &Path) -> Result<Self, Failure> {
         let site = Site::make(folder, NODES, &[])?;
         issue_certificates(&site)?;
@@ -98,7 +98,8 @@ impl Etcd {
         with_values.chain(flags.map(OsString::from)).collect()
     }
 
-    /// Those of clients and of nodes, for its gateway shows a node's.
+    /// The file with both the client CA and the node CA, because etcd's gateway connects with a node's
+    /// certificate.
     fn clients_authorities(&self) -> PathBuf {
         self.site.path().join("all-ca.pem")
     }
@@ -114,8 +115,8 @@ impl Etcd {
     }
 }
 
-/// Gives each node a certificate for its address. Its peers want that, and etcd's own gateway makes a client's of it, so
-/// that it has to be good for both; Conclave's nodes have none such.
+/// Issues each node a certificate for its IP address, which etcd's peers require. etcd's gateway also uses it
+/// as a client certificate, so it needs both key usages. Conclave's node certificates do not fit.
 fn issue_certificates(site: &Site) -> Result<(), Failure> {
     let authority = fs::read_to_string(site.layout.authority())?;
     let authority_key = fs::read_to_string(site.path().join("node-ca.key"))?;
@@ -220,7 +221,7 @@ impl EtcdCaller {
             .map(drop)
     }
 
-    /// Linearizable, for nothing says otherwise.
+    /// Reads a key. Range requests are linearizable by default.
     async fn get(&mut self, index: usize) -> Result<(), String> {
         let request = protobuf::message(&[(1, self.secrets.name(index).as_bytes())]);
         let answer = self.connection.call("/etcdserverpb.KV/Range", &request).await?;
@@ -248,7 +249,7 @@ impl Driver for EtcdCaller {
     }
 }
 
-/// Who answers, and whom it follows.
+/// The ID of the responding member, and of its leader.
 struct Status {
     member_id: u64,
     leader: u64,

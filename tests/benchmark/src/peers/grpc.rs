@@ -1,6 +1,6 @@
-//! One connection over TLS that speaks gRPC: HTTP/2, a message in a frame of its own, the status in the
-//! trailers (<https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>). One request at a time, as the
-//! generator's other connections.
+//! A minimal gRPC client: HTTP/2 over TLS, length-prefixed messages, and the status in the trailers
+//! (<https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>). Like the load generator's other
+//! connections, it sends one request at a time.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use conclave_load::Target;
@@ -13,33 +13,33 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::{fmt::Display, time::Duration};
 use tokio::time::timeout;
 
-/// For connecting, and for one answer; as the generator's own.
+/// The timeout for connecting and for one response, the same as the load generator's.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// After a connection failed.
+/// The delay after a failed call.
 const PAUSE: Duration = Duration::from_millis(50);
 const ANSWER_LIMIT_BYTES: usize = 4 << 20;
-/// Whether it is compressed, and its length.
+/// The message prefix: a compression flag and the length.
 const FRAME_HEAD_BYTES: usize = 5;
 
-/// Made when it is first used, and made again after it failed.
+/// A gRPC connection that is opened on first use and reopened after a failure.
 pub struct GrpcConnection {
     target: Target,
     sender: Option<SendRequest<Full<Bytes>>>,
 }
 
 impl GrpcConnection {
-    /// HTTP/2, as ALPN names it.
+    /// The ALPN name of HTTP/2.
     pub const HTTP_2: &str = "h2";
 
-    /// Connects to nothing yet.
+    /// Creates a client without connecting.
     pub fn new(target: Target) -> Self {
         Self { target, sender: None }
     }
 
-    /// Calls a method such as `/etcdserverpb.KV/Put` with one message, and returns the answer's.
+    /// Calls a unary method such as `/etcdserverpb.KV/Put` and returns the response message.
     ///
     /// # Errors
-    /// In words, when there was no answer, or one with another status than OK.
+    /// Returns a description if there is no response or its status is not OK.
     pub async fn call(&mut self, method: &str, message: &[u8]) -> Result<Bytes, String> {
         let answered = timeout(PATIENCE, self.try_call(method, message)).await;
         let answer = answered.unwrap_or_else(|_| Err("no answer for 60 s".into()));
@@ -70,7 +70,7 @@ impl GrpcConnection {
             .collect()
             .await
             .map_err(|error| error.to_string())?;
-        // An answer without a message has its status in the headers.
+        // A response without a message has its status in the headers.
         check_status(body.trailers().unwrap_or(&head.headers))?;
         unframed(body.to_bytes())
     }
@@ -81,7 +81,7 @@ async fn speak_http_2(target: &Target) -> Result<SendRequest<Full<Bytes>>, Strin
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(tls))
         .await
         .map_err(said)?;
-    // It ends with its sender; how is seen by the request that it failed.
+    // The task ends when the sender is dropped. Its errors surface in the failed request.
     tokio::spawn(async move { drop(connection.await) });
     Ok(sender)
 }

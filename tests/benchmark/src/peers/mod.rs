@@ -1,21 +1,21 @@
-//! The programs that are compared: three nodes of Conclave, of etcd and of OpenBao, and one bare handler.
+//! The measured programs: three-node clusters of Conclave, etcd and OpenBao, and one bare HTTP handler.
 //!
-//! Certificates, keys and ports of all of them are made by the same code, Conclave's (`site`): the same
-//! kinds of keys, TLS 1.3, and clients that show a certificate. Each client has one connection.
+//! The same code (`site`) generates the certificates, keys and ports for all of them, so they use the same
+//! key types, TLS 1.3 and client certificates. Each client has one connection.
 //!
-//! | file       | idea                                                              |
-//! |------------|-------------------------------------------------------------------|
-//! | `site`     | certificates, ports and folders of a program's nodes               |
-//! | `process`  | a program that is not `conclave server`, as a process of its own   |
-//! | `conclave` | three nodes as in production                                       |
-//! | `openbao`  | three nodes of OpenBao                                             |
-//! | `vault`    | clients of Vault's API, which both serve                           |
-//! | `scaleway` | clients of Scaleway's API                                          |
-//! | `tailnet`  | callers of Tailscale's API, and machines that join                 |
-//! | `etcd`     | three nodes with TLS for clients and peers                         |
-//! | `grpc`     | one connection that speaks gRPC                                    |
-//! | `protobuf` | the little of Protocol Buffers that etcd's messages need          |
-//! | `bare`     | an axum handler that parses setec's get and answers 304            |
+//! | module | purpose |
+//! |---|---|
+//! | `site` | the certificates, ports and directories of a program's nodes |
+//! | `process` | a child process other than `conclave server` |
+//! | `conclave` | a Conclave cluster in production mode |
+//! | `openbao` | an OpenBao cluster |
+//! | `vault` | clients of Vault's API, which both of those serve |
+//! | `scaleway` | clients of Scaleway's API |
+//! | `tailnet` | clients of Tailscale's API, and device enrollment |
+//! | `etcd` | an etcd cluster |
+//! | `grpc` | a minimal gRPC client |
+//! | `protobuf` | the subset of Protocol Buffers that etcd's messages need |
+//! | `bare` | an axum handler that parses setec's get and returns 304 |
 
 mod bare;
 mod conclave;
@@ -44,56 +44,56 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-/// A cluster of three nodes that can be filled, driven and hurt.
+/// A three-node cluster that can be loaded with data, benchmarked and killed.
 pub trait Cluster {
-    /// One of its clients.
+    /// The load generator's driver for this program.
     type Caller: Driver;
 
-    /// As tables show it.
+    /// Returns the program's label in tables.
     fn name(&self) -> &'static str;
 
-    /// A node's process.
+    /// Returns a node's PID.
     fn pid(&self, node: usize) -> u32;
 
-    /// What a node stores.
+    /// Returns a node's data directory.
     fn data_dir(&self, node: usize) -> &Path;
 
-    /// Which node leads.
+    /// Returns the index of the leader.
     ///
     /// # Errors
-    /// When none does, or they do not agree, after a minute.
+    /// Fails if the nodes do not agree on a leader within [`READY_TIMEOUT`].
     async fn leader(&self) -> Result<usize, Failure>;
 
-    /// A client of one node that makes each secret once.
+    /// Returns a client of one node that creates each secret once.
     fn filling(&self, node: usize, secrets: &Secrets) -> Self::Caller;
 
-    /// A client of one node that works on secrets which are there.
+    /// Returns a client of one node that sends requests for existing secrets.
     fn working(&self, node: usize, secrets: &Secrets, kind: Kind) -> Self::Caller;
 
-    /// `kill -9`.
+    /// Kills a node with SIGKILL.
     async fn kill(&mut self, node: usize);
 
-    /// Starts a node that is down.
+    /// Starts a stopped node.
     ///
     /// # Errors
-    /// When the process cannot be started.
+    /// Fails if the process cannot be started.
     fn start_node(&mut self, node: usize) -> Result<(), Failure>;
 
-    /// Waits until every node serves and follows one leader.
+    /// Waits until every node is ready and follows the same leader.
     ///
     /// # Errors
-    /// When they do not within [`PATIENCE`].
+    /// Fails after [`READY_TIMEOUT`].
     async fn wait_until_serving(&self) -> Result<(), Failure>;
 
-    /// How many nodes it has.
+    /// Returns the number of nodes.
     fn len(&self) -> usize {
         NODES
     }
 
-    /// All processes, the leader's first.
+    /// Returns all PIDs, with the leader's first.
     ///
     /// # Errors
-    /// When none leads.
+    /// Fails if there is no leader.
     async fn pids_from_leader(&self) -> Result<Vec<u32>, Failure> {
         let leader = self.leader().await?;
         let nodes = (0..self.len()).map(|offset| (leader + offset) % self.len());
@@ -101,25 +101,25 @@ pub trait Cluster {
     }
 }
 
-/// Nodes of each cluster.
+/// The number of nodes in each cluster.
 const NODES: usize = 3;
-/// For a cluster to form, or a node to come back.
+/// How long a cluster may take to form, or a node to come back.
 pub const PATIENCE: Duration = Duration::from_secs(180);
-/// Between two looks.
+/// The interval at which a condition is polled.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Nodes in turn, as many as there are clients.
+/// Assigns clients to nodes round-robin.
 pub fn spread_over(nodes: &[usize], clients: u32) -> impl Iterator<Item = usize> {
     nodes.iter().copied().cycle().take(clients as usize)
 }
 
-/// A number that tells a run's values from another's.
+/// Returns a number that makes this run's values differ from other runs'.
 pub fn run_number() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| since.as_nanos() as u64)
 }
 
-/// Asks until there is an answer.
+/// Retries until it succeeds or [`READY_TIMEOUT`] has passed.
 async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T, Failure>) -> Result<T, Failure> {
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {
@@ -133,11 +133,11 @@ async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T, Failu
     }
 }
 
-/// A script that starts a program, as the same process, and has each of its syncs written as a line into
-/// `FOLDER/syncs.PID`. Other system calls are not stopped for.
+/// Writes a wrapper script that executes `program` under strace, keeping its PID, and logs each sync as a
+/// line in `FOLDER/syncs.PID`. Other system calls are not traced.
 ///
 /// # Errors
-/// When it cannot be written.
+/// Fails if the script cannot be written.
 pub fn counting_syncs(program: &Path, folder: &Path) -> Result<PathBuf, Failure> {
     use std::os::unix::fs::PermissionsExt;
     let script = folder.join("counting-syncs");
@@ -152,13 +152,13 @@ pub fn counting_syncs(program: &Path, folder: &Path) -> Result<PathBuf, Failure>
     Ok(script)
 }
 
-/// How many syncs a process has made, that was started so.
+/// Counts the syncs of a process that was started with [`counting_syncs`].
 ///
 /// # Errors
-/// When nothing was written about it.
+/// Fails if there is no trace of that process.
 pub fn syncs(folder: &Path, pid: u32) -> Result<usize, Failure> {
     let path = folder.join(format!("syncs.{pid}"));
     let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    // One that is interrupted by another thread's has two lines; the second is not its beginning.
+    // A call that another thread interrupts has two lines. Count only the first.
     Ok(text.lines().filter(|line| !line.contains("resumed>")).count())
 }

@@ -1,4 +1,5 @@
-//! Three nodes of OpenBao 2.6 with TLS, its own Raft storage and one audit device, a file; all else is its default.
+//! A three-node OpenBao 2.6 cluster with TLS, integrated Raft storage and one file audit device. Everything
+//! else is the default.
 
 use super::{
     NODES, eventually,
@@ -24,14 +25,14 @@ pub struct OpenBao {
     site: Site,
 }
 
-/// With which each node unseals itself. Nothing but figures is kept in it.
+/// The static key with which each node unseals itself. The cluster holds only benchmark data.
 const SEAL_KEY: &str = "00000000000000000000000000000000000000000000000000000000000000be";
 
 impl OpenBao {
-    /// Starts three nodes without any data, and waits until all of them vote and serve.
+    /// Starts three empty nodes and waits until all are voters and ready.
     ///
     /// # Errors
-    /// When they do not.
+    /// Fails if they do not become ready.
     pub async fn start(program: &Path, folder: &Path) -> Result<Self, Failure> {
         let program = fs::canonicalize(program).map_err(|error| format!("{}: {error}", program.display()))?;
         let site = Site::make(folder, NODES, &[])?;
@@ -44,7 +45,7 @@ impl OpenBao {
         for node in 0..NODES {
             cluster.processes.push(start_node(&program, &cluster.site, node)?);
         }
-        // The first one makes the cluster; the others join it.
+        // Initialize the first node. The others join it.
         let initialized = eventually("OpenBao's first node", async || {
             let wanted = r#"{"recovery_shares":1,"recovery_threshold":1}"#;
             Ok(cluster.client(0).post("sys/init", wanted).await?)
@@ -65,7 +66,7 @@ impl OpenBao {
             }
         })
         .await?;
-        // Conclave's has it from the start.
+        // Conclave has this mount by default.
         let mut root = cluster.client(0);
         root.post("sys/mounts/secret", r#"{"type":"kv-v2"}"#).await?;
         eventually("OpenBao's secret/", async || {
@@ -91,7 +92,7 @@ fn start_node(program: &Path, site: &Site, node: usize) -> Result<Process, Failu
     fs::create_dir_all(&own.data_dir)?;
     let config = site.file(node, "openbao.hcl");
     fs::write(&config, configuration(site, node)?)?;
-    // The audit device's file has to be named alike at all nodes: each has a folder of its own.
+    // The audit file must have the same path on all nodes, so each gets its own working directory.
     let arguments: [OsString; 6] = [
         "--chdir".into(),
         own.data_dir.clone().into(),
@@ -185,7 +186,7 @@ struct Members {
     servers: Vec<Member>,
 }
 
-/// A node as the cluster sees it.
+/// A member of the Raft configuration.
 #[derive(Deserialize)]
 struct Member {
     node_id: String,

@@ -1,4 +1,4 @@
-//! A program that is not `conclave server`, as a process of its own. It ends with us, however we end.
+//! A child process other than `conclave server`. It is killed when the benchmark exits, for whatever reason.
 
 use crate::Failure;
 use std::{
@@ -9,17 +9,17 @@ use std::{
 };
 use tokio::process::Child;
 
-/// Killed when dropped.
+/// A child process that is killed on drop.
 pub struct Process {
     child: Child,
     pid: u32,
 }
 
 impl Process {
-    /// Starts it, with all that it says appended to a file.
+    /// Starts a program and appends its output to the file `log`.
     ///
     /// # Errors
-    /// When there is no such program, or the file cannot be written.
+    /// Fails if it cannot be started or the file cannot be opened.
     pub fn start(program: &Path, arguments: &[OsString], log: &Path) -> Result<Self, Failure> {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
         let mut command = Command::new("setpriv");
@@ -38,14 +38,14 @@ impl Process {
         Ok(Self { child, pid })
     }
 
-    /// Its id.
+    /// Returns the PID.
     pub fn pid(&self) -> u32 {
         self.pid
     }
 
-    /// `kill -9`, and waits until it is gone.
+    /// Sends SIGKILL and waits for the exit.
     pub async fn kill(mut self) {
-        // Only one that is gone already cannot be killed.
+        // This fails only if the process has already exited.
         let _ = self.child.kill().await;
     }
 }

@@ -1,10 +1,10 @@
-//! The little of Protocol Buffers that etcd's messages need
-//! (<https://protobuf.dev/programming-guides/encoding/>): fields of bytes written, and fields found. No
-//! code is generated from schemas, for what generates it would be larger than this.
+//! The subset of Protocol Buffers that etcd's messages need
+//! (<https://protobuf.dev/programming-guides/encoding/>): writing byte fields and finding fields. A code
+//! generator would be a larger dependency than this file.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// A message of fields of bytes, in the order given: (number, bytes).
+/// Encodes `(field number, bytes)` pairs as a message, in the given order.
 pub fn message(fields: &[(u8, &[u8])]) -> Bytes {
     let mut message = BytesMut::new();
     for (number, bytes) in fields {
@@ -22,10 +22,10 @@ pub enum Value<'a> {
     Bytes(&'a [u8]),
 }
 
-/// Every field with this number, in order.
+/// Returns every occurrence of a field, in order.
 ///
 /// # Errors
-/// When it is no message.
+/// Fails if the message is malformed.
 pub fn fields(mut message: &[u8], wanted: u64) -> Result<Vec<Value<'_>>, String> {
     let mut found = Vec::new();
     while !message.is_empty() {
@@ -47,10 +47,10 @@ pub fn fields(mut message: &[u8], wanted: u64) -> Result<Vec<Value<'_>>, String>
     Ok(found)
 }
 
-/// The number in a field; 0 where there is none, as everywhere in version 3.
+/// Returns a varint field, or proto3's default of 0 if it is absent.
 ///
 /// # Errors
-/// When it is no message.
+/// Fails if the message is malformed or the field has another type.
 pub fn number(message: &[u8], wanted: u64) -> Result<u64, String> {
     match fields(message, wanted)?.last() {
         Some(Value::Number(number)) => Ok(*number),
@@ -59,10 +59,10 @@ pub fn number(message: &[u8], wanted: u64) -> Result<u64, String> {
     }
 }
 
-/// The bytes, or message, in a field; empty where there is none.
+/// Returns a bytes or message field, which is empty if it is absent.
 ///
 /// # Errors
-/// When it is no message.
+/// Fails if the message is malformed or the field has another type.
 pub fn bytes(message: &[u8], wanted: u64) -> Result<&[u8], String> {
     match fields(message, wanted)?.last() {
         Some(Value::Bytes(bytes)) => Ok(bytes),

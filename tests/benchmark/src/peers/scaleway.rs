@@ -1,4 +1,4 @@
-//! A client of Scaleway's API, which knows its secrets by their ids, as that API's programs do.
+//! Clients of Scaleway's API. They address secrets by ID, as Scaleway's own clients do.
 
 use super::Conclave;
 use crate::Failure;
@@ -9,14 +9,14 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::{collections::HashMap, sync::Arc};
 
-/// Who holds an API key, and lists secrets with it.
+/// A client that lists secrets with an API key.
 pub struct ScalewayLister {
     connection: Connection,
     key: String,
     project: String,
 }
 
-/// Who holds an API key, and the ids of the secrets.
+/// An API key, and the IDs of the secrets that it reads.
 #[derive(Clone)]
 pub struct ScalewayHolder {
     key: Arc<str>,
@@ -46,10 +46,10 @@ struct Listed {
 }
 
 impl ScalewayLister {
-    /// Makes a key that reads, for a client of this node.
+    /// Creates a read-only API key and a client of this node.
     ///
     /// # Errors
-    /// When it is refused.
+    /// Fails if the key cannot be created.
     pub async fn make(cluster: &Conclave, target: &Target) -> Result<Self, Failure> {
         let made = ["--json", "keys", "create-scaleway", "--permission", "read"];
         let made: Value = serde_json::from_str(&cluster.command(&made).await?)?;
@@ -64,10 +64,10 @@ impl ScalewayLister {
         })
     }
 
-    /// Takes a page of a hundred secrets, and answers how many are on it.
+    /// Fetches a page of up to 100 secrets and returns its length.
     ///
     /// # Errors
-    /// When it is refused.
+    /// Fails if the request does.
     pub async fn count_page(&mut self, query: &str) -> Result<usize, Failure> {
         Ok(self.page(query).await?.secrets.len())
     }
@@ -84,10 +84,10 @@ impl ScalewayLister {
 }
 
 impl ScalewayHolder {
-    /// Makes a key that reads, and looks up the secrets' ids with it.
+    /// Creates a read-only API key and looks up the secrets' IDs.
     ///
     /// # Errors
-    /// When either is refused, or a secret is missing.
+    /// Fails if a request does, or a secret is missing.
     pub async fn make(cluster: &Conclave, leader: &Target, secrets: &Secrets) -> Result<Self, Failure> {
         let mut lister = ScalewayLister::make(cluster, leader).await?;
         let mut ids = HashMap::new();
@@ -105,7 +105,7 @@ impl ScalewayHolder {
         })
     }
 
-    /// One of its processes, which accesses the secrets' versions at a node.
+    /// Returns a client of one node that reads the secrets with this key.
     pub fn caller(&self, target: &Target, secrets: &Secrets) -> ScalewayCaller {
         ScalewayCaller {
             connection: Connection::new(target.clone()),

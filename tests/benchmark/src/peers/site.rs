@@ -1,5 +1,5 @@
-//! Certificates, ports and folders of a program's nodes, made anew: those of a cluster of Conclave's, which
-//! serve the other programs as well.
+//! Generates fresh certificates, ports and directories for a cluster. The layout is Conclave's, and the other
+//! programs reuse it.
 
 use crate::Failure;
 use conclave_client::Settings;
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-/// A folder with everything that nodes need before they start.
+/// A directory with everything that nodes need in order to start.
 pub struct Site {
     pub layout: Layout,
     folder: Folder,
@@ -18,10 +18,10 @@ pub struct Site {
 }
 
 impl Site {
-    /// Makes it. What an earlier one left in the folder is deleted.
+    /// Generates the files, and deletes those of an earlier run.
     ///
     /// # Errors
-    /// When the folder holds something else, or cannot be written to.
+    /// Fails if the directory holds unrelated files or cannot be written.
     pub fn make(folder: &Path, nodes: usize, settings: &[(&str, &str)]) -> Result<Self, Failure> {
         let folder = Folder::open(folder)?;
         folder.empty()?;
@@ -43,22 +43,22 @@ impl Site {
         })
     }
 
-    /// Where it lies, absolute.
+    /// Returns the directory's absolute path.
     pub fn path(&self) -> &Path {
         self.folder.path()
     }
 
-    /// A node's.
+    /// Returns a node's paths and ports.
     pub fn node(&self, node: usize) -> &NodeLayout {
         &self.layout.nodes()[node]
     }
 
-    /// A file beside a node's configuration.
+    /// Returns the path of a file next to a node's configuration.
     pub fn file(&self, node: usize, name: &str) -> PathBuf {
         self.node(node).config.with_file_name(name)
     }
 
-    /// What clients of all nodes are made from.
+    /// Returns the client settings for all nodes.
     pub fn settings(&self) -> Settings {
         Settings {
             addresses: self.layout.nodes().iter().map(NodeLayout::api).collect(),
@@ -68,10 +68,10 @@ impl Site {
         }
     }
 
-    /// Each node, for a generator that speaks this protocol.
+    /// Returns each node as a target of the load generator, with this ALPN protocol.
     ///
     /// # Errors
-    /// When a certificate cannot be used.
+    /// Fails if a certificate cannot be used.
     pub fn targets(&self, protocol: &str) -> Result<Vec<Target>, Failure> {
         Ok(Target::all(&self.settings(), protocol)?)
     }

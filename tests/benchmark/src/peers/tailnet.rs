@@ -1,4 +1,5 @@
-//! Callers of Tailscale's API, and machines that join, as their programs do it: each makes a key pair of its own.
+//! Clients of Tailscale's API, and clients that enroll devices. Like a real device, each enrollment generates
+//! its own key pair.
 
 use super::{Conclave, ServesVault, run_number};
 use crate::Failure;
@@ -10,39 +11,39 @@ use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 use std::{fs, path::Path, sync::Arc};
 
-/// Who holds an API key that may do everything in this API.
+/// An API key with full access to Tailscale's API.
 #[derive(Clone)]
 pub struct Tailnet {
     key: Arc<str>,
 }
 
-/// One of its programs at a node, which makes keys.
+/// A client of one node that creates auth keys.
 pub struct KeyMaker {
     connection: Connection,
     tailnet: Tailnet,
 }
 
-/// One program at a node that has machines join, each with a name of its own.
+/// A client of one node that enrolls devices, each with a unique name.
 pub struct Joiner {
     connection: Connection,
     auth_key: Arc<str>,
     run: u64,
 }
 
-/// A machine that joined, for connections that it makes.
+/// An enrolled device, with the targets through which it connects.
 pub struct Machine {
     pub id: String,
     pub targets: Vec<Target>,
 }
 
-/// What machines are tagged with that these keys let in.
+/// The tag of the devices that enroll with these auth keys.
 pub const TAG: &str = "tag:bench";
 
 impl Tailnet {
-    /// Makes the key, as an operator does.
+    /// Creates the API key with the CLI.
     ///
     /// # Errors
-    /// When it is refused.
+    /// Fails if the command does.
     pub async fn make(cluster: &Conclave) -> Result<Self, Failure> {
         let made = ["--json", "keys", "create-api", "--scope", "all"];
         let made: Value = serde_json::from_str(&cluster.command(&made).await?)?;
@@ -51,27 +52,27 @@ impl Tailnet {
         })
     }
 
-    /// Makes a key that lets in as many machines as come.
+    /// Creates a reusable auth key.
     ///
     /// # Errors
-    /// When it is refused.
+    /// Fails if the request does.
     pub async fn auth_key(&self, cluster: &Conclave) -> Result<Arc<str>, Failure> {
         let mut connection = Connection::new(cluster.leading().await?.0);
         let made = self.ask(&mut connection, Method::POST, KEYS, &key(true)).await?;
         Ok(text(&made, "key")?.into())
     }
 
-    /// Deletes a machine.
+    /// Deletes a device.
     ///
     /// # Errors
-    /// When it is refused.
+    /// Fails if the request does.
     pub async fn delete(&self, connection: &mut Connection, machine: &Machine) -> Result<(), Failure> {
         let path = format!("/api/v2/device/{}", machine.id);
         self.ask(connection, Method::DELETE, &path, &Value::Null).await?;
         Ok(())
     }
 
-    /// Who makes keys, each for one machine.
+    /// Returns a client that creates single-use auth keys.
     pub fn key_maker(&self, target: &Target) -> KeyMaker {
         KeyMaker {
             connection: Connection::new(target.clone()),
@@ -109,7 +110,7 @@ impl Driver for KeyMaker {
 }
 
 impl Joiner {
-    /// One at a node.
+    /// Creates a client of one node.
     pub fn new(target: &Target, auth_key: &Arc<str>) -> Self {
         Self {
             connection: Connection::new(target.clone()),
@@ -118,10 +119,11 @@ impl Joiner {
         }
     }
 
-    /// Has one machine join that is to call the nodes which these settings name, with files in this folder.
+    /// Enrolls one device that will call the nodes in `settings`, and writes its certificate and key into
+    /// `folder`.
     ///
     /// # Errors
-    /// When it is refused, or its files cannot be used.
+    /// Fails if the enrollment does, or the files cannot be used.
     pub async fn machine(&mut self, settings: &Settings, folder: &Path) -> Result<Machine, Failure> {
         self.run = run_number();
         let (key_pair, joined) = self.join(0).await?;

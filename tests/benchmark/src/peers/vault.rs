@@ -1,4 +1,4 @@
-//! Clients of Vault's API, which Conclave's nodes and OpenBao's both serve.
+//! Clients of Vault's API, which both Conclave and OpenBao serve.
 
 use super::run_number;
 use crate::Failure;
@@ -7,50 +7,50 @@ use conclave_load::{Connection, Driver, Secrets, Target};
 use hyper::Request;
 use serde_json::{Value, json};
 
-/// A cluster that serves it.
+/// A cluster that serves Vault's API.
 pub trait ServesVault {
-    /// As tables show it.
+    /// The program's label in tables.
     const PROGRAM: &'static str;
 
-    /// Where its leader is, and all processes, the leader's first.
+    /// Returns the leader as a target, and all PIDs with the leader's first.
     ///
     /// # Errors
-    /// When none leads.
+    /// Fails if there is no leader.
     async fn leading(&self) -> Result<(Target, Vec<u32>), Failure>;
 
-    /// A token that may do everything.
+    /// Returns a root token.
     ///
     /// # Errors
-    /// When it cannot be had.
+    /// Fails if none can be obtained.
     async fn root_token(&self) -> Result<String, Failure>;
 }
 
-/// Somebody who holds a token, and has one connection.
+/// A client with a token and one connection.
 pub struct VaultClient {
     connection: Connection,
     token: String,
 }
 
-/// What an application is given: a service token with `default` and one more policy.
+/// An application's credentials: a service token with `default` and one more policy.
 #[derive(Clone)]
 pub struct Application {
     token: String,
-    /// The body of a login, where it has a role to log in with.
+    /// The body of an `AppRole` login, if the application has a role.
     login: Option<Bytes>,
 }
 
-/// What an application does all the time.
+/// The request that an application repeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VaultWork {
-    /// Makes each secret once, in order.
+    /// Creates each secret once, in order.
     Fill,
     Put,
     Get,
-    /// By `AppRole`.
+    /// Logs in with `AppRole`.
     Login,
 }
 
-/// An application with one connection.
+/// The load generator's driver for one connection of an application.
 pub struct VaultCaller {
     client: VaultClient,
     login: Option<Bytes>,
@@ -60,7 +60,7 @@ pub struct VaultCaller {
 }
 
 impl VaultClient {
-    /// Connects to nothing yet.
+    /// Creates a client without connecting.
     pub fn new(target: Target, token: String) -> Self {
         Self {
             connection: Connection::new(target),
@@ -68,18 +68,18 @@ impl VaultClient {
         }
     }
 
-    /// Asks for what lies at a path below `/v1/`.
+    /// Gets a path under `/v1/`.
     ///
     /// # Errors
-    /// In words, when the server did not answer with it.
+    /// Returns a description if the request fails.
     pub async fn get(&mut self, path: &str) -> Result<Bytes, String> {
         self.ask("GET", path, Bytes::new()).await
     }
 
-    /// Posts to such a path.
+    /// Posts to a path under `/v1/`.
     ///
     /// # Errors
-    /// In words, when the server did not do what was asked.
+    /// Returns a description if the request fails.
     pub async fn post(&mut self, path: &str, body: impl Into<Bytes>) -> Result<Bytes, String> {
         self.ask("POST", path, body.into()).await
     }
@@ -101,10 +101,10 @@ impl VaultClient {
 impl Application {
     const POLICY: &str = r#"path "secret/data/bench/*" { capabilities = ["create", "update", "read"] }"#;
 
-    /// Has root make its policy and its token.
+    /// Creates the application's policy and token.
     ///
     /// # Errors
-    /// When the server refuses.
+    /// Fails if a request does.
     pub async fn make(root: &mut VaultClient) -> Result<Self, Failure> {
         let policy = json!({ "policy": Self::POLICY }).to_string();
         root.post("sys/policies/acl/bench", policy).await?;
@@ -116,10 +116,10 @@ impl Application {
         })
     }
 
-    /// The same, which may log in by `AppRole` as well.
+    /// Like [`Self::make`], and also creates an `AppRole` role to log in with.
     ///
     /// # Errors
-    /// When the server refuses.
+    /// Fails if a request does.
     pub async fn make_with_role(root: &mut VaultClient) -> Result<Self, Failure> {
         let mut application = Self::make(root).await?;
         root.post("sys/auth/approle", r#"{"type":"approle"}"#).await?;
@@ -135,9 +135,9 @@ impl Application {
         Ok(application)
     }
 
-    /// One of its processes.
+    /// Returns a client of one node with the application's credentials.
     pub fn caller(&self, target: &Target, secrets: &Secrets, work: VaultWork) -> VaultCaller {
-        // Who logs in has no token yet.
+        // A login needs no token.
         let token = match work {
             VaultWork::Login => String::new(),
             _ => self.token.clone(),
@@ -184,7 +184,7 @@ impl Driver for VaultCaller {
     }
 }
 
-/// A text in an answer.
+/// Extracts a string from a JSON response.
 fn text(answer: &[u8], pointer: &str) -> Result<String, Failure> {
     let answer: Value = serde_json::from_slice(answer)?;
     let found = answer.pointer(pointer).and_then(Value::as_str);
