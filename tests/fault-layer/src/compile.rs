@@ -1,5 +1,5 @@
-//! C sources made into libraries, which tests preload into processes by `LD_PRELOAD`. The build script of
-//! this crate uses this file too.
+//! Compiles C sources into shared libraries that tests inject with `LD_PRELOAD`. This crate's build script
+//! uses this file too.
 
 use std::{
     fs,
@@ -7,10 +7,10 @@ use std::{
     process::Command,
 };
 
-/// Compiles one C file into `NAME.so` in a folder, and returns its path.
+/// Compiles one C file to `NAME.so` in `folder`, and returns its path.
 ///
 /// # Panics
-/// When there is no C compiler, or it refuses.
+/// Panics if there is no C compiler or compilation fails.
 pub fn compile(source: &Path, folder: &Path) -> PathBuf {
     let name = source.file_stem().expect("a source has a name").to_string_lossy();
     let library = folder.join(format!("{name}.so"));
@@ -21,7 +21,7 @@ pub fn compile(source: &Path, folder: &Path) -> PathBuf {
         .status()
         .expect("a C compiler is there: RocksDB is built with it");
     assert!(compiled.success(), "{} does not compile", source.display());
-    // Other processes may be doing the same.
+    // Rename atomically, because other processes may be compiling the same library.
     fs::rename(&made, &library).expect("the library is put in its place");
     library
 }

@@ -1,6 +1,6 @@
-//! Power cuts and wrong clocks for real processes, by the library `faults.c` (see
-//! `docs/decisions/testing.md`), which is preloaded into each node. For the process tests and for
-//! `jepsen/`: an instrument, which panics with the path when a file cannot be read or written.
+//! Simulates power cuts and clock skew for real processes, with the library `faults.c` that is preloaded into
+//! each node (see `docs/dev/decisions/testing.md`). The process tests and `jepsen/` use it. It is test code,
+//! and panics on I/O errors.
 
 mod compile;
 
@@ -19,8 +19,8 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-/// One node's faults: the files by which its preloaded library is told what to do, and tells what
-/// was synced.
+/// One node's fault layer: the files that control its preloaded library, and in which that library records
+/// syncs.
 #[derive(Clone, Debug)]
 pub struct FaultLayer {
     library: PathBuf,
@@ -30,27 +30,26 @@ pub struct FaultLayer {
     clock_offset: PathBuf,
 }
 
-/// What a disk lost when the power was cut. Paths are relative to the data directory.
+/// A change that a simulated power cut undid. Paths are relative to the data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Lost {
-    /// The end of a file.
+    /// Unsynced bytes at the end of a file were lost.
     Bytes { file: PathBuf, bytes: u64 },
-    /// Bytes within a file: what lay there before is back.
+    /// Unsynced overwrites within a file were reverted.
     Overwritten { file: PathBuf, bytes: u64 },
-    /// A name that was given, or moved there, since its directory was synced.
+    /// A name that was created or renamed since its directory was synced is gone.
     Name(PathBuf),
-    /// The removal, or replacement, of a name since its directory was synced: it is back.
+    /// A name that was deleted or replaced since its directory was synced is back.
     Removal(PathBuf),
 }
 
 impl FaultLayer {
-    /// In the node's own folder, beside its data directory.
+    /// Sets up the layer in `folder`, the parent of the node's data directory.
     pub fn new(folder: &Path) -> Self {
         Self::with_notes_in(folder, folder)
     }
 
-    /// As [`Self::new`], with what was synced noted in another folder: for nodes whose file system may
-    /// become full.
+    /// Like [`Self::new`], but records syncs in `notes`. Use it if the node's file system can fill up.
     pub fn with_notes_in(folder: &Path, notes: &Path) -> Self {
         let layer = Self {
             library: folder.join("faults.so"),
@@ -66,7 +65,7 @@ impl FaultLayer {
         layer
     }
 
-    /// The variables that a node, or any program, must be started with.
+    /// Returns the environment variables that enable the layer in a process.
     pub fn environment(&self) -> [(OsString, OsString); 5] {
         [
             ("LD_PRELOAD".into(), self.library.clone().into()),
@@ -83,9 +82,9 @@ impl FaultLayer {
         ]
     }
 
-    /// Moves the wall clock of the node, whether it runs or not.
+    /// Offsets the node's wall clock, whether it is running or not.
     pub fn set_clock_offset_ms(&self, offset_ms: i64) {
-        // Written at once, so that the node never reads a half: longer texts overwrite shorter ones.
+        // Pad to a fixed width and write in one call, so that the node never reads a partial value.
         let text = format!("{offset_ms:<20}");
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(false);
@@ -94,11 +93,11 @@ impl FaultLayer {
             .expect("the clock's offset is written");
     }
 
-    /// Deletes kept files whose removal is durable: no directory had their names when it was last
-    /// synced. For nodes that run long; they may run meanwhile.
+    /// Deletes the saved copies of files whose deletion is durable, because no directory listed them at its
+    /// last sync. This frees space during long runs, and is safe while the node runs.
     pub fn forget_durable_removals(&self) {
-        // Listed before the records are read: what a directory's record names after a file's removal
-        // does not name that file.
+        // List the files before reading the journal. A directory sync after a file's deletion cannot list
+        // that file.
         let kept = files_below(&self.removed).expect("a folder");
         let synced = Synced::read(&self.synced);
         let named: HashSet<FileIdentity> = synced
@@ -112,9 +111,9 @@ impl FaultLayer {
         }
     }
 
-    /// Makes a data directory what the disk would surely hold after a power cut: each directory
-    /// with the names that it had when it was last synced, each file as far as it was synced. The
-    /// data directory itself is taken as durable. The node must have been killed.
+    /// Reduces a data directory to what is certain to survive a power cut: each directory's names at its last
+    /// sync, and each file's synced bytes. The data directory itself counts as durable. The node must have
+    /// been killed.
     pub fn lose_what_was_not_synced(&self, data_dir: &Path) -> Vec<Lost> {
         let synced = Synced::read(&self.synced);
         assert!(
@@ -122,7 +121,7 @@ impl FaultLayer {
             "the library was not preloaded: nothing was ever synced"
         );
         let before = tree(data_dir);
-        // Beside the data directory; what is not kept goes with it.
+        // Move everything aside. Whatever is not linked back is deleted with that directory.
         let aside = self.removed.with_extension("aside");
         fs::create_dir(&aside).expect("a folder");
         for entry in fs::read_dir(data_dir).expect("the data directory can be read") {
@@ -150,7 +149,7 @@ impl FaultLayer {
         lost
     }
 
-    /// Puts back what was written over since each file was synced, the latest first. Returns how much that is.
+    /// Reverts each file's unsynced overwrites, newest first. Returns the reverted bytes per file.
     fn bring_back(&self, contents: &HashMap<FileIdentity, PathBuf>) -> HashMap<FileIdentity, u64> {
         let mut back = HashMap::new();
         for (identity, path) in contents {
@@ -162,7 +161,7 @@ impl FaultLayer {
             };
             let mut records = Vec::new();
             let mut rest = &kept[..];
-            // One that a kill tore was never written over.
+            // Ignore a record that a kill tore, because its overwrite never happened.
             while let Some((header, after)) = rest.split_first_chunk::<16>()
                 && let (at, length) = header.split_at(8)
                 && let [at, length] =
@@ -187,8 +186,8 @@ impl FaultLayer {
         back
     }
 
-    /// What is there is durable, and nothing else is known of the disk: after a power cut, or where a
-    /// test put other files into the data directory of a node that is down.
+    /// Resets the journal so that the directory's current contents count as synced. Call it after a power
+    /// cut, or after a test replaced a stopped node's files.
     pub fn take_as_durable(&self, data_dir: &Path) {
         let mut lines = String::new();
         for (path, entry) in tree(data_dir) {
@@ -205,10 +204,10 @@ impl FaultLayer {
     }
 }
 
-/// What the library noted.
+/// The parsed sync journal of the preloaded library.
 #[derive(Default)]
 struct Synced {
-    /// The most that was covered by a sync of each file since it was made shorter, in bytes.
+    /// Each file's synced length in bytes, reduced by later truncations.
     files: HashMap<FileIdentity, u64>,
     /// The names in each directory when it was last synced.
     directories: HashMap<FileIdentity, Vec<(String, FileIdentity)>>,
@@ -222,7 +221,7 @@ impl Synced {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => panic!("{}: {error}", records.display()),
         };
-        // A node that is killed may leave a record without its end; nobody has seen that sync succeed.
+        // A killed node can leave an incomplete record. That sync never returned, so ignore it.
         for line in records.lines().filter_map(|line| line.strip_suffix(';')) {
             let mut words = line.splitn(5, ' ');
             let kind = words.next();
@@ -252,7 +251,7 @@ impl Synced {
         synced
     }
 
-    /// Gives a directory the names that it had when it was last synced.
+    /// Recreates a directory's contents as of its last sync.
     fn restore(&self, directory: FileIdentity, at: &Path, contents: &HashMap<FileIdentity, PathBuf>) {
         for (name, identity) in self.directories.get(&directory).into_iter().flatten() {
             let path = at.join(name);
@@ -276,7 +275,7 @@ impl Synced {
     }
 }
 
-/// What lies below a directory, itself included, by relative path.
+/// Lists a directory and everything below it, by relative path.
 fn tree(directory: &Path) -> BTreeMap<PathBuf, Entry> {
     fn walk(root: &Path, path: &Path, found: &mut BTreeMap<PathBuf, Entry>) {
         let metadata = fs::metadata(path).expect("it is there");
@@ -303,7 +302,7 @@ struct Entry {
     bytes: Option<u64>,
 }
 
-/// As the library writes them.
+/// Formats a directory's entries as the library's journal does.
 fn names_in(directory: &Path) -> String {
     let names = fs::read_dir(directory).expect("a directory").map(|entry| {
         let entry = entry.expect("an entry");
@@ -325,7 +324,7 @@ fn losses(before: &BTreeMap<PathBuf, Entry>, after: &BTreeMap<PathBuf, Entry>) -
                     lost.push(Lost::Bytes { file, bytes });
                 }
             }
-            // Directories are made anew.
+            // Directories are recreated, so their identities differ.
             (None, Some(now)) if now.bytes.is_none() => {}
             (_, Some(_)) => lost.push(Lost::Removal(path.clone())),
             (_, None) => lost.push(Lost::Name(path.clone())),
@@ -336,7 +335,7 @@ fn losses(before: &BTreeMap<PathBuf, Entry>, after: &BTreeMap<PathBuf, Entry>) -
     lost
 }
 
-/// Device, inode and birth in nanoseconds.
+/// A file's device, inode and birth time in nanoseconds.
 type FileIdentity = (u64, u64, u64);
 
 fn identity(path: &Path) -> FileIdentity {
@@ -347,7 +346,7 @@ fn identity(path: &Path) -> FileIdentity {
     (metadata.st_dev(), metadata.st_ino(), birth_ns)
 }
 
-/// Every file below a directory.
+/// Lists the files below a directory, recursively and sorted.
 pub fn files_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -362,7 +361,7 @@ pub fn files_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Copies a directory with everything in it.
+/// Copies a directory recursively.
 pub fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
     for file in files_below(from).expect("a directory") {
@@ -378,7 +377,7 @@ const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/faults.so"));
 mod tests {
     use super::*;
 
-    /// A kill within a long record tears it, and the restarted node's next record follows.
+    /// A kill can tear a long record, and the restarted node appends its next record directly after it.
     #[test]
     fn a_torn_record_hides_no_other() {
         let folder = std::env::temp_dir().join(format!("conclave-torn-record-{}", std::process::id()));
