@@ -1,9 +1,9 @@
-//! What the fuzz targets share. A target is a test in a module `fuzz` beside the code that it tests. Its corpus is in
-//! `tests/fuzz/corpus/NAME`, and inputs on which it failed are in `tests/fuzz/crashes/NAME`.
+//! Helpers for the fuzz targets. A target is a test in a module named `fuzz`, next to the code that it tests.
+//! Its corpus is in `tests/fuzz/corpus/NAME`, and past failures are in `tests/fuzz/crashes/NAME`.
 //!
-//! The same test runs in two ways. As a test it replays both directories and a few random inputs.
-//! Built by `scripts/fuzz`, it is explored by libFuzzer, guided by what of the code each input reaches.
-//! With [`PLANTING`] set it writes its seeds, which are valid examples, into its corpus, and ends.
+//! As an ordinary test, a target replays both directories and a few random inputs. When `scripts/fuzz` builds
+//! it, libFuzzer runs it with coverage guidance. With [`PLANTING`] set, it only writes its seeds, which are
+//! valid examples, into its corpus.
 //!
 //! May depend on no other Conclave crate.
 
@@ -16,22 +16,22 @@ use std::{
 
 pub use bolero;
 
-/// Inputs that are drawn at random where a target runs as a test, beside its corpus.
+/// The number of random inputs that a target gets as an ordinary test, in addition to its corpus.
 pub const DRAWN: usize = 256;
 
-/// The longest input that is drawn or explored, in bytes.
+/// The maximum size of a generated input.
 pub const INPUT_LIMIT_BYTES: usize = 4096;
 
 /// The environment variable that makes targets write their seeds.
 pub const PLANTING: &str = "CONCLAVE_FUZZ_SEEDS";
 
-/// Memory that reading may take whatever the input: what serde takes in advance for a list whose length
-/// it does not believe yet (1 MiB, a list in a list twice), and buffers of a constant size.
+/// The memory that parsing may use regardless of the input: fixed buffers, and what serde preallocates for a
+/// list of untrusted length (1 MiB, or twice that for nested lists).
 const CONSTANT_BYTES: u64 = 4 * 1024 * 1024;
-/// Memory that reading may take for each byte of the input.
+/// The memory that parsing may use per byte of input.
 const BYTES_PER_BYTE: u64 = 256;
 
-/// Tests a property of bytes: `explore!("name", seeds, |input: &[u8]| …)`. The name is unique in the
+/// Defines a fuzz target: `explore!("name", seeds, |input: &[u8]| …)`. The name must be unique in the
 /// workspace. `seeds` are valid examples, and are evaluated only when they are written.
 #[macro_export]
 macro_rules! explore {
@@ -49,7 +49,7 @@ macro_rules! explore {
     };
 }
 
-/// Whether seeds are to be written.
+/// Whether targets should write their seeds instead of running.
 pub fn is_planting() -> bool {
     env::var_os(PLANTING).is_some()
 }
@@ -57,7 +57,7 @@ pub fn is_planting() -> bool {
 /// Writes seeds into a target's corpus, as `seed-N`.
 ///
 /// # Panics
-/// The directory cannot be written.
+/// Panics if the directory cannot be written.
 pub fn plant<S: AsRef<[u8]>>(name: &str, seeds: impl IntoIterator<Item = S>) {
     let corpus = inputs_directory().join("corpus").join(name);
     fs::create_dir_all(&corpus).expect("the corpus can be made");
@@ -66,10 +66,10 @@ pub fn plant<S: AsRef<[u8]>>(name: &str, seeds: impl IntoIterator<Item = S>) {
     }
 }
 
-/// Runs a property on the target's corpus and on the inputs on which it once failed.
+/// Runs a property on the target's corpus and past failures.
 ///
 /// # Panics
-/// The target has no corpus, or the property panics.
+/// Panics if the target has no corpus, or the property panics.
 pub fn replay(name: &str, property: &mut dyn FnMut(&[u8])) {
     // `scripts/fuzz` sets these when it lists the targets and when libFuzzer supplies the inputs.
     if ["CARGO_BOLERO_SELECT", "BOLERO_LIBFUZZER_ARGS"]
@@ -93,7 +93,7 @@ pub fn replay(name: &str, property: &mut dyn FnMut(&[u8])) {
     }
 }
 
-/// `tests/fuzz`, found from the working directory: a program that was compiled in another clone may run in this one.
+/// Finds `tests/fuzz` from the working directory, because the binary may have been compiled in another clone.
 fn inputs_directory() -> PathBuf {
     let current = env::current_dir().expect("a working directory");
     let mut candidates = current.ancestors().map(|above| above.join("tests/fuzz"));
@@ -111,15 +111,15 @@ fn files_in(directory: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Reads an input of so many bytes, and demands that no more memory is held meanwhile than a small
-/// multiple of them: a length that is only claimed is not believed.
+/// Runs `read` and asserts that its peak memory is bounded by a multiple of the input size. This catches
+/// parsers that trust a length prefix.
 ///
 /// # Panics
-/// More was held.
+/// Panics if it uses more.
 pub fn in_bounded_memory<T>(input_bytes: usize, read: impl FnOnce() -> T) -> T {
     let mut result = None;
     let held = allocation_counter::measure(|| result = Some(catch_unwind(AssertUnwindSafe(read))));
-    // What panicked goes on doing so, after the measurement was ended.
+    // Resume a panic only after the measurement has ended.
     let result = match result.expect("the closure was run") {
         Ok(result) => result,
         Err(panic) => resume_unwind(panic),
@@ -134,11 +134,11 @@ pub fn in_bounded_memory<T>(input_bytes: usize, read: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Reads an input as a record, in bounded memory. What was read must be written in no more bytes than were
-/// read (there are longer ways to write a number or a map), and in a form that is read alike.
+/// Parses an input in bounded memory and checks the round trip. Re-encoding must give a stable form that is
+/// no longer than the input, which may use a longer encoding of a number or map.
 ///
 /// # Panics
-/// The record is written otherwise.
+/// Panics if the round trip fails.
 pub fn read_alike<T, E>(
     input: &[u8],
     read: impl Fn(&[u8]) -> Result<T, E>,
@@ -158,10 +158,10 @@ pub fn read_alike<T, E>(
     Some(record)
 }
 
-/// The records of a file of golden records: a name and hexadecimal digits a line.
+/// Parses a golden file, in which each line is a name and a record in hex.
 ///
 /// # Panics
-/// It is no such file.
+/// Panics if the file is malformed.
 pub fn golden(text: &str) -> Vec<Vec<u8>> {
     let record = |line: &str| {
         let (_, digits) = line.split_once(' ').expect("a line is a name and a record");
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn memory_for_what_is_only_claimed_is_seen() {
-        // Hidden from the compiler, which leaves out what nobody looks at.
+        // `black_box` keeps the compiler from removing the allocation.
         let take = |bytes| black_box(vec![1_u8; bytes]).len();
         assert_eq!(in_bounded_memory(1, || take(1024)), 1024);
         let too_much = || take(8 * 1024 * 1024);
