@@ -64,22 +64,22 @@ pub struct Nemesis {
     /// Nodes that joined as learners and are not promoted yet.
     learners: Vec<usize>,
     /// Nodes with an empty disk that an operator must replace.
-    unreplaced: Vec<LostPlace>,
+    unreplaced: Vec<WipedNode>,
     /// Nodes that were started with a flipped byte, and are therefore allowed to halt.
-    damaged: BTreeMap<usize, Damaged>,
+    damaged: BTreeMap<usize, CorruptNode>,
     /// Descriptions of unexpected exits.
     ended_by_themselves: Vec<String>,
 }
 
 /// A node that lost acknowledged data and may not rejoin automatically yet.
-struct LostPlace {
+struct WipedNode {
     node: usize,
     /// The Raft ID that had the lost disk, once known. A node on an old disk starts under that ID.
     incarnation: Option<u64>,
 }
 
 /// A node that was started with a corrupt file.
-struct Damaged {
+struct CorruptNode {
     /// The fault's index in `done`.
     position: usize,
     /// The corrupt file's name.
@@ -127,7 +127,7 @@ impl Nemesis {
             let at = began + Duration::from_millis(at_ms);
             while self.recorder.elapsed() < at {
                 let left = at.saturating_sub(self.recorder.elapsed());
-                tokio::time::sleep(left.min(LOOK_PERIOD)).await;
+                tokio::time::sleep(left.min(POLL_INTERVAL)).await;
                 self.look_for_ends(cluster);
             }
             let strike = &schedule.strikes[number];
@@ -171,7 +171,7 @@ impl Nemesis {
             if self.removed.is_empty() && self.learners.is_empty() && self.unreplaced.is_empty() {
                 break;
             }
-            tokio::time::sleep(LOOK_PERIOD).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -223,14 +223,14 @@ impl Nemesis {
     async fn begin(&mut self, cluster: &mut Cluster, strike: &Strike) -> Result<Option<usize>, HarnessError> {
         if strike.fault.loses_a_disk() && self.disk_lost {
             self.bring_back(cluster).await?;
-            self.disk_lost = cluster.wait_until_whole(LOOK_PERIOD).await.is_err();
+            self.disk_lost = cluster.wait_until_whole(POLL_INTERVAL).await.is_err();
             return Ok(None);
         }
         cluster.tidy_disks();
         let position = self.done.len();
         let known_leader = *self.leader.borrow();
         let leader = known_leader.unwrap_or_else(|| pick(strike.draw, cluster.len()));
-        let nodes = struck(&strike.fault, cluster, leader, strike.draw);
+        let nodes = targets(&strike.fault, cluster, leader, strike.draw);
         let name = strike.fault.name();
         let shown: Vec<usize> = nodes.iter().map(|node| node + 1).collect();
         let at_s = self.recorder.elapsed().as_secs_f64();
@@ -439,7 +439,7 @@ impl Nemesis {
     ) -> Result<(), HarnessError> {
         for node in nodes {
             if !self.came_back.insert(*node) {
-                self.unreplaced.push(LostPlace {
+                self.unreplaced.push(WipedNode {
                     node: *node,
                     incarnation: None,
                 });
@@ -451,7 +451,7 @@ impl Nemesis {
     }
 
     async fn wait_for_voters(&mut self, cluster: &Cluster, position: usize) {
-        match cluster.wait_until_whole(REJOIN_PATIENCE).await {
+        match cluster.wait_until_whole(REJOIN_TIMEOUT).await {
             Ok(()) => self.disk_lost = false,
             Err(lacking) => self.note(position, format!("not all vote yet: {lacking}")),
         }
@@ -471,12 +471,12 @@ impl Nemesis {
             }
         }
         for node in std::mem::take(&mut self.learners) {
-            if insist(async || cluster.add_voter(node).await).await.is_err() {
+            if retry(async || cluster.add_voter(node).await).await.is_err() {
                 self.learners.push(node);
             }
         }
         for mut lost in std::mem::take(&mut self.unreplaced) {
-            let replaced = insist(async || {
+            let replaced = retry(async || {
                 let lost_id = match lost.incarnation {
                     Some(lost_id) => lost_id,
                     None => *lost.incarnation.insert(cluster.member_id(lost.node).await?),
@@ -511,7 +511,7 @@ impl Nemesis {
             return Ok(Err(reason));
         }
         self.start_empty_to_join(cluster, node).await?;
-        Ok(insist(async || cluster.add_learner(node).await.map(drop)).await)
+        Ok(retry(async || cluster.add_learner(node).await.map(drop)).await)
     }
 
     /// Restarts a removed node with an empty disk, to be added as an operator would. That counts as a rejoin,
@@ -566,7 +566,7 @@ impl Nemesis {
             format!("node {}: byte {at} of {of} of {file}", node + 1),
         );
         let file = flipped.file.file_name().unwrap_or_default();
-        let damaged = Damaged {
+        let damaged = CorruptNode {
             position,
             file: file.to_string_lossy().into_owned(),
             said_bytes: cluster.said_bytes(node),
@@ -584,7 +584,7 @@ impl Nemesis {
     ) -> Result<(), HarnessError> {
         self.look_for_ends(cluster);
         if cluster.runs(node) {
-            let operator = cluster.operator().with_timeout(VERIFY_PATIENCE);
+            let operator = cluster.operator().with_timeout(VERIFY_TIMEOUT);
             let found = match operator.verify().await {
                 Ok(verification) if verification.agreed => "agreed with the others",
                 Ok(_) => "did not agree with the others",
@@ -610,12 +610,12 @@ impl Nemesis {
                 );
             }
             cluster.start_node(node)?;
-            for _ in 0..RESTART_LOOKS {
+            for _ in 0..RESTART_POLLS {
                 let status = cluster.status(node).await;
                 if status.is_some_and(|status| status.leader_id.is_some() && !status.sealed) {
                     break;
                 }
-                tokio::time::sleep(LOOK_PERIOD).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         Ok(())
@@ -634,19 +634,19 @@ impl Nemesis {
 
 /// A step may run this late without shifting the schedule.
 const LATE: Duration = Duration::from_millis(500);
-const LOOK_PERIOD: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a membership change is retried, in addition to the duration of one attempt.
-const INSISTENCE: Duration = Duration::from_secs(10);
+const RETRY_PERIOD: Duration = Duration::from_secs(10);
 /// The attempts to restore the membership after the last fault, because a change may still be in progress.
 const HEAL_TRIES: usize = 100;
-const REJOIN_PATIENCE: Duration = Duration::from_secs(30);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the other nodes acknowledge writes that the stopped followers miss.
 const ACKNOWLEDGED_WITHOUT_THEM: Duration = Duration::from_millis(2_500);
-const VERIFY_PATIENCE: Duration = Duration::from_secs(20);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum length of a log line that is quoted in a note.
 const NOTE_CHARACTERS: usize = 500;
 /// How often a rolling restart polls a node before it stops the next one.
-const RESTART_LOOKS: usize = 50;
+const RESTART_POLLS: usize = 50;
 
 /// Restarts a node with an empty data directory.
 async fn start_empty(cluster: &mut Cluster, node: usize) -> Result<(), HarnessError> {
@@ -656,11 +656,11 @@ async fn start_empty(cluster: &mut Cluster, node: usize) -> Result<(), HarnessEr
 }
 
 /// Retries for a short time only, because a concurrent fault may block the attempt until this one ends.
-async fn insist(mut attempt: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
-    let until = Instant::now() + INSISTENCE;
+async fn retry(mut attempt: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
+    let until = Instant::now() + RETRY_PERIOD;
     loop {
         match attempt().await {
-            Err(_) if Instant::now() < until => tokio::time::sleep(LOOK_PERIOD).await,
+            Err(_) if Instant::now() < until => tokio::time::sleep(POLL_INTERVAL).await,
             ended => return ended,
         }
     }
@@ -671,7 +671,7 @@ fn shortened(line: &str) -> String {
 }
 
 /// Chooses the nodes that a fault affects. Faults that kill processes affect only running nodes.
-fn struck(fault: &Fault, cluster: &mut Cluster, leader: usize, draw: u64) -> Vec<usize> {
+fn targets(fault: &Fault, cluster: &mut Cluster, leader: usize, draw: u64) -> Vec<usize> {
     let count = cluster.len();
     match fault {
         Fault::Kill { who }

@@ -76,10 +76,10 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
         operator: &operator(),
     })?;
     cluster
-        .wait_until_whole(PATIENCE)
+        .wait_until_whole(HEALTHY_TIMEOUT)
         .await
         .map_err(|lacking| HarnessError::about("the cluster does not form", lacking))?;
-    if options.planted.is_some() && !confesses(folder) {
+    if options.planted.is_some() && !has_planted_faults(folder) {
         return Err(HarnessError(
             "the program was built without the feature planted-faults".to_owned(),
         ));
@@ -104,7 +104,7 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     nemesis.run(&mut cluster, &schedule).await?;
     nemesis.heal(&mut cluster).await?;
     let load = recorder.elapsed();
-    let whole = cluster.wait_until_whole(PATIENCE).await;
+    let whole = cluster.wait_until_whole(HEALTHY_TIMEOUT).await;
     nemesis.look_for_ends(&mut cluster);
     let healed = recorder.elapsed();
     // Keep the clients running, to show that the healed cluster really serves requests.
@@ -184,7 +184,7 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
 /// Waits until the audit log has a Merkle tree. If the tree starts before there are many entries, it covers
 /// the first one, so sequence numbers equal positions in the log.
 async fn wait_for_audit_tree(operator: &Client) -> Result<(), HarnessError> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + HEALTHY_TIMEOUT;
     while let Err(error) = operator
         .audit_checkpoint(&AuditCheckpointRequest::default())
         .await
@@ -199,7 +199,7 @@ async fn wait_for_audit_tree(operator: &Client) -> Result<(), HarnessError> {
 /// A run aborts if the host's disk has less free space. The fault layer retains deleted files for power cuts,
 /// which can fill a disk.
 const DISK_RESERVE_BYTES: u64 = 4 * 1024 * 1024 * 1024;
-const DISK_LOOK_PERIOD: Duration = Duration::from_secs(1);
+const DISK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns an error once the host's free space is below the reserve.
 async fn below_reserve(folder: &Path) -> HarnessError {
@@ -216,12 +216,12 @@ async fn below_reserve(folder: &Path) -> HarnessError {
             }
             Err(error) => return HarnessError::about(folder.display(), error),
         }
-        tokio::time::sleep(DISK_LOOK_PERIOD).await;
+        tokio::time::sleep(DISK_POLL_INTERVAL).await;
     }
 }
 
 /// How long a cluster may take to form, or to become healthy after the last fault.
-const PATIENCE: Duration = Duration::from_secs(120);
+const HEALTHY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The default of `cluster.staleness_bound_ms`.
 const STALENESS_BOUND: Duration = Duration::from_millis(2_000);
 const AFTER_HEALING: Duration = Duration::from_secs(4);
@@ -352,7 +352,7 @@ async fn read_everything(
         .map(|workload| workload.accounts().len())
         .sum();
     let first = u64::try_from(clients).unwrap_or(u64::MAX);
-    let until = Instant::now() + READ_PATIENCE;
+    let until = Instant::now() + FINAL_READ_TIMEOUT;
     let mut readers = JoinSet::new();
     for reader in 0..READERS {
         let caller = Caller::new(
@@ -377,7 +377,7 @@ async fn read_everything(
 const READ_AT_THE_END: &str = "final";
 const FINAL_READ_TRIES: usize = 5;
 /// Many times what the final reads take on a healthy cluster.
-const READ_PATIENCE: Duration = Duration::from_secs(300);
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(300);
 
 async fn read_secrets(mut caller: Caller, names: Arc<Mutex<Vec<(Workload, String)>>>, until: Instant) {
     let next = || names.lock().unwrap_or_else(PoisonError::into_inner).pop();
@@ -529,7 +529,7 @@ fn nodes_check(
 }
 
 /// Whether the first node logged that it was built with planted faults.
-fn confesses(folder: &Path) -> bool {
+fn has_planted_faults(folder: &Path) -> bool {
     let log = fs::read_to_string(folder.join("logs").join("node-1.log"));
     log.is_ok_and(|log| log.contains(planted::CONFESSION))
 }

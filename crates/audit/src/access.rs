@@ -72,7 +72,7 @@ impl AuditEntry {
         }
         let (_, subject) = plain.principal.split_once(':').unwrap_or(("", &plain.principal));
         let purpose = match self.action {
-            Action::Delete | Action::DeleteVersion if can_be_undone(plain) => DELETE,
+            Action::Delete | Action::DeleteVersion if is_soft_delete(plain) => DELETE,
             action => {
                 let purpose = PURPOSES.iter().find(|(known, _)| *known == action);
                 purpose.map_or("operate", |(_, purpose)| purpose)
@@ -121,7 +121,7 @@ impl AuditEntry {
 
 /// Whether the entry records a soft delete of a secret. Only the text before the first colon is checked, and
 /// only in entries about a secret, because users can choose the rest of a `detail`.
-fn can_be_undone(plain: &PlainRecord) -> bool {
+fn is_soft_delete(plain: &PlainRecord) -> bool {
     let detail = plain.detail.as_deref().filter(|_| plain.name.is_some());
     let verb = detail.and_then(|detail| detail.split(':').next());
     verb.is_some_and(|verb| verb.strip_prefix(DELETED).unwrap_or(verb) == RECOVERABLY)

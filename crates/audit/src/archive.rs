@@ -117,12 +117,12 @@ const NAME_DIGITS: usize = 16;
 const LOST_RACES_MAX: u32 = 20;
 const UNFINISHED: &str = "unfinished";
 /// An unfinished bundle that was not modified for this long belongs to a writer that died.
-const ABANDONED: Duration = Duration::from_secs(60 * 60);
+const ABANDONED_AFTER: Duration = Duration::from_secs(60 * 60);
 
 /// A bundle under its temporary name. The file is removed on drop.
-struct Unfinished(PathBuf);
+struct TemporaryBundle(PathBuf);
 
-impl Drop for Unfinished {
+impl Drop for TemporaryBundle {
     fn drop(&mut self) {
         // If this fails, `remove_abandoned` removes the file later.
         let _ = fs::remove_file(&self.0);
@@ -137,7 +137,7 @@ struct Step {
 }
 
 /// The last bundle of an archive, after verification.
-struct Last {
+struct LastBundle {
     path: PathBuf,
     leaves: Range<u64>,
     checkpoint: Checkpoint,
@@ -188,7 +188,7 @@ impl Archive {
         &self,
         source: &S,
         keys: &VerifierKeys,
-        known: &mut Option<Last>,
+        known: &mut Option<LastBundle>,
     ) -> Result<Option<Step>, ArchiveError<S::Error>> {
         // Query the cluster before reading the directory, because other writers report a bundle only after
         // they have written it.
@@ -231,7 +231,7 @@ impl Archive {
             };
             let unfinished = self.write(source, &beginning, first..end, roots.size)?;
             let report = verify_bundle(&unfinished.0, &all_keys, previous)?;
-            if let Some(fault) = unsound(&report) {
+            if let Some(fault) = disqualifying_fault(&report) {
                 return Err(ArchiveError::Unsound(fault.clone()));
             }
             let path = self.folder.join(format!("{present:0NAME_DIGITS$}.{BUNDLE}"));
@@ -239,7 +239,7 @@ impl Archive {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(None),
                 linked => linked.map_err(self.named())?,
             }
-            *known = Some(Last {
+            *known = Some(LastBundle {
                 path,
                 leaves: first..end,
                 checkpoint: report.checkpoint,
@@ -269,10 +269,10 @@ impl Archive {
         beginning: &Beginning,
         leaves: Range<u64>,
         size: u64,
-    ) -> Result<Unfinished, ArchiveError<S::Error>> {
+    ) -> Result<TemporaryBundle, ArchiveError<S::Error>> {
         let unique = u64::from_be_bytes(random_bytes());
         let name = format!("{:0NAME_DIGITS$}-{unique:016x}.{UNFINISHED}", leaves.start);
-        let unfinished = Unfinished(self.folder.join(name));
+        let unfinished = TemporaryBundle(self.folder.join(name));
         let mut options = File::options();
         let file = options
             .write(true)
@@ -298,7 +298,11 @@ impl Archive {
     }
 
     /// Returns the last bundle. It is verified unless it is `known`.
-    fn last<E>(&self, keys: &VerifierKeys, known: Option<Last>) -> Result<Option<Last>, ArchiveError<E>> {
+    fn last<E>(
+        &self,
+        keys: &VerifierKeys,
+        known: Option<LastBundle>,
+    ) -> Result<Option<LastBundle>, ArchiveError<E>> {
         let Some(path) = self.bundles().map_err(self.named())?.pop() else {
             return Ok(None);
         };
@@ -310,11 +314,11 @@ impl Archive {
         let reason = match verify_bundle(&path, &keys.of_log(), None) {
             Err(VerifyError::File(error)) => return Err(ArchiveError::File { path, error }),
             Err(error) => error.to_string(),
-            Ok(report) => match (unsound(&report).map(Fault::to_string), report.leaves) {
+            Ok(report) => match (disqualifying_fault(&report).map(Fault::to_string), report.leaves) {
                 (Some(fault), _) => fault,
                 (None, None) => "it is no part of an archive".to_owned(),
                 (None, Some(leaves)) => {
-                    return Ok(Some(Last {
+                    return Ok(Some(LastBundle {
                         path,
                         leaves,
                         checkpoint: report.checkpoint,
@@ -329,7 +333,9 @@ impl Archive {
     fn remove_abandoned(&self) -> io::Result<()> {
         for path in self.files(UNFINISHED)? {
             let removed = match fs::metadata(&path).and_then(|file| file.modified()) {
-                Ok(modified) if modified.elapsed().is_ok_and(|age| age > ABANDONED) => fs::remove_file(&path),
+                Ok(modified) if modified.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) => {
+                    fs::remove_file(&path)
+                }
                 looked => looked.map(drop),
             };
             match removed {
@@ -345,7 +351,7 @@ impl Archive {
         let mut files = Vec::new();
         for file in fs::read_dir(&self.folder)? {
             let path = file?.path();
-            if has_ending(&path, ending) {
+            if has_extension(&path, ending) {
                 files.push(path);
             }
         }
@@ -362,12 +368,12 @@ impl Archive {
 
 /// Returns the first fault that disqualifies a bundle from the archive. Undecryptable and forged entries do
 /// not: they are archived as they were recorded.
-fn unsound(report: &Report) -> Option<&Fault> {
+fn disqualifying_fault(report: &Report) -> Option<&Fault> {
     let mut faults = report.faults.iter();
     faults.find(|fault| !matches!(fault, Fault::Unopened { .. } | Fault::Forged { .. }))
 }
 
-fn has_ending(path: &Path, ending: &str) -> bool {
+fn has_extension(path: &Path, ending: &str) -> bool {
     path.extension().is_some_and(|found| found == ending)
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     checkpoint::Checkpoint,
-    growing_tree::GrowingTree,
+    incremental_tree::IncrementalTree,
     verify::{Report, Verifier, VerifyError},
 };
 use conclave_cluster::audit::{HASH_BYTES, leaf_hash};
@@ -87,7 +87,7 @@ pub fn verify_bundle(
 /// Computes the Merkle root of the log's first `size` entries from consecutive bundles. Returns `None` if one
 /// of those entries is missing. This does not verify the entries; use [`verify_bundles`] for that.
 pub fn root_by_records(bundles: &[PathBuf], size: u64) -> Result<Option<[u8; HASH_BYTES]>, VerifyError> {
-    let mut tree = GrowingTree::default();
+    let mut tree = IncrementalTree::default();
     for bundle in bundles {
         let mut lines = BufReader::new(File::open(bundle)?);
         while tree.size() < size {

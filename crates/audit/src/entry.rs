@@ -2,7 +2,7 @@
 
 use super::{
     Doubt, PlainRecord,
-    doubts::{Commitments, Doubts},
+    forged_records::{Commitments, ForgeryDetector},
 };
 use conclave_cluster::{
     model::{Action, AuditKey, AuditRecord, LeaseId, OutcomeKind, Version},
@@ -45,7 +45,7 @@ impl AuditEntry {
         commitments: &Commitments,
         records: &[(AuditKey, AuditRecord)],
     ) -> io::Result<Vec<Self>> {
-        let doubts = Doubts::about(view, keyring, commitments, records)?;
+        let doubts = ForgeryDetector::about(view, keyring, commitments, records)?;
         let entries = records.iter().map(|(key, record)| {
             let entry = Self::open(keyring, *key, record);
             let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);

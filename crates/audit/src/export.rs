@@ -1,8 +1,8 @@
 //! Reads pages of audit entries with their inclusion proofs, for export as a bundle.
 
 use super::{
+    action_names::{action_word, outcome_word},
     plain_record::PlainRecord,
-    words::{action_word, outcome_word},
 };
 use conclave_cluster::{
     audit::{AuditTree, preimage},

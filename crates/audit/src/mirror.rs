@@ -64,13 +64,13 @@ pub enum MirrorError {
 }
 
 /// A signed note and its parsed content.
-struct Signed {
+struct SignedNote {
     note: String,
     says: Checkpoint,
 }
 
 /// The tiles that [`ends`] selects, verified against the checkpoint's root.
-struct Ends {
+struct EdgeTiles {
     size: u64,
     tiles: HashMap<Tile, Vec<u8>>,
 }
@@ -78,7 +78,7 @@ struct Ends {
 /// The maximum number of tile levels.
 const LEVELS: u8 = (u64::BITS / TILE_HEIGHT as u32) as u8;
 /// The number of tiles fetched concurrently.
-const FETCHED_AT_ONCE: usize = 16;
+const CONCURRENT_FETCHES: usize = 16;
 
 const CHECKPOINT: &str = "checkpoint";
 const LOCK: &str = ".lock";
@@ -100,14 +100,14 @@ impl Mirror {
     ) -> Result<Mirrored, E> {
         let _lock = self.lock()?;
         let before = self.checkpoint()?;
-        let now = Signed::read(fetch(CHECKPOINT.to_owned()).await?)?;
+        let now = SignedNote::read(fetch(CHECKPOINT.to_owned()).await?)?;
         Checkpoint::open(&now.note, keys).map_err(MirrorError::from)?;
-        let (old_size, size) = (before.as_ref().map_or(0, Signed::size), now.size());
+        let (old_size, size) = (before.as_ref().map_or(0, SignedNote::size), now.size());
         let mut tiles = HashMap::new();
         for tile in ends(old_size, size) {
             tiles.insert(tile, fetch(tile_path(&tile)).await?);
         }
-        let ends = Ends::check(&now.says.roots, tiles)?;
+        let ends = EdgeTiles::check(&now.says.roots, tiles)?;
         check_continuation(before, &now, &ends)?;
         let mut new_tiles = 0;
         for (tile, hashes) in &ends.tiles {
@@ -121,7 +121,7 @@ impl Mirror {
                 let tile = Tile::new(TILE_HEIGHT, level, number, FULL_WIDTH, false);
                 self.fetch_missing(tile, size, &fetch)
             });
-            let mut missing = missing.buffered(FETCHED_AT_ONCE);
+            let mut missing = missing.buffered(CONCURRENT_FETCHES);
             while let Some(found) = missing.try_next().await? {
                 if let Some((tile, hashes)) = found {
                     new_tiles += u64::from(self.write(&tile, &hashes)?);
@@ -150,7 +150,7 @@ impl Mirror {
             }
         };
         let tiles: Result<_, MirrorError> = ends(size, mirrored.size).map(read).collect();
-        Ends::check(&mirrored, tiles?)?.root(size)
+        EdgeTiles::check(&mirrored, tiles?)?.root(size)
     }
 
     /// Fetches a full tile unless a correct copy exists. An interrupted run can leave a partial file.
@@ -185,9 +185,9 @@ impl Mirror {
     }
 
     /// Reads the mirror's checkpoint. There is none until the first run completes.
-    fn checkpoint(&self) -> Result<Option<Signed>, MirrorError> {
+    fn checkpoint(&self) -> Result<Option<SignedNote>, MirrorError> {
         match fs::read(self.folder.join(CHECKPOINT)) {
-            Ok(note) => Signed::read(note).map(Some),
+            Ok(note) => SignedNote::read(note).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -231,7 +231,7 @@ impl Mirror {
     }
 }
 
-impl Ends {
+impl EdgeTiles {
     /// Checks the tiles at the right edge against the root, and each full tile against its parent. The
     /// library's `TileHashReader` leaves some full tiles unchecked, as Go's did (CVE-2026-56865).
     fn check(roots: &KeptRoots, tiles: HashMap<Tile, Vec<u8>>) -> Result<Self, MirrorError> {
@@ -260,7 +260,7 @@ impl Ends {
     }
 }
 
-impl HashReader for Ends {
+impl HashReader for EdgeTiles {
     fn read_hashes(&self, indexes: &[u64]) -> Result<Vec<Hash>, tlog_tiles::Error> {
         let read = |&index: &u64| {
             let tile = Tile::from_index(TILE_HEIGHT, index).parent(0, self.size);
@@ -272,7 +272,7 @@ impl HashReader for Ends {
     }
 }
 
-impl Signed {
+impl SignedNote {
     /// Parses a note. The caller checks its signatures where that is needed.
     fn read(note: Vec<u8>) -> Result<Self, MirrorError> {
         let note = String::from_utf8(note).map_err(|_| CheckpointError::Malformed)?;
@@ -286,7 +286,11 @@ impl Signed {
 }
 
 /// Checks that the mirrored log is a prefix of the current one.
-fn check_continuation(before: Option<Signed>, now: &Signed, ends: &Ends) -> Result<(), MirrorError> {
+fn check_continuation(
+    before: Option<SignedNote>,
+    now: &SignedNote,
+    ends: &EdgeTiles,
+) -> Result<(), MirrorError> {
     let Some(before) = before else {
         return Ok(());
     };

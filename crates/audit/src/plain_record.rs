@@ -1,7 +1,7 @@
 //! The details of an audit entry that only the API layer can read, with their commitment, encryption and
 //! decryption.
 
-use super::{Doubt, claim::Claim, words::action_word};
+use super::{Doubt, action_names::action_word, claim::Claim};
 use conclave_cluster::{
     command::{Activation, Operation, Put, Step},
     model::{Action, AuditRecord, AuditStub, Sealed, SecretId, Token},

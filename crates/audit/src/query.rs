@@ -1,6 +1,6 @@
 //! Filtered, paginated listing of audit entries.
 
-use super::{AccessFilter, AuditEntry, doubts::Commitments};
+use super::{AccessFilter, AuditEntry, forged_records::Commitments};
 use conclave_cluster::{
     model::{Action, AuditKey, OutcomeKind},
     state::{AuditFilter, StateView},
@@ -39,7 +39,7 @@ impl AuditQuery {
     pub const LIMIT: usize = 1000;
     /// The maximum number of entries decrypted for one page. A page can therefore be short or empty and still
     /// have a successor.
-    const LOOKED_AT_MAX: usize = 20_000;
+    const SCANNED_MAX: usize = 20_000;
 
     /// Reads one page from the local state and decrypts it.
     pub fn run(
@@ -78,7 +78,7 @@ impl AuditQuery {
                 }
                 entries.push(entry);
             }
-            if next.is_none() || entries.len() == limit || looked_at >= Self::LOOKED_AT_MAX {
+            if next.is_none() || entries.len() == limit || looked_at >= Self::SCANNED_MAX {
                 return Ok(AuditPage { entries, next });
             }
         }

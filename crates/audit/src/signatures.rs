@@ -58,16 +58,16 @@ pub struct Cosigned {
 
 /// Whether a node has signed a checkpoint.
 #[derive(PartialEq, Debug)]
-enum Standing {
+enum SignatureStatus {
     Signed(Signature),
     Missing,
     Contradicts,
 }
 
 /// The interval at which signatures are polled.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait for all members. A running node signs within this time.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ALL_SIGNATURES_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl NodeSignatures {
     /// The number of signatures retained, so that concurrent requests for different checkpoints each find
@@ -133,7 +133,7 @@ impl NodeSignatures {
         }))
     }
 
-    fn standing(&self, checkpoint: &Checkpoint, node: &str) -> Standing {
+    fn standing(&self, checkpoint: &Checkpoint, node: &str) -> SignatureStatus {
         let signed = self
             .signatures
             .iter()
@@ -142,13 +142,13 @@ impl NodeSignatures {
         let verifier = StandardVerifier::new(&self.key).ok();
         let verifier = verifier.filter(|verifier| verifier.name() == name);
         let Some(((_, signature), verifier)) = signed.zip(verifier) else {
-            return Standing::Missing;
+            return SignatureStatus::Missing;
         };
         if !verifier.verify(&checkpoint.text(), signature) {
-            return Standing::Contradicts;
+            return SignatureStatus::Contradicts;
         }
         let signature = Signature::new(name, verifier.key_id(), signature.to_vec());
-        signature.map_or(Standing::Missing, Standing::Signed)
+        signature.map_or(SignatureStatus::Missing, SignatureStatus::Signed)
     }
 }
 
@@ -207,11 +207,11 @@ impl Cosigned {
             let cosigned = Self::read(&cluster.view(), keyring, checkpoint, members(cluster))?;
             let (signed, unsigned) = (cosigned.signatures.len(), cosigned.unsigned_by.len());
             let now = Instant::now();
-            let is_enough = unsigned == 0 || signed > unsigned && now >= began + PATIENCE;
+            let is_enough = unsigned == 0 || signed > unsigned && now >= began + ALL_SIGNATURES_TIMEOUT;
             if is_enough || now >= deadline {
                 return Ok(cosigned);
             }
-            sleep_until(deadline.min(now + PAUSE)).await;
+            sleep_until(deadline.min(now + POLL_INTERVAL)).await;
         }
     }
 
@@ -230,14 +230,16 @@ impl Cosigned {
         let mut cosigned = Self::default();
         for node in members {
             let stored = NodeSignatures::read(view, keyring, &node)?;
-            let standing = stored.map_or(Standing::Missing, |stored| stored.standing(checkpoint, &node));
+            let standing = stored.map_or(SignatureStatus::Missing, |stored| {
+                stored.standing(checkpoint, &node)
+            });
             match standing {
-                Standing::Signed(signature) => {
+                SignatureStatus::Signed(signature) => {
                     cosigned.signatures.push(signature);
                     continue;
                 }
-                Standing::Missing => {}
-                Standing::Contradicts => cosigned.contradicted_by.push(node.clone()),
+                SignatureStatus::Missing => {}
+                SignatureStatus::Contradicts => cosigned.contradicted_by.push(node.clone()),
             }
             cosigned.unsigned_by.push(node);
         }
@@ -297,16 +299,19 @@ mod tests {
             key: key.verifier_key(),
             signatures: vec![(5, signature.signature().to_vec().into())],
         };
-        assert_eq!(stored.standing(&checkpoint, "n1"), Standing::Signed(signature));
-        assert_eq!(stored.standing(&checkpoint, "n2"), Standing::Missing);
+        assert_eq!(
+            stored.standing(&checkpoint, "n1"),
+            SignatureStatus::Signed(signature)
+        );
+        assert_eq!(stored.standing(&checkpoint, "n2"), SignatureStatus::Missing);
         let later = Checkpoint::new(&log, 6, roots);
-        assert_eq!(stored.standing(&later, "n1"), Standing::Missing);
+        assert_eq!(stored.standing(&later, "n1"), SignatureStatus::Missing);
         let other_tree = KeptRoots {
             tree: [9; 32],
             ..roots
         };
         let other = Checkpoint::new(&log, 5, other_tree);
-        assert_eq!(stored.standing(&other, "n1"), Standing::Contradicts);
+        assert_eq!(stored.standing(&other, "n1"), SignatureStatus::Contradicts);
     }
 
     /// The stored bytes and the name key must not change, so that existing data stays readable.

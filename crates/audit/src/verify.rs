@@ -6,10 +6,10 @@
 
 use super::{
     PlainRecord,
+    action_names::{action_word, outcome_word},
     checkpoint::{Checkpoint, CheckpointError},
     log::Continued,
     plain_record::commitment,
-    words::{action_word, outcome_word},
 };
 use conclave_cluster::{
     audit::{HASH_BYTES, PlaceLeaf, PlacePath, PlaceProof, leaf_hash, read_preimage},
@@ -34,8 +34,8 @@ pub struct Verifier {
     positions: BTreeSet<u64>,
     /// The first 128 bits of each commitment, which suffice to detect duplicates.
     commitments: HashSet<u128>,
-    first: Option<Seen>,
-    last: Option<Seen>,
+    first: Option<VerifiedEntry>,
+    last: Option<VerifiedEntry>,
     /// The number of entries before and after the requested time range. One neighbour is allowed on each
     /// side.
     neighbours: [u64; 2],
@@ -142,7 +142,7 @@ pub enum VerifyError {
 const FAULTS_MAX: usize = 1000;
 
 #[derive(Clone, Copy)]
-struct Seen {
+struct VerifiedEntry {
     position: u64,
     time_ms: u64,
     place: Option<Place>,
@@ -302,12 +302,12 @@ impl Verifier {
         if !self.beginning.leaves.as_ref().is_none_or(is_of_the_part) {
             return self.fault(Fault::OtherPart { leaf });
         }
-        self.check_what_is_shown(line, &record);
+        self.check_readable_fields(line, &record);
         self.check_time(leaf, record.time_ms);
         if self.secret.is_some() && !self.is_about_the_secret(line, &record) {
             return self.fault(Fault::OtherSecret { leaf });
         }
-        let seen = Seen {
+        let seen = VerifiedEntry {
             position: if self.secret.is_some() {
                 record.place_count
             } else {
@@ -339,7 +339,7 @@ impl Verifier {
     }
 
     /// Checks that the human-readable fields match the proven preimage.
-    fn check_what_is_shown(&mut self, line: &ProvenRecord, record: &AuditRecord) {
+    fn check_readable_fields(&mut self, line: &ProvenRecord, record: &AuditRecord) {
         let leaf = line.leaf;
         let is_opened = match &line.opening {
             Some(opening) => commitment(opening.salt.0, opening.plain.as_bytes()) == record.commitment,
@@ -386,7 +386,7 @@ impl Verifier {
     }
 
     /// Checks that positions are unique and ascending. Returns whether this one is new.
-    fn check_order(&mut self, leaf: u64, seen: Seen) -> bool {
+    fn check_order(&mut self, leaf: u64, seen: VerifiedEntry) -> bool {
         let is_new = self.positions.insert(seen.position);
         if self.last.is_none_or(|last| last.position < seen.position) {
             self.last = Some(seen);
@@ -404,7 +404,7 @@ impl Verifier {
     }
 
     /// Returns a fault if entries in the bundle's scope precede its first entry.
-    fn missing_before(&self, first: &Seen) -> Option<Fault> {
+    fn missing_before(&self, first: &VerifiedEntry) -> Option<Fault> {
         let roots = &self.checkpoint.roots;
         let until_ms = roots.gone_until_ms;
         let since_ms = self.beginning.since_ms.unwrap_or(0);
@@ -433,7 +433,7 @@ impl Verifier {
     }
 
     /// Returns the time of the secret's previous entry, if that was pruned.
-    fn pruned_before(&self, first: &Seen) -> Option<u64> {
+    fn pruned_before(&self, first: &VerifiedEntry) -> Option<u64> {
         let Preimage(pruned) = self.beginning.pruned.as_ref()?;
         let (_, record) = read_preimage(pruned).filter(|_| leaf_hash(pruned) == first.previous_leaf)?;
         Some(record.time_ms).filter(|time_ms| *time_ms <= self.checkpoint.roots.gone_until_ms)
@@ -457,7 +457,7 @@ impl Verifier {
     }
 
     /// Whether it is proven that no entry in the bundle's scope follows this one.
-    fn is_the_end(&self, last: &Seen) -> bool {
+    fn is_the_end(&self, last: &VerifiedEntry) -> bool {
         if self
             .beginning
             .until_ms

@@ -5,7 +5,7 @@
 //! denials need a matching entry, and a 304 must have none. No request has two successful entries. A caller
 //! without permission on a secret learns nothing about it.
 
-use super::{Check, Finding, looks::Looks};
+use super::{Check, Finding, metadata_reads::MetadataReads};
 use crate::history::{Answer, Call, KeyCall, Operation};
 use conclave_proto::messages::AuditEntry;
 use std::collections::HashMap;
@@ -18,7 +18,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
             records.entry(request_id).or_default().push(record);
         }
     }
-    let looks = Looks::of(history);
+    let looks = MetadataReads::of(history);
     let mut findings = looks.wrong_records(audit);
     let (mut disclosures, mut unchanged) = (0, 0);
     // Token requests have their own checkers, `uses` and `revocations`.

@@ -25,7 +25,7 @@ pub mod availability;
 pub mod check_and_set;
 pub mod enough;
 pub mod linearizability;
-mod looks;
+mod metadata_reads;
 pub mod order;
 pub mod registers;
 pub mod renames;

@@ -2,18 +2,18 @@
 //! comes first. This catches an entry that was committed only after its response (rule 2 of
 //! docs/architecture.md). It needs only the harness's clock, and applies under every fault.
 
-use super::{Check, Finding, looks::Looks};
+use super::{Check, Finding, metadata_reads::MetadataReads};
 use crate::history::{Answer, Operation};
 use conclave_proto::messages::AuditEntry;
 use std::collections::HashMap;
 
 /// An audit entry's position in the log: Raft index, command and step.
-type Place = (u64, u64, u64);
+type LogPosition = (u64, u64, u64);
 
 /// Compares real time with the log's order, for all responses that have exactly one entry.
 pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
     let mut findings = Vec::new();
-    let mut places: HashMap<&str, Option<Place>> = HashMap::new();
+    let mut places: HashMap<&str, Option<LogPosition>> = HashMap::new();
     for record in audit {
         let Some(request_id) = &record.request_id else {
             continue;
@@ -32,7 +32,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
             .and_modify(|known| *known = None)
             .or_insert(Some(place));
     }
-    let looks = Looks::of(history);
+    let looks = MetadataReads::of(history);
     let recorded = history.iter().filter_map(|operation| {
         // Denials and identical metadata reads can share an entry, which is written later under the first
         // one's request ID.
@@ -41,15 +41,15 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
         let place = places.get(operation.request_id.as_deref()?).copied().flatten()?;
         Some((operation, place)).filter(|_| answered)
     });
-    let mut by_invocation: Vec<(&Operation, Place)> = recorded.collect();
+    let mut by_invocation: Vec<(&Operation, LogPosition)> = recorded.collect();
     let mut by_answer = by_invocation.clone();
     by_invocation.sort_by_key(|(operation, _)| operation.invoked_ns);
     by_answer.sort_by_key(|(operation, _)| operation.completed_ns);
     let mut answers = by_answer.into_iter().peekable();
-    let mut latest: Option<(&Operation, Place)> = None;
+    let mut latest: Option<(&Operation, LogPosition)> = None;
     let compared = by_invocation.len();
     for (operation, place) in by_invocation {
-        let before = |(other, _): &(&Operation, Place)| other.completed_ns < Some(operation.invoked_ns);
+        let before = |(other, _): &(&Operation, LogPosition)| other.completed_ns < Some(operation.invoked_ns);
         while let Some(answered) = answers.next_if(before) {
             latest = latest
                 .into_iter()
@@ -72,7 +72,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
     Check::of("order", findings, vec![("records", compared.into())])
 }
 
-fn place(id: &str) -> Option<Place> {
+fn place(id: &str) -> Option<LogPosition> {
     let mut parts = id.split('-').map(str::parse);
     let mut next = || parts.next()?.ok();
     Some((next()?, next()?, next()?))

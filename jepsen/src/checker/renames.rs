@@ -26,7 +26,7 @@ pub fn check(history: &[Operation]) -> Check {
         }
     }
     let (mut renamed, mut refused) = (0_u64, 0_u64);
-    let mut held = Held::default();
+    let mut held = ObservedValues::default();
     for operation in history {
         match (&operation.call, operation.answer()) {
             (Call::ByKey(KeyCall::Rename { secret, to }), Some(Answer::Done)) => {
@@ -57,12 +57,12 @@ pub fn check(history: &[Operation]) -> Check {
 
 /// The value of each name and version, with the operations that showed it.
 #[derive(Default)]
-struct Held {
+struct ObservedValues {
     values: BTreeMap<(String, u32), (u64, Vec<usize>)>,
     findings: Vec<Finding>,
 }
 
-impl Held {
+impl ObservedValues {
     fn note(&mut self, name: &str, version: u32, value: u64, shown_by: &[usize]) {
         let first = self.values.entry((name.to_owned(), version));
         let (other, by) = first.or_insert_with(|| (value, shown_by.to_vec()));

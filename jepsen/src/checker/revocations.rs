@@ -1,7 +1,7 @@
 //! Checks that no node accepts a token after its revocation was acknowledged, and that every node accepts it
 //! until it is revoked (rule 16 of docs/architecture.md).
 
-use super::{Check, Finding, uses::is_let_through};
+use super::{Check, Finding, uses::is_accepted};
 use crate::history::{Answer, Call, Operation, Outcome};
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub fn check(history: &[Operation]) -> Check {
                 };
                 // The history is in order of invocation, so the first is the earliest.
                 revocation.invoked_ns.get_or_insert(operation.invoked_ns);
-                let answered = operation.completed_ns.filter(|_| is_let_through(operation));
+                let answered = operation.completed_ns.filter(|_| is_accepted(operation));
                 let answered = answered.map(|at_ns| (at_ns, operation.id));
                 revocation.answered = revocation.answered.into_iter().chain(answered).min();
             }
@@ -80,7 +80,7 @@ pub fn check(history: &[Operation]) -> Check {
             });
         };
         match revocation.answered {
-            Some((at_ns, by)) if is_let_through(operation) && operation.invoked_ns > at_ns => {
+            Some((at_ns, by)) if is_accepted(operation) && operation.invoked_ns > at_ns => {
                 let node = operation.node + 1;
                 found(
                     vec![by, operation.id],

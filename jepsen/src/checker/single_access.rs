@@ -4,7 +4,7 @@
 
 use super::{
     Check, Finding,
-    uses::{Counted, check_all},
+    uses::{LimitedUse, check_all},
 };
 use crate::{
     client::ONCE,
@@ -50,7 +50,7 @@ pub fn check(history: &[Operation]) -> Check {
         .iter()
         .flat_map(|(version, asked)| asked.iter().map(|operation| (*version, *operation)));
     let wrong: Vec<Finding> = read.filter_map(wrong).collect();
-    let counted = versions.into_iter().map(|(version, presented)| Counted {
+    let counted = versions.into_iter().map(|(version, presented)| LimitedUse {
         what: format!("version {version}"),
         secret: Some(ONCE.1.to_owned()),
         uses: 1,

@@ -11,7 +11,7 @@ use tlog_tiles::{Hash, TreeProof, check_tree};
 
 /// A checkpoint that a client received.
 #[derive(Clone, Copy)]
-struct Kept {
+struct ReceivedCheckpoint {
     size: u64,
     root: Hash,
     /// The index of the node that served it.
@@ -22,7 +22,7 @@ struct Kept {
 /// Checks the checkpoints in the order in which they were taken.
 pub fn check(history: &[Operation]) -> Check {
     let mut findings = Vec::new();
-    let mut kept: Vec<Kept> = Vec::new();
+    let mut kept: Vec<ReceivedCheckpoint> = Vec::new();
     for operation in history {
         let (Call::Checkpoint { previous_size }, Some(answer)) = (&operation.call, operation.answer()) else {
             continue;
@@ -70,7 +70,7 @@ pub fn check(history: &[Operation]) -> Check {
 }
 
 /// Parses the size and root of a signed checkpoint, and its consistency proof.
-fn read(operation: &Operation, answer: &Answer) -> Option<(Kept, TreeProof)> {
+fn read(operation: &Operation, answer: &Answer) -> Option<(ReceivedCheckpoint, TreeProof)> {
     let Answer::Checkpoint {
         note,
         consistency_proof,
@@ -80,7 +80,7 @@ fn read(operation: &Operation, answer: &Answer) -> Option<(Kept, TreeProof)> {
         return None;
     };
     let mut lines = note.lines().skip(1);
-    let kept = Kept {
+    let kept = ReceivedCheckpoint {
         size: lines.next()?.parse().ok()?,
         root: Hash::parse_hash(lines.next()?).ok()?,
         node: operation.node,
@@ -91,7 +91,12 @@ fn read(operation: &Operation, answer: &Answer) -> Option<(Kept, TreeProof)> {
 }
 
 /// Returns a description unless the proof shows that the earlier tree is a prefix of the later one.
-fn broken(earlier: &Kept, asked_size: Option<u64>, later: &Kept, proof: &TreeProof) -> Option<String> {
+fn broken(
+    earlier: &ReceivedCheckpoint,
+    asked_size: Option<u64>,
+    later: &ReceivedCheckpoint,
+    proof: &TreeProof,
+) -> Option<String> {
     let continues = asked_size == Some(earlier.size)
         && check_tree(proof, later.size, later.root, earlier.size, earlier.root).is_ok();
     (!continues).then(|| {

@@ -21,7 +21,7 @@ pub fn check(history: &[Operation]) -> Check {
             _ => {}
         }
     }
-    let tokens = tokens.into_iter().map(|(token, (uses, presented))| Counted {
+    let tokens = tokens.into_iter().map(|(token, (uses, presented))| LimitedUse {
         what: format!("token {token}"),
         secret: None,
         uses,
@@ -31,7 +31,7 @@ pub fn check(history: &[Operation]) -> Check {
 }
 
 /// A token or version with a limited number of uses.
-pub(super) struct Counted<'a> {
+pub(super) struct LimitedUse<'a> {
     pub what: String,
     pub secret: Option<String>,
     pub uses: u32,
@@ -43,7 +43,7 @@ pub(super) struct Counted<'a> {
 pub(super) fn check_all<'a>(
     name: &'static str,
     things: &str,
-    counted: impl Iterator<Item = Counted<'a>>,
+    counted: impl Iterator<Item = LimitedUse<'a>>,
 ) -> Check {
     let mut findings = Vec::new();
     let (mut count, mut used_up) = (0_u64, 0_u64);
@@ -57,12 +57,9 @@ pub(super) fn check_all<'a>(
     Check::of(name, findings, figures)
 }
 
-impl Counted<'_> {
+impl LimitedUse<'_> {
     fn too_many(&self) -> Option<Finding> {
-        let let_through = self
-            .presented
-            .iter()
-            .filter(|operation| is_let_through(operation));
+        let let_through = self.presented.iter().filter(|operation| is_accepted(operation));
         let let_through: Vec<usize> = let_through.map(|operation| operation.id).collect();
         if let_through.len() <= self.uses as usize {
             return None;
@@ -104,7 +101,7 @@ impl Counted<'_> {
     }
 }
 
-pub(super) fn is_let_through(operation: &Operation) -> bool {
+pub(super) fn is_accepted(operation: &Operation) -> bool {
     operation.answer().is_some_and(|answer| !is_refusal(answer))
 }
 

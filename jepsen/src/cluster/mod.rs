@@ -284,7 +284,7 @@ impl Cluster {
         }
         move_if_there(&taken, &key)?;
         // SIGHUP would work too, but it kills a process that has not installed its handler yet.
-        let operator = self.operator.at(node).with_timeout(ASK_TIMEOUT);
+        let operator = self.operator.at(node).with_timeout(QUERY_TIMEOUT);
         for _ in 0..SEAL_TRIES {
             if operator.seal_retry().await.is_ok_and(|seal| !seal.sealed) {
                 break;
@@ -393,7 +393,7 @@ impl Cluster {
     pub async fn is_member(&self, node: usize) -> Option<bool> {
         let mut newest = None;
         for other in (0..self.len()).filter(|other| *other != node) {
-            let asked = self.operator.at(other).with_timeout(ASK_TIMEOUT);
+            let asked = self.operator.at(other).with_timeout(QUERY_TIMEOUT);
             if let Ok(members) = asked.members().await
                 && newest
                     .as_ref()
@@ -454,7 +454,7 @@ impl Cluster {
     pub async fn bytes_behind(&self, node: usize) -> Option<u64> {
         let name = &self.files.nodes[node].name;
         for other in (0..self.len()).filter(|other| *other != node) {
-            let asked = self.operator.at(other).with_timeout(ASK_TIMEOUT);
+            let asked = self.operator.at(other).with_timeout(QUERY_TIMEOUT);
             let members = asked.members().await.ok().map(|members| members.members);
             let member = members.and_then(|members| members.into_iter().find(|member| member.name == *name));
             if let Some(behind_bytes) = member.and_then(|member| member.behind_bytes) {
@@ -467,7 +467,7 @@ impl Cluster {
     async fn member(&self, node: usize) -> Result<MemberId, String> {
         Ok(MemberId {
             id: self.member_id(node).await?,
-            timeout_ms: Some(MEMBER_PATIENCE_MS),
+            timeout_ms: Some(MEMBER_TIMEOUT_MS),
         })
     }
 
@@ -483,7 +483,7 @@ impl Cluster {
         }
         let request = AddMember {
             name,
-            timeout_ms: Some(MEMBER_PATIENCE_MS),
+            timeout_ms: Some(MEMBER_TIMEOUT_MS),
         };
         let added = self.operator.add_member(&request).await;
         added.map(|added| added.id).map_err(|error| error.to_string())
@@ -505,7 +505,7 @@ impl Cluster {
         }
         let request = MemberId {
             id,
-            timeout_ms: Some(MEMBER_PATIENCE_MS),
+            timeout_ms: Some(MEMBER_TIMEOUT_MS),
         };
         let promoted = self.operator.promote_member(&request).await;
         promoted.map(drop).map_err(|error| error.to_string())
@@ -515,7 +515,7 @@ impl Cluster {
     pub async fn status(&self, node: usize) -> Option<Status> {
         self.operator
             .at(node)
-            .with_timeout(ASK_TIMEOUT)
+            .with_timeout(QUERY_TIMEOUT)
             .status()
             .await
             .ok()
@@ -561,7 +561,7 @@ impl Cluster {
         if seen.iter().any(|status| status.applied_index < committed) {
             return Err("a node has not applied everything".to_owned());
         }
-        let members = self.operator.with_timeout(ASK_TIMEOUT).members().await;
+        let members = self.operator.with_timeout(QUERY_TIMEOUT).members().await;
         let members = members.map_err(|error| error.to_string())?;
         let voters = members.members.iter().filter(|member| member.voter).count();
         if members.joint || voters != self.len() || members.members.len() != self.len() {
@@ -593,14 +593,14 @@ impl Drop for Cluster {
     }
 }
 
-const ASK_TIMEOUT: Duration = Duration::from_millis(1_500);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// More than RocksDB can still write after the file system suddenly fills up.
 const RESERVE_MIB: i64 = 512;
 const LAST_RESERVE_MIB: i64 = 256;
 /// If a node stays sealed after these tries, the wait for a healthy cluster reports it.
 const SEAL_TRIES: usize = 25;
 /// The timeout for one step of a membership change. It is shorter than the operator client's timeout.
-const MEMBER_PATIENCE_MS: u64 = 8_000;
+const MEMBER_TIMEOUT_MS: u64 = 8_000;
 const STOP_GRACE: Duration = Duration::from_secs(30);
 
 fn move_if_there(from: &Path, to: &Path) -> Result<(), HarnessError> {

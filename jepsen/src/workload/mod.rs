@@ -6,9 +6,9 @@
 
 mod auditors;
 mod calls;
-mod holders;
-mod keys;
 mod pool;
+mod scaleway;
+mod vault;
 
 pub use pool::{Pool, PoolLimits};
 
@@ -18,7 +18,6 @@ use crate::{
     history::{Answer, Call, Outcome},
 };
 use calls::{Kind, Weights};
-use holders::Held;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::HashMap,
@@ -29,6 +28,7 @@ use std::{
     time::Duration,
 };
 use tokio::sync::watch;
+use vault::TokenPool;
 
 /// A kind of client load.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord, clap::ValueEnum)]
@@ -96,9 +96,9 @@ pub struct Shared {
     stop: AtomicBool,
     /// The index of the leader, as far as the harness knows.
     leader: watch::Receiver<Option<usize>>,
-    counted: Held,
-    revocable: Held,
-    by_key: keys::Told,
+    counted: TokenPool,
+    revocable: TokenPool,
+    by_key: scaleway::Told,
 }
 
 impl Shared {
@@ -108,9 +108,9 @@ impl Shared {
             next_value: AtomicU64::new(1),
             stop: AtomicBool::new(false),
             leader,
-            counted: Held::default(),
-            revocable: Held::default(),
-            by_key: keys::Told::default(),
+            counted: TokenPool::default(),
+            revocable: TokenPool::default(),
+            by_key: scaleway::Told::default(),
         }
     }
 
@@ -207,11 +207,11 @@ impl Workload {
         match self {
             Self::Stream => return auditors::follow(caller, &shared, random).await,
             Self::Witness => return auditors::witness(caller, &shared, random).await,
-            Self::CheckAndSet => return holders::check_and_set(caller, &pool, &shared, random).await,
-            Self::CountedTokens => return holders::counted(caller, &shared.counted, &shared, random).await,
-            Self::RevokedTokens => return holders::revoked(caller, &shared.revocable, &shared, random).await,
-            Self::SingleAccess => return keys::single_access(caller, &shared, random).await,
-            Self::Renames => return keys::renames(caller, &shared, random).await,
+            Self::CheckAndSet => return vault::check_and_set(caller, &pool, &shared, random).await,
+            Self::CountedTokens => return vault::counted(caller, &shared.counted, &shared, random).await,
+            Self::RevokedTokens => return vault::revoked(caller, &shared.revocable, &shared, random).await,
+            Self::SingleAccess => return scaleway::single_access(caller, &shared, random).await,
+            Self::Renames => return scaleway::renames(caller, &shared, random).await,
             _ => {}
         }
         let shape = self.shape();

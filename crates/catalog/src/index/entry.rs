@@ -17,14 +17,14 @@ pub struct Entry {
     /// The creation time in state time, in milliseconds.
     pub made_ms: u64,
     /// Boxed, because most secrets have no metadata.
-    said: Option<Box<Said>>,
+    said: Option<Box<ListingMetadata>>,
     /// Boxed, because most secrets are never listed.
-    seen: Mutex<Option<Box<Seen>>>,
+    seen: Mutex<Option<Box<CachedVersions>>>,
 }
 
 /// The metadata that listings show or filter by.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Said {
+pub struct ListingMetadata {
     /// A free-form description.
     pub description: Box<str>,
     /// The tags that listings can filter by.
@@ -43,7 +43,7 @@ pub struct Said {
 
 /// A cached summary of a secret's versions.
 #[derive(Clone, Default)]
-pub struct Seen {
+pub struct CachedVersions {
     /// The existing versions.
     pub versions: HeldVersions,
     /// The number of versions that are not destroyed.
@@ -57,18 +57,24 @@ pub struct Seen {
 #[cfg(test)]
 thread_local! {
     /// Counts accesses to entries, so that tests can measure the cost of a listing.
-    pub static LOOKS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+    pub static ACCESSES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
 impl Entry {
     /// Creates an entry with no cached versions.
-    pub fn new(secret: SecretId, store: Arc<StorePath>, name: SecretName, made_ms: u64, said: Said) -> Self {
+    pub fn new(
+        secret: SecretId,
+        store: Arc<StorePath>,
+        name: SecretName,
+        made_ms: u64,
+        said: ListingMetadata,
+    ) -> Self {
         Self {
             secret,
             store,
             name,
             made_ms,
-            said: (said != Said::default()).then(|| said.into()),
+            said: (said != ListingMetadata::default()).then(|| said.into()),
             seen: Mutex::default(),
         }
     }
@@ -83,9 +89,9 @@ impl Entry {
     }
 
     /// Returns the metadata, or `None` if it is empty.
-    pub fn said(&self) -> Option<&Said> {
+    pub fn said(&self) -> Option<&ListingMetadata> {
         #[cfg(test)]
-        LOOKS.set(LOOKS.get() + 1);
+        ACCESSES.set(ACCESSES.get() + 1);
         self.said.as_deref()
     }
 
@@ -104,31 +110,31 @@ impl Entry {
     /// Splits the name into its folder, which is empty or ends in `/`, and its last segment.
     pub fn path(&self) -> (&str, &str) {
         #[cfg(test)]
-        LOOKS.set(LOOKS.get() + 1);
+        ACCESSES.set(ACCESSES.get() + 1);
         let name = self.name.as_str();
         let slash = name.bytes().rposition(|byte| byte == b'/');
         name.split_at(slash.map_or(0, |slash| slash + 1))
     }
 
     /// Returns the cached summary of the versions, if any.
-    pub fn seen(&self) -> Option<Seen> {
+    pub fn seen(&self) -> Option<CachedVersions> {
         self.lock().as_deref().cloned()
     }
 
     /// Caches a summary of the versions, unless a newer one is cached.
-    pub fn note(&self, seen: &Seen) {
+    pub fn note(&self, seen: &CachedVersions) {
         let mut noted = self.lock();
         if noted.as_ref().is_none_or(|noted| noted.entries <= seen.entries) {
             *noted = Some(seen.clone().into());
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Box<Seen>>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Box<CachedVersions>>> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Said {
+impl ListingMetadata {
     /// Whether new versions expire by default, by time or by number of reads.
     pub fn is_ephemeral(&self) -> bool {
         self.settings.default_lifetime_ms.is_some() || self.settings.default_disclosures.is_some()

@@ -1,6 +1,6 @@
 //! Lists the folders and the tags of a store.
 
-use super::{entry::Entry, paths::Paths, selection::Sight, sorted::behind};
+use super::{entry::Entry, paths::Paths, selection::Visibility, sorted::behind};
 
 /// After this many secrets in one subfolder, the scan seeks to the next subfolder.
 const STEPS: usize = 16;
@@ -41,7 +41,7 @@ impl Paths {
     }
 
     /// Returns the tags of the secrets that the caller may see, in byte order.
-    pub fn tags_seen(&self, sight: &mut Sight<'_>) -> Vec<String> {
+    pub fn tags_seen(&self, sight: &mut Visibility<'_>) -> Vec<String> {
         let tags = self.tags();
         let seen = tags.filter(|(_, entries)| entries.entries().any(|entry| sight.shows(entry)));
         seen.map(|(tag, _)| tag.to_owned()).collect()
@@ -51,7 +51,7 @@ impl Paths {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::index::entry::Said;
+    use crate::index::entry::ListingMetadata;
     use conclave_cluster::model::SecretId;
     use conclave_types::name::{SecretName, StorePath};
     use proptest::prelude::*;
@@ -67,7 +67,7 @@ mod tests {
             let entries = (0_u8..).zip(&names).map(|(number, name)| {
                 let name = SecretName::new(name.as_str()).unwrap();
                 let store = StorePath::setec().into();
-                Arc::new(Entry::new(SecretId([number; 16]), store, name, 0, Said::default()))
+                Arc::new(Entry::new(SecretId([number; 16]), store, name, 0, ListingMetadata::default()))
             });
             let paths = Paths::of(&entries.collect::<Vec<_>>());
             let is_wanted = |name: &str| !name.ends_with(&unwanted);
@@ -92,7 +92,7 @@ mod tests {
                 StorePath::setec().into(),
                 name,
                 0,
-                Said::default(),
+                ListingMetadata::default(),
             ))
         });
         let paths = Paths::of(&entries.collect::<Vec<_>>());

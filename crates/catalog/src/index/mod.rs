@@ -23,31 +23,31 @@
 //! Listings also show a secret's versions. They are cached with the name, and reread only if the secret was
 //! written since.
 
-mod below;
-mod entry;
 #[cfg(test)]
-mod figures;
+mod benchmark;
+mod entry;
 mod folders;
-mod held;
 mod names;
 mod paths;
+mod prefix_scan;
 mod selected;
 mod selection;
-mod shelf;
 mod sorted;
 mod state;
+mod store_index;
+mod version_ranges;
 mod versions;
 
-pub use below::Depth;
-pub use held::HeldVersions;
 pub use paths::OrderBy;
+pub use prefix_scan::Depth;
 pub use selected::{Level, Selected, SelectedSecret};
 pub use selection::{Kind, Part, Selection};
+pub use version_ranges::HeldVersions;
 
-use below::Below;
 use conclave_cluster::node::Cluster;
 use conclave_seal::{SealedReason, Sealer};
 use conclave_types::name::{FullName, SecretName, StorePath};
+use prefix_scan::PrefixScan;
 use state::State;
 use std::{
     io,
@@ -124,7 +124,7 @@ pub enum IndexError {
 
 impl NameIndex {
     /// The number of names scanned before the lock is released.
-    const LOOKED_AT_ONCE: usize = 4096;
+    const SCAN_BATCH: usize = 4096;
 
     /// An empty index that follows the cluster in the background until the last handle is dropped.
     pub fn start(cluster: Cluster, sealer: Arc<Sealer>) -> Arc<Self> {
@@ -172,8 +172,8 @@ impl NameIndex {
         section: &Section,
         filter: impl Fn(&FullName) -> bool,
     ) -> Result<Found<Entries>, IndexError> {
-        let below = Below::new(&section.folder, section.depth, &section.after);
-        self.look_below(store, below, section.limit, in_store(store, filter))
+        let below = PrefixScan::new(&section.folder, section.depth, &section.after);
+        self.scan(store, below, section.limit, in_store(store, filter))
     }
 
     /// Like [`Self::page`], for a search by prefix and substring.
@@ -185,7 +185,7 @@ impl NameIndex {
     ) -> Result<Found<Entries>, IndexError> {
         self.search_in(
             store,
-            Below::beginning(&search.prefix, &search.after),
+            PrefixScan::beginning(&search.prefix, &search.after),
             search,
             filter,
         )
@@ -198,26 +198,26 @@ impl NameIndex {
         search: &Search,
         filter: impl Fn(&FullName) -> bool,
     ) -> Result<Found<Entries>, IndexError> {
-        let below = Below::beginning(&search.prefix, &search.after).without_subfolders();
+        let below = PrefixScan::beginning(&search.prefix, &search.after).without_subfolders();
         self.search_in(store, below, search, filter)
     }
 
     fn search_in(
         &self,
         store: &StorePath,
-        below: Below<'_>,
+        below: PrefixScan<'_>,
         search: &Search,
         filter: impl Fn(&FullName) -> bool,
     ) -> Result<Found<Entries>, IndexError> {
         let mut is_shown = in_store(store, filter);
         let is_found = |name: &SecretName| name.as_str().contains(&search.piece) && is_shown(name);
-        self.look_below(store, below, search.limit, is_found)
+        self.scan(store, below, search.limit, is_found)
     }
 
-    fn look_below(
+    fn scan(
         &self,
         store: &StorePath,
-        mut below: Below<'_>,
+        mut below: PrefixScan<'_>,
         limit: usize,
         mut is_shown: impl FnMut(&SecretName) -> bool,
     ) -> Result<Found<Entries>, IndexError> {
@@ -229,7 +229,7 @@ impl NameIndex {
             // Release the lock between batches, because the caller may be allowed to see none of a long run
             // of names.
             let has_more = store.is_some_and(|store| {
-                below.look(&store.present, entries_max, Self::LOOKED_AT_ONCE, &mut is_shown)
+                below.look(&store.present, entries_max, Self::SCAN_BATCH, &mut is_shown)
             });
             if !has_more || below.entries.len() >= entries_max {
                 break state.is_complete();

@@ -2,8 +2,8 @@
 
 use super::{
     entry::Entry,
-    shelf::Shelf,
     sorted::{Key, Order, Sorted},
+    store_index::StoreIndex,
 };
 use conclave_cluster::model::SecretId;
 use conclave_types::name::StorePath;
@@ -21,9 +21,9 @@ pub struct Names {
 #[derive(Default)]
 pub struct Store {
     /// The secrets that are not deleted. Their names are unique.
-    pub present: Shelf,
+    pub present: StoreIndex,
     /// The soft-deleted secrets.
-    pub deleted: Shelf,
+    pub deleted: StoreIndex,
 }
 
 struct BySecret;
@@ -44,8 +44,8 @@ impl Names {
         }
         let stores = stores.into_iter().map(|(path, [present, deleted])| {
             let store = Store {
-                present: Shelf::of(present),
-                deleted: Shelf::of(deleted),
+                present: StoreIndex::of(present),
+                deleted: StoreIndex::of(deleted),
             };
             (path, store)
         });
@@ -110,7 +110,7 @@ impl Names {
 }
 
 impl Store {
-    fn shelf_of(&mut self, entry: &Entry) -> &mut Shelf {
+    fn shelf_of(&mut self, entry: &Entry) -> &mut StoreIndex {
         if entry.deletion().is_some() {
             &mut self.deleted
         } else {
@@ -122,7 +122,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::index::entry::Said;
+    use crate::index::entry::ListingMetadata;
     use conclave_types::name::SecretName;
     use proptest::prelude::*;
 
@@ -137,7 +137,7 @@ mod tests {
                     Some(name) => {
                         let store = names.shared(StorePath::setec());
                         let named = SecretName::new(name.as_str()).unwrap();
-                        names.insert(Entry::new(secret, store, named, 0, Said::default()));
+                        names.insert(Entry::new(secret, store, named, 0, ListingMetadata::default()));
                         model.insert(name, secret);
                     }
                     None => names.remove(secret),

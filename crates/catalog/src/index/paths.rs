@@ -3,7 +3,7 @@
 
 use super::{
     entry::Entry,
-    sorted::{ByFolder, ByLast, ByMade, ByUpdated, Order, Sorted},
+    sorted::{ByBaseName, ByCreation, ByFolder, ByUpdated, Order, Sorted},
 };
 use conclave_types::name::Folder;
 use std::{collections::BTreeMap, sync::Arc};
@@ -23,17 +23,17 @@ pub enum OrderBy {
 /// The secondary indexes of one [store index](super::store_index).
 pub struct Paths {
     /// Sorted by the last segment of the name.
-    pub by_last: Sorted<ByLast>,
+    pub by_last: Sorted<ByBaseName>,
     /// Sorted by folder.
     pub by_folder: Sorted<ByFolder>,
-    by_made: Sorted<ByMade>,
+    by_made: Sorted<ByCreation>,
     by_updated: Sorted<ByUpdated>,
-    marked: BTreeMap<Mark, Sorted<ByLast>>,
+    marked: BTreeMap<Attribute, Sorted<ByBaseName>>,
 }
 
 /// An indexed attribute of a secret.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mark {
+pub enum Attribute {
     /// The secret's versions expire by default.
     Ephemeral,
     /// The secret has this type.
@@ -45,7 +45,7 @@ pub enum Mark {
 /// An iterator over secrets in a sort order.
 pub type Entries<'s> = Box<dyn DoubleEndedIterator<Item = &'s Arc<Entry>> + 's>;
 
-impl Mark {
+impl Attribute {
     /// Whether the secret has this attribute.
     pub fn is_on(&self, entry: &Entry) -> bool {
         entry.said().is_some_and(|said| match self {
@@ -70,9 +70,9 @@ impl Paths {
     /// Indexes the entries whose names are paths.
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
         let paths: Vec<&Arc<Entry>> = entries.into_iter().filter(|entry| is_path(entry)).collect();
-        let mut marked: BTreeMap<Mark, Vec<&Arc<Entry>>> = BTreeMap::new();
+        let mut marked: BTreeMap<Attribute, Vec<&Arc<Entry>>> = BTreeMap::new();
         for entry in &paths {
-            Mark::of(entry).for_each(|mark| marked.entry(mark).or_default().push(entry));
+            Attribute::of(entry).for_each(|mark| marked.entry(mark).or_default().push(entry));
         }
         Self {
             by_last: Sorted::of(paths.iter().copied()),
@@ -95,7 +95,7 @@ impl Paths {
         self.by_folder.insert(entry);
         self.by_made.insert(entry);
         self.by_updated.insert(entry);
-        for mark in Mark::of(entry) {
+        for mark in Attribute::of(entry) {
             self.marked.entry(mark).or_default().insert(entry);
         }
     }
@@ -106,7 +106,7 @@ impl Paths {
         self.by_folder.remove(entry);
         self.by_made.remove(entry);
         self.by_updated.remove(entry);
-        for mark in Mark::of(entry) {
+        for mark in Attribute::of(entry) {
             if let Some(marked) = self.marked.get_mut(&mark) {
                 marked.remove(entry);
                 if marked.is_empty() {
@@ -117,18 +117,18 @@ impl Paths {
     }
 
     /// Returns the secrets that have an attribute.
-    pub fn marked(&self, mark: &Mark) -> Option<&Sorted<ByLast>> {
+    pub fn marked(&self, mark: &Attribute) -> Option<&Sorted<ByBaseName>> {
         self.marked.get(mark)
     }
 
     /// All tags, in byte order, each with its secrets.
-    pub fn tags(&self) -> impl Iterator<Item = (&str, &Sorted<ByLast>)> {
-        let first = Mark::Tag(Box::default());
+    pub fn tags(&self) -> impl Iterator<Item = (&str, &Sorted<ByBaseName>)> {
+        let first = Attribute::Tag(Box::default());
         self.marked
             .range(first..)
             .filter_map(|(mark, entries)| match mark {
-                Mark::Tag(tag) => Some((&**tag, entries)),
-                Mark::Ephemeral | Mark::Kind(_) => None,
+                Attribute::Tag(tag) => Some((&**tag, entries)),
+                Attribute::Ephemeral | Attribute::Kind(_) => None,
             })
     }
 
@@ -145,8 +145,8 @@ impl Paths {
 /// Compares two secrets in the given order.
 pub fn compare(by: OrderBy, a: &Entry, b: &Entry) -> std::cmp::Ordering {
     match by {
-        OrderBy::Name => ByLast::key(a).cmp(&ByLast::key(b)),
-        OrderBy::Made => ByMade::key(a).cmp(&ByMade::key(b)),
+        OrderBy::Name => ByBaseName::key(a).cmp(&ByBaseName::key(b)),
+        OrderBy::Made => ByCreation::key(a).cmp(&ByCreation::key(b)),
         OrderBy::Updated => ByUpdated::key(a).cmp(&ByUpdated::key(b)),
     }
 }

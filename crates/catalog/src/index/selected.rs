@@ -1,8 +1,8 @@
 //! Queries of the name index that return secrets with their metadata, filtered by the caller's grants.
 
 use super::{
-    Found, IndexError, NameIndex, OrderBy, Part, Selection, entry::Entry, in_store, selection::Sight,
-    shelf::Shelf,
+    Found, IndexError, NameIndex, OrderBy, Part, Selection, entry::Entry, in_store, selection::Visibility,
+    store_index::StoreIndex,
 };
 use crate::metadata::Removal;
 use conclave_cluster::model::{SecretId, SecretSettings};
@@ -151,11 +151,11 @@ impl NameIndex {
         store: &StorePath,
         is_deleted: bool,
         grants: &Grants,
-        look: impl FnOnce(&Shelf, &mut Sight<'_>) -> T,
+        look: impl FnOnce(&StoreIndex, &mut Visibility<'_>) -> T,
     ) -> Result<(T, bool), IndexError> {
         let reach = grants.reach(Right::Info, store);
         let mut is_shown = in_store(store, |name| grants.allows(Right::Info, name));
-        let mut sight = Sight {
+        let mut sight = Visibility {
             reach,
             is_shown: &mut is_shown,
         };

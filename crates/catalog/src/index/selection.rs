@@ -6,7 +6,7 @@
 
 use super::{
     entry::Entry,
-    paths::{Entries, Mark, OrderBy, Paths, compare},
+    paths::{Attribute, Entries, OrderBy, Paths, compare},
     sorted::Sorted,
 };
 use conclave_types::{
@@ -60,7 +60,7 @@ pub struct Part {
 }
 
 /// The names in a store that a caller may see.
-pub struct Sight<'s> {
+pub struct Visibility<'s> {
     /// A summary that avoids checking each name if the caller sees everything or one folder.
     pub reach: Reach,
     /// Checks a single name.
@@ -72,12 +72,12 @@ enum Set {
     Named(String),
     In(String),
     Below(String),
-    Marked(Mark),
+    Marked(Attribute),
 }
 
 impl Paths {
     /// Returns a page of the matching secrets and the total number of matches.
-    pub fn select(&self, selection: &Selection, sight: &mut Sight<'_>) -> (Vec<Arc<Entry>>, usize) {
+    pub fn select(&self, selection: &Selection, sight: &mut Visibility<'_>) -> (Vec<Arc<Entry>>, usize) {
         let part = &selection.part;
         let mut sets = selection.sets();
         sets.extend(sight.set());
@@ -131,13 +131,13 @@ impl Paths {
 
 impl Selection {
     fn sets(&self) -> Vec<Set> {
-        let tags = self.tags.iter().map(|tag| Mark::Tag(tag.as_str().into()));
+        let tags = self.tags.iter().map(|tag| Attribute::Tag(tag.as_str().into()));
         let kind = self.kind.iter().filter_map(|kind| match kind {
-            Kind::Is(kind) => Some(Mark::Kind(kind.as_str().into())),
+            Kind::Is(kind) => Some(Attribute::Kind(kind.as_str().into())),
             Kind::IsNoneOf(_) => None,
         });
         let ephemeral = self.is_ephemeral.filter(|is_ephemeral| *is_ephemeral);
-        let marks = tags.chain(kind).chain(ephemeral.map(|_| Mark::Ephemeral));
+        let marks = tags.chain(kind).chain(ephemeral.map(|_| Attribute::Ephemeral));
         let name = self.name.iter().cloned().map(Set::Named);
         let folder = self
             .folder
@@ -167,7 +167,7 @@ impl Selection {
     }
 }
 
-impl Sight<'_> {
+impl Visibility<'_> {
     /// Whether each name must be checked individually.
     pub fn is_partial(&self) -> bool {
         matches!(self.reach, Reach::Some)
@@ -257,7 +257,7 @@ mod tests {
     use super::*;
     use crate::{
         index::{
-            entry::{LOOKS, Said},
+            entry::{ACCESSES, ListingMetadata},
             names::Names,
         },
         metadata::Removal,
@@ -283,7 +283,7 @@ mod tests {
 
     impl Known {
         fn entry(&self, secret: SecretId) -> Entry {
-            let said = Said {
+            let said = ListingMetadata {
                 tags: self.tags.iter().map(|tag| (*tag).into()).collect(),
                 kind: self.kind.into(),
                 changed_ms: self.changed_ms,
@@ -295,7 +295,7 @@ mod tests {
                     since_ms,
                     until_ms: u64::MAX,
                 }),
-                ..Said::default()
+                ..ListingMetadata::default()
             };
             let name = SecretName::new(self.name.as_str()).expect("it is one");
             Entry::new(secret, StorePath::setec().into(), name, self.made_ms, said)
@@ -407,7 +407,7 @@ mod tests {
     fn selected(names: &Names, selection: &Selection, grants: &Grants) -> (Vec<SecretId>, usize) {
         let store = StorePath::setec();
         let mut is_shown = |name: &SecretName| grants.allows(Action::Info, &store.secret(name.clone()));
-        let mut sight = Sight {
+        let mut sight = Visibility {
             reach: grants.reach(Action::Info, &store),
             is_shown: &mut is_shown,
         };
@@ -520,9 +520,9 @@ mod tests {
         });
         let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
         let looks = |selection: &Selection, grants: &Grants| {
-            let before = LOOKS.get();
+            let before = ACCESSES.get();
             let (found, total) = selected(&names, selection, grants);
-            (found.len(), total, LOOKS.get() - before)
+            (found.len(), total, ACCESSES.get() - before)
         };
         let everything = seeing(&["*"]);
         // The first query builds the secondary indexes.

@@ -6,7 +6,7 @@ use conclave_cluster::model::SecretId;
 use std::{borrow::Borrow, cmp::Ordering, collections::BTreeSet, marker::PhantomData, ops::Bound, sync::Arc};
 
 /// A set of secrets in the sort order `O`.
-pub struct Sorted<O>(BTreeSet<At<O>>);
+pub struct Sorted<O>(BTreeSet<SortedEntry<O>>);
 
 /// A sort order.
 pub trait Order {
@@ -17,11 +17,11 @@ pub trait Order {
 /// Sorts by full name.
 pub struct ByName;
 /// Sorts by the last segment of the name, then by folder.
-pub struct ByLast;
+pub struct ByBaseName;
 /// Sorts by folder, then by the last segment of the name.
 pub struct ByFolder;
 /// Sorts by creation time.
-pub struct ByMade;
+pub struct ByCreation;
 /// Sorts by the time of the last change.
 pub struct ByUpdated;
 
@@ -63,7 +63,7 @@ impl Order for ByName {
     }
 }
 
-impl Order for ByLast {
+impl Order for ByBaseName {
     fn key(entry: &Entry) -> Key<'_> {
         let (folder, name) = entry.path();
         Key {
@@ -85,11 +85,11 @@ impl Order for ByFolder {
     }
 }
 
-impl Order for ByMade {
+impl Order for ByCreation {
     fn key(entry: &Entry) -> Key<'_> {
         Key {
             time_ms: entry.made_ms,
-            ..ByLast::key(entry)
+            ..ByBaseName::key(entry)
         }
     }
 }
@@ -98,7 +98,7 @@ impl Order for ByUpdated {
     fn key(entry: &Entry) -> Key<'_> {
         Key {
             time_ms: entry.updated_ms(),
-            ..ByLast::key(entry)
+            ..ByBaseName::key(entry)
         }
     }
 }
@@ -110,12 +110,12 @@ impl<O: Order> Sorted<O> {
         // The set would sort them too, but would recompute both keys for each comparison.
         entries.sort_by_cached_key(|&entry| O::key(entry));
         // Bulk construction takes less time and memory than single inserts.
-        Self(entries.into_iter().cloned().map(At::new).collect())
+        Self(entries.into_iter().cloned().map(SortedEntry::new).collect())
     }
 
     /// Adds a secret.
     pub fn insert(&mut self, entry: &Arc<Entry>) {
-        self.0.insert(At::new(entry.clone()));
+        self.0.insert(SortedEntry::new(entry.clone()));
     }
 
     /// Removes a secret, if it is present.
@@ -127,7 +127,7 @@ impl<O: Order> Sorted<O> {
     /// Returns the secret with this key.
     pub fn with(&self, key: &Key<'_>) -> Option<&Arc<Entry>> {
         let key: &dyn Keyed = key;
-        self.0.get(key).map(|At(entry, _)| entry)
+        self.0.get(key).map(|SortedEntry(entry, _)| entry)
     }
 
     /// Returns the number of secrets.
@@ -142,7 +142,7 @@ impl<O: Order> Sorted<O> {
 
     /// Iterates over all secrets in order.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = &Arc<Entry>> {
-        self.0.iter().map(|At(entry, _)| entry)
+        self.0.iter().map(|SortedEntry(entry, _)| entry)
     }
 
     /// Iterates over the secrets whose first key string is at least `first`.
@@ -157,7 +157,7 @@ impl<O: Order> Sorted<O> {
 
     /// Iterates over the secrets whose first key string starts with `folder`, which is empty or ends in `/`.
     pub fn below<'s>(&'s self, folder: &str) -> impl DoubleEndedIterator<Item = &'s Arc<Entry>> + use<'s, O> {
-        let above = behind_all_below(folder);
+        let above = folder_upper_bound(folder);
         let until = above.as_deref().map(Key::text);
         self.between(&Key::text(folder), until.as_ref())
     }
@@ -169,7 +169,9 @@ impl<O: Order> Sorted<O> {
     ) -> impl DoubleEndedIterator<Item = &'s Arc<Entry>> + use<'s, O> {
         let until = until.map_or(Bound::Unbounded, |until| Bound::Excluded(until as &dyn Keyed));
         let range = (Bound::Included(from as &dyn Keyed), until);
-        self.0.range::<dyn Keyed + '_, _>(range).map(|At(entry, _)| entry)
+        self.0
+            .range::<dyn Keyed + '_, _>(range)
+            .map(|SortedEntry(entry, _)| entry)
     }
 }
 
@@ -181,7 +183,7 @@ pub fn behind(text: &str) -> String {
 
 /// Returns the smallest string that is greater than every name in `folder`, which is empty or ends in `/`.
 /// Returns `None` for the empty folder.
-pub fn behind_all_below(folder: &str) -> Option<String> {
+pub fn folder_upper_bound(folder: &str) -> Option<String> {
     // `0` is the next byte after `/`.
     folder.strip_suffix('/').map(|folder| format!("{folder}0"))
 }
@@ -193,9 +195,9 @@ impl<O> Default for Sorted<O> {
 }
 
 /// An entry that compares by its key in the order `O`.
-struct At<O>(Arc<Entry>, PhantomData<O>);
+struct SortedEntry<O>(Arc<Entry>, PhantomData<O>);
 
-impl<O> At<O> {
+impl<O> SortedEntry<O> {
     const fn new(entry: Arc<Entry>) -> Self {
         Self(entry, PhantomData)
     }
@@ -206,7 +208,7 @@ trait Keyed {
     fn key(&self) -> Key<'_>;
 }
 
-impl<O: Order> Keyed for At<O> {
+impl<O: Order> Keyed for SortedEntry<O> {
     fn key(&self) -> Key<'_> {
         O::key(&self.0)
     }
@@ -218,7 +220,7 @@ impl Keyed for Key<'_> {
     }
 }
 
-impl<'k, O: Order + 'k> Borrow<dyn Keyed + 'k> for At<O> {
+impl<'k, O: Order + 'k> Borrow<dyn Keyed + 'k> for SortedEntry<O> {
     fn borrow(&self) -> &(dyn Keyed + 'k) {
         self
     }
@@ -248,4 +250,4 @@ macro_rules! ordered_by_key {
     )*};
 }
 
-ordered_by_key!([O: Order] At<O>, ['k] dyn Keyed + 'k);
+ordered_by_key!([O: Order] SortedEntry<O>, ['k] dyn Keyed + 'k);

@@ -2,7 +2,7 @@
 
 use super::{
     IndexError, NameIndex,
-    entry::{Entry, Said},
+    entry::{Entry, ListingMetadata},
     names::Names,
 };
 use crate::metadata::{Removal, SecretMetadata};
@@ -172,7 +172,7 @@ pub async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Cha
 }
 
 /// The result of decrypting one secret for the index.
-struct Read {
+struct DecryptedSecret {
     /// `None` if the secret is omitted from listings.
     entry: Option<Entry>,
     /// Whether decryption failed, so that another keyring should be tried.
@@ -184,10 +184,10 @@ fn read(
     secret: SecretId,
     record: &SecretDescription,
     shared: impl FnOnce(StorePath) -> Arc<StorePath>,
-) -> Read {
+) -> DecryptedSecret {
     let place = record.place.or(record.deleted.map(|deletion| deletion.place));
     let Some(place) = place.filter(|place| place.namespace != SYSTEM_NAMESPACE) else {
-        return Read {
+        return DecryptedSecret {
             entry: None,
             is_unopened: false,
         };
@@ -199,7 +199,7 @@ fn read(
                 .err()
                 .map_or("its place is not its own".to_owned(), |error| error.to_string());
             tracing::warn!(target: LOG_TARGET, %secret, reason, "a stored name is left out of listings");
-            return Read {
+            return DecryptedSecret {
                 entry: None,
                 is_unopened: true,
             };
@@ -212,14 +212,18 @@ fn read(
     let is_unopened = said.is_err();
     let store = shared(name.store_path());
     let said = said.unwrap_or_default();
-    Read {
+    DecryptedSecret {
         entry: Some(Entry::new(secret, store, name.name, record.made_ms, said)),
         is_unopened,
     }
 }
 
 /// Decrypts the metadata that listings need. Metadata in a newer format is treated as empty.
-fn said(keyring: &Keyring, secret: SecretId, record: &SecretDescription) -> Result<Said, OpenError> {
+fn said(
+    keyring: &Keyring,
+    secret: SecretId,
+    record: &SecretDescription,
+) -> Result<ListingMetadata, OpenError> {
     let metadata = match &record.metadata {
         // Most secrets have no metadata.
         None => SecretMetadata::default(),
@@ -228,7 +232,7 @@ fn said(keyring: &Keyring, secret: SecretId, record: &SecretDescription) -> Resu
             SecretMetadata::read(&opened).unwrap_or_default()
         }
     };
-    Ok(Said {
+    Ok(ListingMetadata {
         description: metadata.description.into(),
         tags: metadata.tags.into_iter().map(String::into).collect(),
         kind: metadata.kind.into(),

@@ -2,7 +2,7 @@
 
 use super::{
     Entries, Found, HeldVersions, IndexError, NameIndex, Section,
-    entry::{Entry, Seen},
+    entry::{CachedVersions, Entry},
 };
 use conclave_cluster::{
     model::{Place, SecretId, VersionState},
@@ -55,11 +55,12 @@ impl NameIndex {
         &self,
         found: Vec<Arc<Entry>>,
         now_ms: u64,
-    ) -> Result<impl Iterator<Item = (Arc<Entry>, Seen)> + use<>, IndexError> {
+    ) -> Result<impl Iterator<Item = (Arc<Entry>, CachedVersions)> + use<>, IndexError> {
         let view = self.cluster.view();
         let now_ms = now_ms.max(view.time_ms());
-        let mut seen: Vec<Option<Seen>> = found.iter().map(|entry| entry.seen()).collect();
-        let mut outdated: Vec<(&Arc<Entry>, &mut Option<Seen>)> = found.iter().zip(&mut seen).collect();
+        let mut seen: Vec<Option<CachedVersions>> = found.iter().map(|entry| entry.seen()).collect();
+        let mut outdated: Vec<(&Arc<Entry>, &mut Option<CachedVersions>)> =
+            found.iter().zip(&mut seen).collect();
         outdated.retain(|(entry, seen)| {
             seen.as_ref().is_none_or(|seen| {
                 now_ms >= seen.until_ms || !view.is_unwritten_since(&entry.secret, seen.entries)
@@ -71,7 +72,7 @@ impl NameIndex {
         for ((entry, seen), outline) in outdated.into_iter().zip(view.outlines(&ids, now_ms)?) {
             let is_deleted = entry.deletion().is_some();
             let outline = outline.filter(|outline| outline.is_deleted == is_deleted);
-            *seen = outline.map(|outline| Seen {
+            *seen = outline.map(|outline| CachedVersions {
                 versions: HeldVersions::from(&outline),
                 count: outline.count,
                 until_ms: outline.until_ms.unwrap_or(u64::MAX),

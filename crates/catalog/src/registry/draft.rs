@@ -2,8 +2,8 @@
 
 use super::{
     Record, Records, Registry, RegistryError,
-    record::Opened,
-    stored::{self, Layout, Stored},
+    record::DecryptedRecord,
+    stored::{self, Layout, StoredRecord},
 };
 use conclave_cluster::{
     apply,
@@ -59,13 +59,13 @@ struct Target {
     namespace: NamespacePath,
     what: String,
     are_many: bool,
-    stored: Option<Stored>,
+    stored: Option<StoredRecord>,
     next: Next,
 }
 
 enum Next {
     Same,
-    Record(Arc<Opened>),
+    Record(Arc<DecryptedRecord>),
     Nothing,
 }
 
@@ -73,12 +73,12 @@ enum Next {
 const COUNTED: &str = "a change of rights was counted";
 /// The audit `detail` of a deletion by [`Draft::sweep`].
 const SWEPT: &str = "a record of what is no longer there";
-const SWEPT_AT_ONCE: usize = 256;
+const SWEEP_BATCH: usize = 256;
 /// The maximum number of steps. One is reserved for the guard that spends a use of the caller's token.
 const STEPS_MAX: usize = apply::STEPS_MAX - 1;
 /// The maximum number of read preconditions that a draft adds to one step. It leaves room for the caller's
 /// authorization preconditions, which go on the first step.
-const LOOKED_AT_A_STEP: usize = 16;
+const PRECONDITIONS_PER_STEP: usize = 16;
 
 impl<'a> Draft<'a> {
     pub(super) fn new(registry: &'a Registry, view: &'a StateView, keyring: &'a Arc<Keyring>) -> Self {
@@ -100,7 +100,7 @@ impl<'a> Draft<'a> {
     ) -> Result<Option<Arc<R>>, RegistryError> {
         let target = self.target::<R>(namespace, name)?;
         Ok(match &target.next {
-            Next::Same => target.stored.as_ref().map(Stored::record).transpose()?,
+            Next::Same => target.stored.as_ref().map(StoredRecord::record).transpose()?,
             Next::Record(opened) => Some(opened.as_record()?),
             Next::Nothing => None,
         })
@@ -123,7 +123,7 @@ impl<'a> Draft<'a> {
         name: &str,
         record: &R,
     ) -> Result<(), RegistryError> {
-        let next = Opened::read(Opened::write(name, record)).expect("it was just written");
+        let next = DecryptedRecord::read(DecryptedRecord::write(name, record)).expect("it was just written");
         self.target::<R>(namespace, name)?.next = Next::Record(Arc::new(next));
         Ok(())
     }
@@ -151,7 +151,7 @@ impl<'a> Draft<'a> {
         let store = layout.store(folder.unwrap_or_default());
         let places = self
             .view
-            .places_after(SYSTEM_NAMESPACE, store, &[], after, SWEPT_AT_ONCE)?;
+            .places_after(SYSTEM_NAMESPACE, store, &[], after, SWEEP_BATCH)?;
         let after = places.last().map(|(name, _)| *name);
         for (name, _) in places.into_iter().filter(|(_, place)| place.secret.is_some()) {
             let place = Place {
@@ -180,7 +180,7 @@ impl<'a> Draft<'a> {
     /// Whether a record was encrypted with a key that this node has not loaded.
     pub fn lacks_keys(&self) -> bool {
         let mut stored = self.targets.values().filter_map(|target| target.stored.as_ref());
-        stored.any(Stored::lacks_keys) || self.read.values().any(|records| records.lack_keys())
+        stored.any(StoredRecord::lacks_keys) || self.read.values().any(|records| records.lack_keys())
     }
 
     /// Compiles the draft to steps. There are none if there is nothing to do.
@@ -200,7 +200,7 @@ impl<'a> Draft<'a> {
                         plan.grows.insert(target.namespace);
                     }
                     let operation =
-                        stored::putting(self.keyring, target.place, target.stored.as_ref(), record);
+                        stored::put_operation(self.keyring, target.place, target.stored.as_ref(), record);
                     (Action::Put, operation)
                 }
                 Next::Nothing => {
@@ -229,18 +229,23 @@ impl<'a> Draft<'a> {
             |namespace: &&NamespacePath| counters.contains(&self.keyring.record_store(namespace));
         plan.exclusive_in = self.read.keys().find(is_changed).cloned();
         for store in counters {
-            plan.steps.push(counting(self.view, stored::counter(store))?);
+            plan.steps
+                .push(increment_step(self.view, stored::counter(store))?);
         }
         plan.steps.extend(self.others);
         if plan.steps.is_empty() {
             // Audit the attempt to delete a record that does not exist.
             plan.steps.extend(in_vain);
         }
-        let room = plan.steps.len() * LOOKED_AT_A_STEP;
+        let room = plan.steps.len() * PRECONDITIONS_PER_STEP;
         if plan.steps.len() > STEPS_MAX || !plan.steps.is_empty() && looked_at.len() > room {
             return Err(RegistryError::TooMany);
         }
-        for (step, looked_at) in plan.steps.iter_mut().zip(looked_at.chunks(LOOKED_AT_A_STEP)) {
+        for (step, looked_at) in plan
+            .steps
+            .iter_mut()
+            .zip(looked_at.chunks(PRECONDITIONS_PER_STEP))
+        {
             step.preconditions.extend_from_slice(looked_at);
         }
         Ok(plan)
@@ -251,7 +256,7 @@ impl<'a> Draft<'a> {
         let place = layout.place(R::KIND, name);
         let key = (place.store, place.name);
         if !self.targets.contains_key(&key) {
-            let stored = Stored::find(self.view, layout, place, |_| None)?;
+            let stored = StoredRecord::find(self.view, layout, place, |_| None)?;
             let target = Target {
                 place,
                 namespace: namespace.clone(),
@@ -278,8 +283,8 @@ pub fn told<R: Record>(namespace: &NamespacePath, name: &str) -> String {
 
 /// Builds the step that increments a namespace's change counter. Every change to an in-memory record needs
 /// one.
-fn counting(view: &StateView, counter: Place) -> io::Result<Planned> {
-    let operation = match stored::lying_at(view, &counter)? {
+fn increment_step(view: &StateView, counter: Place) -> io::Result<Planned> {
+    let operation = match stored::secret_at(view, &counter)? {
         Some(counter) => Operation::Configure {
             at: Expected::Id(counter),
             metadata: None,

@@ -26,17 +26,17 @@
 
 mod computed;
 mod draft;
-mod look;
+mod lookup;
 mod offline;
+mod recent_writes;
 mod record;
 mod records;
 mod stored;
-mod written;
 
 pub use computed::ComputedCache;
 pub use draft::{Draft, Planned};
 pub use draft::{Plan, told};
-pub use look::{Page, Seen};
+pub use lookup::{Page, Seen};
 pub use offline::stored_records;
 pub use record::{DamagedRecord, Record};
 pub use records::Records;
@@ -44,7 +44,8 @@ pub use records::Records;
 use conclave_cluster::{model::SecretId, node::Cluster, state::StateView};
 use conclave_seal::{Keyring, SealedReason, Sealer};
 use conclave_types::{cache::BoundedCache, name::NamespacePath};
-use look::OpenedLately;
+use lookup::RecordCache;
+use recent_writes::RecentWrites;
 use std::{
     collections::BTreeSet,
     hash::{DefaultHasher, Hash, Hasher},
@@ -55,7 +56,6 @@ use tokio::{
     sync::{Mutex, MutexGuard},
     time::{Instant, timeout_at},
 };
-use written::Written;
 
 /// A node's access to the registry, with its caches.
 pub struct Registry {
@@ -63,11 +63,11 @@ pub struct Registry {
     sealer: Arc<Sealer>,
     /// The last snapshot of each namespace's in-memory records.
     held: BoundedCache<NamespacePath, Arc<Records>>,
-    written: Written,
+    written: RecentWrites,
     /// Striped locks, so that each namespace is loaded by one task at a time while others wait for the
     /// result.
     reading: [Mutex<()>; 64],
-    opened_lately: OpenedLately,
+    opened_lately: RecordCache,
     computed: ComputedCache,
 }
 
@@ -104,9 +104,9 @@ impl Registry {
         Self {
             sealer,
             held: BoundedCache::new(Self::HELD_BYTES_MAX),
-            written: Written::new(&cluster),
+            written: RecentWrites::new(&cluster),
             reading: std::array::from_fn(|_| Mutex::default()),
-            opened_lately: OpenedLately::default(),
+            opened_lately: RecordCache::default(),
             computed: ComputedCache::new(Self::COMPUTED_BYTES_MAX),
             cluster,
         }
@@ -175,7 +175,7 @@ impl Registry {
         let Some(held) = self.held(namespace) else {
             return Ok(None);
         };
-        let is_present = held.are_those_of(&self.cluster.view(), keyring)?;
+        let is_present = held.is_current_in(&self.cluster.view(), keyring)?;
         Ok(is_present.then_some(held))
     }
 
@@ -188,7 +188,7 @@ impl Registry {
     ) -> io::Result<Arc<Records>> {
         let held = self.held(namespace);
         if let Some(held) = &held
-            && held.are_those_of(view, keyring)?
+            && held.is_current_in(view, keyring)?
         {
             return Ok(held.clone());
         }

@@ -2,7 +2,7 @@
 
 use super::{
     Record,
-    stored::{Layout, Stored},
+    stored::{Layout, StoredRecord},
 };
 use conclave_cluster::{model::Place, state::StateView};
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
@@ -26,7 +26,7 @@ pub fn stored_records<R: Record>(
             name,
         };
         if let Some(secret) = row.secret
-            && let Some(stored) = Stored::open(view, layout, (place, secret), None)?
+            && let Some(stored) = StoredRecord::open(view, layout, (place, secret), None)?
             && let Ok(opened) = &stored.opened
             && opened.kind == R::KIND
             && let Ok(record) = stored.record::<R>()

@@ -37,7 +37,7 @@ pub trait Record: Sized + Send + Sync + 'static {
 pub struct DamagedRecord(pub(super) OpenError);
 
 /// A decrypted record.
-pub(super) struct Opened {
+pub(super) struct DecryptedRecord {
     pub(super) kind: String,
     pub(super) name: String,
     /// The encoded kind and name, followed by the record's own bytes.
@@ -47,7 +47,7 @@ pub(super) struct Opened {
     read: OnceLock<Option<Arc<dyn Any + Send + Sync>>>,
 }
 
-impl Opened {
+impl DecryptedRecord {
     /// Serializes a record with its kind and name, for encryption.
     pub(super) fn write<R: Record>(name: &str, record: &R) -> Zeroizing<Vec<u8>> {
         let content = record.write();
@@ -109,16 +109,16 @@ mod tests {
     /// Stored records must stay readable, so these bytes can never change.
     #[test]
     fn a_record_is_written_as_it_always_was() {
-        let written = Opened::write("one", &Number(7));
+        let written = DecryptedRecord::write("one", &Number(7));
         assert_eq!(written.as_slice(), b"\x01\x06number\x03one\x07");
-        let opened = Opened::read(written).unwrap();
+        let opened = DecryptedRecord::read(written).unwrap();
         assert_eq!((opened.kind.as_str(), opened.name.as_str()), ("number", "one"));
         assert_eq!(*opened.as_record::<Number>().unwrap(), Number(7));
     }
 
     #[test]
     fn what_is_something_else_is_damaged() {
-        let opened = |bytes: &[u8]| Opened::read(Zeroizing::new(bytes.to_vec()));
+        let opened = |bytes: &[u8]| DecryptedRecord::read(Zeroizing::new(bytes.to_vec()));
         for bytes in [&b""[..], b"\x02\x06number\x03one\x07", b"\x01\x06numb"] {
             assert!(opened(bytes).is_err(), "{bytes:?}");
         }

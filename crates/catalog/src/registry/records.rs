@@ -3,8 +3,8 @@
 use super::{
     DamagedRecord, Record,
     computed::Index,
-    record::Opened,
-    stored::{self, Layout, Stored},
+    record::DecryptedRecord,
+    stored::{self, Layout, StoredRecord},
 };
 use conclave_cluster::{
     command::Precondition,
@@ -40,7 +40,7 @@ pub struct Records {
     /// requests are more frequent than Raft entries.
     same_after: AtomicU64,
     /// The records, by the HMAC of their names.
-    stored: BTreeMap<Token, Stored>,
+    stored: BTreeMap<Token, StoredRecord>,
     /// Whether any record was encrypted with a key that this node has not loaded.
     lack_keys: bool,
     plaintext_bytes: usize,
@@ -110,7 +110,10 @@ impl Records {
 
     /// Identifies the records of these kinds. An unchanged record keeps its allocation from one read to the next.
     /// A damaged record could be of any kind, so it counts for all.
-    fn inputs(&self, kinds: &'static [&'static str]) -> impl Iterator<Item = (Token, Option<*const Opened>)> {
+    fn inputs(
+        &self,
+        kinds: &'static [&'static str],
+    ) -> impl Iterator<Item = (Token, Option<*const DecryptedRecord>)> {
         self.stored
             .iter()
             .filter_map(move |(name, stored)| match &stored.opened {
@@ -128,7 +131,12 @@ impl Records {
 
     /// Estimates the memory of the records and their indexes.
     pub(super) fn memory_bytes(&self) -> usize {
-        EMPTY_BYTES + self.stored.values().map(Stored::memory_bytes).sum::<usize>()
+        EMPTY_BYTES
+            + self
+                .stored
+                .values()
+                .map(StoredRecord::memory_bytes)
+                .sum::<usize>()
     }
 
     /// Updates the snapshot to a later state. `written` must include every secret written in between.
@@ -151,13 +159,13 @@ impl Records {
             };
             if place != self.counter_place
                 && let Some(stored) =
-                    Stored::open(view, layout, (place, secret), self.stored.get(&place.name))?
+                    StoredRecord::open(view, layout, (place, secret), self.stored.get(&place.name))?
             {
                 all.insert(place.name, stored);
             }
         }
         all.retain(|_, stored| !gone.contains(&stored.secret));
-        let counter = match stored::lying_at(view, &self.counter_place)? {
+        let counter = match stored::secret_at(view, &self.counter_place)? {
             Some(counter) => Counter::read(view, counter)?,
             None => None,
         };
@@ -175,7 +183,7 @@ impl Records {
         keyring: Arc<Keyring>,
         namespace: &NamespacePath,
         counter: Option<Counter>,
-        mut stored: BTreeMap<Token, Stored>,
+        mut stored: BTreeMap<Token, StoredRecord>,
     ) -> Self {
         // Every write of a record creates the counter. Without a counter, any row here is illegitimate.
         if counter.is_none() {
@@ -194,8 +202,8 @@ impl Records {
             counter,
             index: view.applied_index().unwrap_or(0),
             same_after: AtomicU64::new(NEVER),
-            lack_keys: stored.values().any(Stored::lacks_keys),
-            plaintext_bytes: stored.values().map(Stored::plaintext_bytes).sum(),
+            lack_keys: stored.values().any(StoredRecord::lacks_keys),
+            plaintext_bytes: stored.values().map(StoredRecord::plaintext_bytes).sum(),
             stored,
             derived: BoundedCache::new(DERIVED_BYTES_MAX),
             indexes: Mutex::default(),
@@ -232,7 +240,7 @@ impl Records {
                 continue;
             }
             let held = held.and_then(|held| held.stored.get(&name));
-            if let Some(stored) = Stored::open(view, layout, (place, secret), held)? {
+            if let Some(stored) = StoredRecord::open(view, layout, (place, secret), held)? {
                 all.insert(name, stored);
             }
         }
@@ -240,7 +248,7 @@ impl Records {
     }
 
     /// Whether the snapshot matches the state, and `keyring` could decrypt no more of it.
-    pub(super) fn are_those_of(&self, view: &StateView, keyring: &Keyring) -> io::Result<bool> {
+    pub(super) fn is_current_in(&self, view: &StateView, keyring: &Keyring) -> io::Result<bool> {
         if self.lack_keys && !self.keyring.is_same_as(keyring) {
             return Ok(false);
         }
@@ -273,7 +281,7 @@ impl Records {
     pub fn get<R: Record>(&self, name: &str) -> Result<Option<Arc<R>>, DamagedRecord> {
         const { assert!(!R::ARE_MANY, "they do not lie here: `Registry::look` finds them") };
         let token = self.keyring.record(&self.namespace, R::KIND, name);
-        self.stored.get(&token).map(Stored::record).transpose()
+        self.stored.get(&token).map(StoredRecord::record).transpose()
     }
 
     /// The names of all records of a kind, in byte order.
@@ -366,9 +374,9 @@ mod tests {
     use std::convert::Infallible;
     use zeroize::Zeroizing;
 
-    fn record(kind: &str) -> Stored {
-        let opened = Opened::read(Zeroizing::new(codec::encode(&(kind, "name"))));
-        Stored {
+    fn record(kind: &str) -> StoredRecord {
+        let opened = DecryptedRecord::read(Zeroizing::new(codec::encode(&(kind, "name"))));
+        StoredRecord {
             secret: SecretId([0; 16]),
             revision: 1,
             sealed_revision: 1,
@@ -376,7 +384,7 @@ mod tests {
         }
     }
 
-    fn records(stored: &[&Stored]) -> Records {
+    fn records(stored: &[&StoredRecord]) -> Records {
         let numbered = (0..).zip(stored);
         Records {
             namespace: NamespacePath::root(),
@@ -398,7 +406,7 @@ mod tests {
     #[test]
     fn an_index_is_rebuilt_only_when_a_record_of_its_kinds_changes() {
         let (group, policy) = (record("group"), record("policy"));
-        let damaged = Stored {
+        let damaged = StoredRecord {
             opened: Err(OpenError::Malformed),
             ..policy.clone()
         };
@@ -409,7 +417,7 @@ mod tests {
         };
         let earlier = records(&[&group, &policy]);
         let first = index(&earlier);
-        let is_reused = |stored: &[&Stored]| {
+        let is_reused = |stored: &[&StoredRecord]| {
             let later = records(stored);
             later.inherit_indexes(&earlier);
             Arc::ptr_eq(&first, &index(&later))

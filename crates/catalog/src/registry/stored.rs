@@ -1,6 +1,6 @@
 //! The storage layout of registry records, and their encryption and decryption.
 
-use super::{DamagedRecord, Record, record::Opened};
+use super::{DamagedRecord, Record, record::DecryptedRecord};
 use conclave_cluster::{
     command::{Activation, Create, NumberChoice, Operation, Precondition, Put, SameValue},
     model::{Place, Sealed, SecretId, SecretRecord, SecretSettings, Token},
@@ -19,14 +19,14 @@ const KIND_BYTES: usize = 4;
 
 /// A stored record, with the result of decrypting it.
 #[derive(Clone)]
-pub(super) struct Stored {
+pub(super) struct StoredRecord {
     pub(super) secret: SecretId,
     pub(super) revision: u64,
     pub(super) sealed_revision: u64,
-    pub(super) opened: Result<Arc<Opened>, OpenError>,
+    pub(super) opened: Result<Arc<DecryptedRecord>, OpenError>,
 }
 
-impl Stored {
+impl StoredRecord {
     /// Reads and decrypts the record with this name key, if there is one. `held` supplies a cached copy.
     pub(super) fn find(
         view: &StateView,
@@ -34,7 +34,7 @@ impl Stored {
         place: Place,
         held: impl FnOnce(SecretId) -> Option<Self>,
     ) -> io::Result<Option<Self>> {
-        match lying_at(view, &place)? {
+        match secret_at(view, &place)? {
             Some(secret) => Self::open(view, layout, (place, secret), held(secret).as_ref()),
             None => Ok(None),
         }
@@ -93,7 +93,7 @@ impl Stored {
         keyring: &Keyring,
         secret: SecretId,
         record: &SecretRecord,
-    ) -> io::Result<Result<Opened, OpenError>> {
+    ) -> io::Result<Result<DecryptedRecord, OpenError>> {
         let Some(number) = record.active else {
             return Ok(Err(OpenError::Malformed));
         };
@@ -102,14 +102,14 @@ impl Stored {
             return Ok(Err(OpenError::Malformed));
         };
         let opened = keyring.open_record(secret, record.sealed_revision, &value, &digest);
-        Ok(opened.and_then(Opened::read))
+        Ok(opened.and_then(DecryptedRecord::read))
     }
 }
 
 /// Returns the precondition that a record is unchanged, or still absent.
-pub(super) fn unchanged(place: Place, stored: Option<&Stored>) -> Precondition {
+pub(super) fn unchanged(place: Place, stored: Option<&StoredRecord>) -> Precondition {
     match stored {
-        Some(Stored { secret, revision, .. }) => Precondition::Unchanged {
+        Some(StoredRecord { secret, revision, .. }) => Precondition::Unchanged {
             secret: *secret,
             revision: *revision,
         },
@@ -118,11 +118,11 @@ pub(super) fn unchanged(place: Place, stored: Option<&Stored>) -> Precondition {
 }
 
 /// Builds the operation that stores `record` in place of `stored`.
-pub(super) fn putting(
+pub(super) fn put_operation(
     keyring: &Keyring,
     place: Place,
-    stored: Option<&Stored>,
-    record: &Opened,
+    stored: Option<&StoredRecord>,
+    record: &DecryptedRecord,
 ) -> Operation {
     let (secret, before) = match stored {
         Some(stored) => (stored.secret, stored.sealed_revision),
@@ -215,6 +215,6 @@ pub(super) fn counter(store: Token) -> Place {
     }
 }
 
-pub(super) fn lying_at(view: &StateView, place: &Place) -> io::Result<Option<SecretId>> {
+pub(super) fn secret_at(view: &StateView, place: &Place) -> io::Result<Option<SecretId>> {
     Ok(view.place(place)?.and_then(|place| place.secret))
 }

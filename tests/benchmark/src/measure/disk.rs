@@ -11,7 +11,7 @@ use std::{
 
 /// The disk usage of a directory.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Taken {
+pub struct DiskUsage {
     /// The allocated bytes. Hard links count once.
     pub bytes: u64,
     pub files: u64,
@@ -21,13 +21,13 @@ pub struct Taken {
 ///
 /// # Errors
 /// Fails if it cannot be read.
-pub fn taken(folder: &Path) -> io::Result<Taken> {
-    let mut taken = Taken::default();
+pub fn taken(folder: &Path) -> io::Result<DiskUsage> {
+    let mut taken = DiskUsage::default();
     add(folder, &mut taken, &mut BTreeSet::new())?;
     Ok(taken)
 }
 
-fn add(folder: &Path, taken: &mut Taken, seen: &mut BTreeSet<u64>) -> io::Result<()> {
+fn add(folder: &Path, taken: &mut DiskUsage, seen: &mut BTreeSet<u64>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         // A running node can delete a file during the scan.

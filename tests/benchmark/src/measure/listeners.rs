@@ -14,13 +14,13 @@ use tokio_rustls::client::TlsStream;
 
 /// A set of open streams.
 pub struct Listeners {
-    tasks: JoinSet<Heard>,
+    tasks: JoinSet<Deliveries>,
     is_over: watch::Sender<bool>,
 }
 
 /// What one stream delivered.
 #[derive(Default)]
-pub struct Heard {
+pub struct Deliveries {
     arrivals: Vec<Arrival>,
     /// Whether the node closed the stream.
     pub was_disconnected: bool,
@@ -51,13 +51,13 @@ impl Listeners {
     }
 
     /// Closes the streams and returns what each delivered.
-    pub async fn close(self) -> Vec<Heard> {
+    pub async fn close(self) -> Vec<Deliveries> {
         self.is_over.send_replace(true);
         self.tasks.join_all().await
     }
 }
 
-impl Heard {
+impl Deliveries {
     /// Adds each event's delivery lag to `lags`. `recorded_ms` has the times of the entries after sequence
     /// number `after`. Returns how many never arrived.
     pub fn add_lags(&self, after: u64, recorded_ms: &[u64], lags: &mut Measured) -> usize {
@@ -86,8 +86,8 @@ async fn open(target: &Target) -> Result<TlsStream<TcpStream>, Failure> {
     }
 }
 
-async fn listen(mut stream: TlsStream<TcpStream>, mut is_over: watch::Receiver<bool>) -> Heard {
-    let mut heard = Heard::default();
+async fn listen(mut stream: TlsStream<TcpStream>, mut is_over: watch::Receiver<bool>) -> Deliveries {
+    let mut heard = Deliveries::default();
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let read = tokio::select! {
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn each_event_has_its_own_lag_and_what_never_came_is_counted() {
         let arrival = |at_ms, through| Arrival { at_ms, through };
-        let heard = Heard {
+        let heard = Deliveries {
             arrivals: vec![arrival(100, 4), arrival(110, 6), arrival(130, 7)],
             was_disconnected: false,
         };

@@ -12,18 +12,18 @@
 //! | `tables` | the bytes that RocksDB wrote to SST files |
 
 mod disk;
+mod disk_writes;
 mod listeners;
-mod moments;
 mod round;
-mod sent;
 mod spread;
 mod tables;
+mod timeline;
 mod usage;
 
 pub use disk::{mebibytes, state_tables, taken};
 pub use listeners::Listeners;
-pub use moments::{Moments, Noting};
 pub use round::{FILLERS, Round, Rounds, fill, plan, round};
 pub use spread::{Spread, thousands};
 pub use tables::{TablesWritten, tables_written};
+pub use timeline::{RecordingDriver, Timeline};
 pub use usage::Usage;

@@ -1,6 +1,6 @@
 //! Runs one round of load and measures its cost for each process.
 
-use super::{Spread, Usage, sent::sent_to_disks};
+use super::{Spread, Usage, disk_writes::host_bytes_written};
 use crate::{
     Failure,
     peers::{Cluster, run_number},
@@ -56,11 +56,11 @@ pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> R
     let progress = Progress::default();
     // Flush earlier rounds' writes, so that they are not counted here.
     rustix::fs::sync();
-    let (before, sent_before) = (look()?, sent_to_disks()?);
+    let (before, sent_before) = (look()?, host_bytes_written()?);
     let measured = run(plan, drivers, progress.clone()).await;
     let after = look()?;
     rustix::fs::sync();
-    let sent_after = sent_to_disks()?;
+    let sent_after = host_bytes_written()?;
     if let Some((reason, times)) = measured.reasons().iter().next() {
         say(format!("{times} × {reason}"));
     }

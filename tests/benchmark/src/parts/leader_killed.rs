@@ -6,9 +6,9 @@
 use super::{conclave, etcd, in_use};
 use crate::{
     Failure,
-    measure::{Moments, Noting, Spread, fill, thousands},
+    measure::{RecordingDriver, Spread, Timeline, fill, thousands},
     options::Options,
-    peers::{Cluster, PATIENCE},
+    peers::{Cluster, READY_TIMEOUT},
     progress::say,
     report::{Section, Table},
 };
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 /// Enough that some clients are free even if every request times out.
 const CLIENTS: usize = 160;
 const PER_SECOND: f64 = 100.0;
-const CLIENT_PATIENCE: Duration = Duration::from_secs(1);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time before the kill, in which every client connects.
 const LEAD: Duration = Duration::from_secs(2);
 /// Writes have resumed once this many succeeded after the kill.
@@ -65,18 +65,18 @@ async fn pause_ms<C: Cluster>(cluster: &mut C, secrets: &Secrets) -> Result<f64,
     cluster.wait_until_serving().await?;
     let leader = cluster.leader().await?;
     let survivors: Vec<usize> = (0..cluster.len()).filter(|node| *node != leader).collect();
-    let moments = Moments::default();
-    let clients = (0..CLIENTS).map(|client| Noting {
+    let moments = Timeline::default();
+    let clients = (0..CLIENTS).map(|client| RecordingDriver {
         driver: cluster.working(survivors[client % survivors.len()], secrets, Kind::Put),
         moments: moments.clone(),
-        patience: CLIENT_PATIENCE,
+        patience: CLIENT_TIMEOUT,
     });
     let plan = Plan {
         pace: Pace::Open {
             per_second: PER_SECOND,
         },
         warm_up: Duration::ZERO,
-        duration: LEAD + PATIENCE,
+        duration: LEAD + READY_TIMEOUT,
         operations: None,
     };
     let load = tokio::spawn(drive(plan, clients.collect(), Progress::default()));
@@ -84,7 +84,7 @@ async fn pause_ms<C: Cluster>(cluster: &mut C, secrets: &Secrets) -> Result<f64,
     let killed = Instant::now();
     cluster.kill(leader).await;
     while moments.count(killed, Instant::now()) < ENOUGH {
-        if killed.elapsed() > PATIENCE {
+        if killed.elapsed() > READY_TIMEOUT {
             return Err(format!("{}: no writes after the leader was killed", cluster.name()).into());
         }
         sleep(Duration::from_millis(20)).await;

@@ -7,9 +7,9 @@ use super::{
 };
 use crate::{
     Failure,
-    measure::{Moments, Noting, Rounds, Spread, Usage, fill, mebibytes, thousands},
+    measure::{RecordingDriver, Rounds, Spread, Timeline, Usage, fill, mebibytes, thousands},
     options::Options,
-    peers::{Cluster, Conclave, PATIENCE, spread_over},
+    peers::{Cluster, Conclave, READY_TIMEOUT, spread_over},
     progress::say,
     report::{Section, Table},
     summary::{About, Line},
@@ -235,14 +235,14 @@ async fn wiped(options: &Options, cluster: &mut Conclave, secrets: &Secrets) -> 
     let leader = cluster.leader().await?;
     let wiped = (leader + 1) % cluster.len();
     let others: Vec<usize> = (0..cluster.len()).filter(|node| *node != wiped).collect();
-    let moments = Moments::default();
-    let clients = spread_over(&others, options.setup.clients).map(|node| Noting {
+    let moments = Timeline::default();
+    let clients = spread_over(&others, options.setup.clients).map(|node| RecordingDriver {
         driver: cluster.working(node, secrets, Kind::Mixed),
         moments: moments.clone(),
-        patience: PATIENCE,
+        patience: READY_TIMEOUT,
     });
     let mut plan = Plan::of_operations(u64::MAX);
-    plan.duration = PATIENCE * 10;
+    plan.duration = READY_TIMEOUT * 10;
     let load = tokio::spawn(drive(plan, clients.collect(), Progress::default()));
     let before_s = Duration::from_secs(options.seconds.into());
     sleep(SETTLING).await;
@@ -311,8 +311,8 @@ async fn wait_until_voter(cluster: &Conclave, node: usize) -> Result<(), Failure
         if same.clone().count() == 1 && same.clone().all(|member| member.voter && Some(member.id) == id) {
             return Ok(());
         }
-        if started.elapsed() > PATIENCE {
-            return Err(format!("{name} is no voter after {} s", PATIENCE.as_secs()).into());
+        if started.elapsed() > READY_TIMEOUT {
+            return Err(format!("{name} is no voter after {} s", READY_TIMEOUT.as_secs()).into());
         }
         sleep(Duration::from_millis(100)).await;
     }

@@ -21,7 +21,6 @@
 //! | `year` | a year of audit log, extrapolated: disk usage, export and verification |
 //! | `hour` | an hour of mixed load |
 
-mod accounts;
 mod disk;
 mod flood;
 mod half;
@@ -38,6 +37,7 @@ mod scaleway;
 mod streams;
 mod syncs;
 mod work;
+mod write_breakdown;
 mod year;
 
 use crate::{

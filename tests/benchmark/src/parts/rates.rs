@@ -2,10 +2,9 @@
 //! measured on a small data set.
 
 use super::{
-    FEW_SECRETS,
-    accounts::Accounts,
-    conclave, etcd, half, in_use, secrets,
+    FEW_SECRETS, conclave, etcd, half, in_use, secrets,
     work::{At, Load, Work, described},
+    write_breakdown::WriteBreakdown,
 };
 use crate::{
     Failure,
@@ -78,7 +77,7 @@ impl Peers {
     ) -> Result<Section, Failure> {
         let (mut table, mut lines) = (Table::new(&HEADINGS), Vec::new());
         let (clients, few) = (options.setup.clients, secrets(FEW_SECRETS));
-        let mut accounts = Accounts::default();
+        let mut accounts = WriteBreakdown::default();
         for Goal { at, times, about } in goals {
             let work = Work { kind, at };
             let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());

@@ -4,9 +4,9 @@
 use super::{conclave, in_use};
 use crate::{
     Failure,
-    measure::{Moments, Spread, fill},
+    measure::{Spread, Timeline, fill},
     options::Options,
-    peers::{Cluster, Conclave, PATIENCE, run_number},
+    peers::{Cluster, Conclave, READY_TIMEOUT, run_number},
     progress::say,
     report::{Section, Table},
 };
@@ -77,8 +77,8 @@ struct User {
 /// The times of successes and failures, by kind of request. Clones share them.
 #[derive(Clone, Default)]
 struct Seen {
-    succeeded: [Moments; 3],
-    failed: [Moments; 3],
+    succeeded: [Timeline; 3],
+    failed: [Timeline; 3],
 }
 
 impl Driver for User {
@@ -119,7 +119,7 @@ async fn restart_all(cluster: &mut Conclave, secrets: &Secrets, clients: u32) ->
             per_second: PER_SECOND,
         },
         warm_up: Duration::ZERO,
-        duration: PATIENCE * 10,
+        duration: READY_TIMEOUT * 10,
         operations: None,
     };
     let load = tokio::spawn(drive(plan, users.collect(), Progress::default()));

@@ -33,7 +33,7 @@ struct Side {
 }
 
 /// What all streams of one round delivered.
-struct Told {
+struct StreamResults {
     lags: Measured,
     disconnected: usize,
     missing: usize,
@@ -70,7 +70,7 @@ impl Side {
         cluster: &Conclave,
         secrets: &Secrets,
         options: &Options,
-    ) -> Result<Told, Failure> {
+    ) -> Result<StreamResults, Failure> {
         let leader = cluster.leader().await?;
         let listeners = Listeners::open(cluster.target(leader), STREAMS).await?;
         say(format!("conclave: {STREAMS} streams are open"));
@@ -84,7 +84,7 @@ impl Side {
         let missing = heard
             .iter()
             .map(|heard| heard.add_lags(first, &recorded_ms, &mut lags));
-        Ok(Told {
+        Ok(StreamResults {
             missing: missing.sum(),
             disconnected: heard.iter().filter(|heard| heard.was_disconnected).count(),
             lags,
@@ -140,7 +140,7 @@ fn puts(without: &Side, with: &Side) -> Table {
     table
 }
 
-fn lags(told: &[Told]) -> Table {
+fn lags(told: &[StreamResults]) -> Table {
     let mut table = Table::new(&["from a record to its receipt by each stream", "ms"]);
     for (share, name) in [(0.5, "median"), (0.99, "p99"), (1.0, "longest")] {
         let lags = Spread::of(told.iter().map(|told| told.lags.latency_ms(share)));

@@ -2,7 +2,7 @@
 //! defaults, except that the limits per principal and per address are raised, because one caller generates
 //! all the load.
 
-use super::{Cluster, NODES, PATIENCE, ServesVault, eventually, run_number, site::Site};
+use super::{Cluster, NODES, READY_TIMEOUT, ServesVault, eventually, run_number, site::Site};
 use crate::Failure;
 use conclave_client::{Client, Settings};
 use conclave_dev::{NodeProcess, wait_until_serving};
@@ -134,7 +134,7 @@ impl Conclave {
     /// Fails if the node does not exit cleanly.
     pub async fn stop(&mut self, node: usize) -> Result<(), Failure> {
         let mut process = self.processes[node].take().ok_or("the node is down")?;
-        let stopped = process.stop(PATIENCE).await;
+        let stopped = process.stop(READY_TIMEOUT).await;
         if stopped.0.success() {
             Ok(())
         } else {
@@ -192,7 +192,7 @@ impl Cluster for Conclave {
     }
 
     async fn leader(&self) -> Result<usize, Failure> {
-        let readiness = wait_until_serving(&self.site.layout, PATIENCE).await?;
+        let readiness = wait_until_serving(&self.site.layout, READY_TIMEOUT).await?;
         let leader = readiness
             .node_ids
             .iter()
@@ -222,7 +222,7 @@ impl Cluster for Conclave {
     }
 
     async fn wait_until_serving(&self) -> Result<(), Failure> {
-        wait_until_serving(&self.site.layout, PATIENCE).await?;
+        wait_until_serving(&self.site.layout, READY_TIMEOUT).await?;
         Ok(())
     }
 }

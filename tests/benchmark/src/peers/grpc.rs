@@ -14,9 +14,9 @@ use std::{fmt::Display, time::Duration};
 use tokio::time::timeout;
 
 /// The timeout for connecting and for one response, the same as the load generator's.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay after a failed call.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 const ANSWER_LIMIT_BYTES: usize = 4 << 20;
 /// The message prefix: a compression flag and the length.
 const FRAME_HEAD_BYTES: usize = 5;
@@ -41,11 +41,11 @@ impl GrpcConnection {
     /// # Errors
     /// Returns a description if there is no response or its status is not OK.
     pub async fn call(&mut self, method: &str, message: &[u8]) -> Result<Bytes, String> {
-        let answered = timeout(PATIENCE, self.try_call(method, message)).await;
+        let answered = timeout(CALL_TIMEOUT, self.try_call(method, message)).await;
         let answer = answered.unwrap_or_else(|_| Err("no answer for 60 s".into()));
         if answer.is_err() {
             self.sender = None;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         answer
     }

@@ -104,9 +104,9 @@ pub trait Cluster {
 /// The number of nodes in each cluster.
 const NODES: usize = 3;
 /// How long a cluster may take to form, or a node to come back.
-pub const PATIENCE: Duration = Duration::from_secs(180);
+pub const READY_TIMEOUT: Duration = Duration::from_secs(180);
 /// The interval at which a condition is polled.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Assigns clients to nodes round-robin.
 pub fn spread_over(nodes: &[usize], clients: u32) -> impl Iterator<Item = usize> {
@@ -121,14 +121,14 @@ pub fn run_number() -> u64 {
 
 /// Retries until it succeeds or [`READY_TIMEOUT`] has passed.
 async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T, Failure>) -> Result<T, Failure> {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
     loop {
         match ask().await {
             Ok(answer) => return Ok(answer),
             Err(reason) if tokio::time::Instant::now() >= deadline => {
-                return Err(format!("{what}: not within {} s: {reason}", PATIENCE.as_secs()).into());
+                return Err(format!("{what}: not within {} s: {reason}", READY_TIMEOUT.as_secs()).into());
             }
-            Err(_) => tokio::time::sleep(PAUSE).await,
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }

@@ -31,14 +31,14 @@ struct Generations {
 }
 
 /// Checks a batch of entries for forgery.
-pub(super) struct Doubts<'a> {
+pub(super) struct ForgeryDetector<'a> {
     keyring: &'a Keyring,
     commitments: &'a Commitments,
     /// The members' names by Raft ID.
     nodes: BTreeMap<u64, String>,
 }
 
-impl<'a> Doubts<'a> {
+impl<'a> ForgeryDetector<'a> {
     /// Prepares to check `records`.
     pub(super) fn about(
         view: &StateView,
@@ -91,7 +91,7 @@ impl<'a> Doubts<'a> {
 
 impl Commitments {
     /// The capacity of each of the two generations.
-    const REMEMBERED: usize = 32_768;
+    const GENERATION_CAPACITY: usize = 32_768;
 
     fn note(&self, records: &[(AuditKey, AuditRecord)]) {
         let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -114,7 +114,7 @@ impl Generations {
     }
 
     fn note(&mut self, commitment: [u8; 32], key: AuditKey) {
-        if self.young.len() >= Commitments::REMEMBERED {
+        if self.young.len() >= Commitments::GENERATION_CAPACITY {
             self.old = mem::take(&mut self.young);
         }
         let first = self.first(&commitment).map_or(key, |first| first.min(key));

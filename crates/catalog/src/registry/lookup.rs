@@ -2,7 +2,7 @@
 
 use super::{
     Record, Registry, RegistryError,
-    stored::{self, Layout, Stored},
+    stored::{self, Layout, StoredRecord},
 };
 use conclave_cluster::{
     command::Precondition,
@@ -32,12 +32,12 @@ pub struct Page<T> {
 }
 
 /// The number of records read per batch.
-const READ_AT_ONCE: usize = 256;
+const READ_BATCH: usize = 256;
 /// The number of name keys that [`Registry::first`] examines.
 const FIRST: usize = 16;
 
 /// A cache of decrypted records. An entry is used only while the record is unchanged.
-pub(super) struct OpenedLately(BoundedCache<SecretId, Stored>);
+pub(super) struct RecordCache(BoundedCache<SecretId, StoredRecord>);
 
 impl Registry {
     /// Looks up a record by name in this node's applied state.
@@ -51,7 +51,7 @@ impl Registry {
         let index = {
             let view = self.cluster.view();
             let (place, stored) = self.find::<R>(&view, &keyring, namespace, name)?;
-            if !stored.as_ref().is_some_and(Stored::lacks_keys) {
+            if !stored.as_ref().is_some_and(StoredRecord::lacks_keys) {
                 return seen(place, stored);
             }
             view.applied_index().unwrap_or(0)
@@ -85,7 +85,7 @@ impl Registry {
             let mut picked = Vec::new();
             loop {
                 let read = cluster.read("records", |view| {
-                    read_some(view, layout, R::KIND, (&folder, after), READ_AT_ONCE)
+                    read_some(view, layout, R::KIND, (&folder, after), READ_BATCH)
                 })?;
                 let Some((last, _)) = read.last() else {
                     return Ok(Page {
@@ -132,7 +132,7 @@ impl Registry {
         let stored = || read.iter().filter_map(|(_, stored)| stored.as_ref());
         Ok(Page {
             // A record whose key is not loaded here yet still exists for other nodes.
-            has_more: read.len() == FIRST || stored().any(Stored::lacks_keys),
+            has_more: read.len() == FIRST || stored().any(StoredRecord::lacks_keys),
             picked: stored().filter_map(|stored| stored.record().ok()).collect(),
         })
     }
@@ -143,12 +143,12 @@ impl Registry {
         keyring: &Keyring,
         namespace: &NamespacePath,
         name: &str,
-    ) -> io::Result<(Place, Option<Stored>)> {
+    ) -> io::Result<(Place, Option<StoredRecord>)> {
         let layout = Layout::of::<R>(keyring, namespace);
         let place = layout.place(R::KIND, name);
         // Every write of an in-memory record creates the counter. Without a counter, any row here is
         // illegitimate.
-        if !R::ARE_MANY && stored::lying_at(view, &stored::counter(place.store))?.is_none() {
+        if !R::ARE_MANY && stored::secret_at(view, &stored::counter(place.store))?.is_none() {
             return Ok((place, None));
         }
         let mut cached_revision = None;
@@ -157,7 +157,7 @@ impl Registry {
             cached_revision = Some(cached.sealed_revision);
             Some(cached)
         };
-        let stored = Stored::find(view, layout, place, held)?;
+        let stored = StoredRecord::find(view, layout, place, held)?;
         if let Some(stored) = &stored
             && stored.opened.is_ok()
             && cached_revision != Some(stored.sealed_revision)
@@ -168,10 +168,10 @@ impl Registry {
     }
 }
 
-fn seen<R: Record>(place: Place, stored: Option<Stored>) -> Result<Seen<R>, RegistryError> {
+fn seen<R: Record>(place: Place, stored: Option<StoredRecord>) -> Result<Seen<R>, RegistryError> {
     Ok(Seen {
         unchanged: stored::unchanged(place, stored.as_ref()),
-        record: stored.as_ref().map(Stored::record).transpose()?,
+        record: stored.as_ref().map(StoredRecord::record).transpose()?,
     })
 }
 
@@ -183,7 +183,7 @@ fn read_some(
     kind: &str,
     (folder, after): (&str, Option<Token>),
     at_once: usize,
-) -> io::Result<Vec<(Token, Option<Stored>)>> {
+) -> io::Result<Vec<(Token, Option<StoredRecord>)>> {
     let (store, beginning) = (layout.store(folder), layout.beginning(kind));
     let places = view.places_after(SYSTEM_NAMESPACE, store, &beginning, after, at_once)?;
     let open = |(name, at): (Token, PlaceRecord)| {
@@ -193,7 +193,7 @@ fn read_some(
             name,
         };
         let stored = match at.secret {
-            Some(secret) => Stored::open(view, layout, (place, secret), None)?,
+            Some(secret) => StoredRecord::open(view, layout, (place, secret), None)?,
             None => None,
         };
         Ok((name, stored))
@@ -201,20 +201,20 @@ fn read_some(
     places.into_iter().map(open).collect()
 }
 
-impl OpenedLately {
+impl RecordCache {
     const BYTES_MAX: usize = 64 << 20;
 
     pub(super) fn forget(&self) {
         self.0.clear();
     }
 
-    fn note(&self, stored: &Stored) {
+    fn note(&self, stored: &StoredRecord) {
         self.0
             .insert(stored.secret, stored.clone(), stored.memory_bytes());
     }
 }
 
-impl Default for OpenedLately {
+impl Default for RecordCache {
     fn default() -> Self {
         Self(BoundedCache::new(Self::BYTES_MAX))
     }

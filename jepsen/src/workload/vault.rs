@@ -24,9 +24,9 @@ const RENEWALS_OF_100: u32 = 20;
 
 /// The tokens that a workload is using.
 #[derive(Default)]
-pub struct Held(Mutex<Vec<u64>>);
+pub struct TokenPool(Mutex<Vec<u64>>);
 
-impl Held {
+impl TokenPool {
     /// Picks a random token, or returns `None` if there are fewer than `TOKENS`.
     fn draw(&self, random: &mut StdRng) -> Option<u64> {
         let held = self.held();
@@ -70,7 +70,7 @@ pub(super) async fn check_and_set(mut caller: Caller, pool: &Pool, shared: &Shar
 }
 
 /// Races the other clients to use up limited-use tokens.
-pub(super) async fn counted(mut caller: Caller, held: &Held, shared: &Shared, mut random: StdRng) {
+pub(super) async fn counted(mut caller: Caller, held: &TokenPool, shared: &Shared, mut random: StdRng) {
     while !shared.is_over() {
         let Some(token) = held.draw(&mut random) else {
             let uses = random.random_range(1..=USES_MAX);
@@ -90,7 +90,7 @@ pub(super) async fn counted(mut caller: Caller, held: &Held, shared: &Shared, mu
 
 /// Uses and renews tokens, some of them child tokens, and occasionally revokes one. Immediately after a
 /// revocation it tries the token on every node.
-pub(super) async fn revoked(mut caller: Caller, held: &Held, shared: &Shared, mut random: StdRng) {
+pub(super) async fn revoked(mut caller: Caller, held: &TokenPool, shared: &Shared, mut random: StdRng) {
     while !shared.is_over() {
         let Some(token) = held.draw(&mut random) else {
             let token = shared.new_value();
@@ -127,7 +127,7 @@ pub(super) async fn revoked(mut caller: Caller, held: &Held, shared: &Shared, mu
 }
 
 /// Creates a token and adds it to `held`. If the parent was revoked, it drops the parent instead.
-async fn make(caller: &mut Caller, held: &Held, token: u64, call: Call, random: &mut StdRng) {
+async fn make(caller: &mut Caller, held: &TokenPool, token: u64, call: Call, random: &mut StdRng) {
     let node = random.random_range(0..caller.nodes());
     let above = match call {
         Call::MakeTokenBelow { above, .. } => Some(above),

@@ -9,16 +9,16 @@ use tokio::time::Instant;
 
 /// The times of successful operations. Clones share them.
 #[derive(Clone, Default)]
-pub struct Moments(Arc<Mutex<Vec<Instant>>>);
+pub struct Timeline(Arc<Mutex<Vec<Instant>>>);
 
 /// Wraps a driver to record its successes. An operation that exceeds the timeout counts as failed.
-pub struct Noting<D> {
+pub struct RecordingDriver<D> {
     pub driver: D,
-    pub moments: Moments,
+    pub moments: Timeline,
     pub patience: Duration,
 }
 
-impl<D: Driver> Driver for Noting<D> {
+impl<D: Driver> Driver for RecordingDriver<D> {
     async fn perform(&mut self, number: u64) -> Result<(), String> {
         let performed = tokio::time::timeout(self.patience, self.driver.perform(number)).await;
         performed.unwrap_or_else(|_| Err("took too long".to_owned()))?;
@@ -27,7 +27,7 @@ impl<D: Driver> Driver for Noting<D> {
     }
 }
 
-impl Moments {
+impl Timeline {
     /// Records a success at the current time.
     pub fn note(&self) {
         self.lock().push(Instant::now());
@@ -65,7 +65,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_pause_may_lie_at_either_end() {
-        let moments = Moments::default();
+        let moments = Timeline::default();
         let from = Instant::now();
         for pause_ms in [30, 10, 20] {
             tokio::time::advance(Duration::from_millis(pause_ms)).await;

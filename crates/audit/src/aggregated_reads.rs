@@ -9,7 +9,7 @@
 //! Aggregated entries have a slowly refilling budget, as those of denials do. A caller who repeats one read
 //! for days ends up with one entry every five minutes.
 
-use super::{SharedRecord, SharedRecords, Subject, Verdict, shared_records::Budget};
+use super::{SharedRecord, SharedRecords, Subject, Verdict, aggregated_entries::Budget};
 use conclave_cluster::model::{Action, Place};
 use conclave_identity::{Caller, Decision, Dialect};
 use conclave_types::grants::Principal;
@@ -23,11 +23,11 @@ use tokio::time::Instant;
 
 /// Counts metadata reads per caller and target.
 #[derive(Default)]
-pub struct SharedLooks(BTreeMap<(Looker, Place), Looked>);
+pub struct SharedLooks(BTreeMap<(ReaderIdentity, Place), ReadCounter>);
 
 /// The caller's details, without those that change with each connection or request.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Looker {
+struct ReaderIdentity {
     principal: Principal,
     device: Option<String>,
     address: IpAddr,
@@ -42,7 +42,7 @@ pub struct SharedLook {
     pub record: SharedRecord,
 }
 
-struct Looked {
+struct ReadCounter {
     own: Budget,
     shared: Budget,
     /// When an identical read was last known to be logged. `None` if the next read needs its own entry.
@@ -71,9 +71,9 @@ impl SharedLooks {
             return Verdict::Record;
         }
         let has_room = self.0.len() < SharedRecords::LIMIT;
-        let looked = match self.0.entry((Looker::of(caller), place)) {
+        let looked = match self.0.entry((ReaderIdentity::of(caller), place)) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) if has_room => entry.insert(Looked::new(now)),
+            Entry::Vacant(entry) if has_room => entry.insert(ReadCounter::new(now)),
             Entry::Vacant(_) => return Verdict::Record,
         };
         if looked.own.take(now) || !looked.is_recorded(now) {
@@ -88,7 +88,7 @@ impl SharedLooks {
 
     /// Notes that the cluster has logged this caller's read of `place`.
     pub fn note_recorded(&mut self, caller: &Caller, place: Place, now: Instant) {
-        if let Some(looked) = self.0.get_mut(&(Looker::of(caller), place)) {
+        if let Some(looked) = self.0.get_mut(&(ReaderIdentity::of(caller), place)) {
             looked.recorded = Some(now);
         }
     }
@@ -102,7 +102,7 @@ impl SharedLooks {
                 place: *place,
                 record,
             }));
-            !looked.rests(now)
+            !looked.is_idle(now)
         });
         taken
     }
@@ -120,8 +120,8 @@ impl SharedLooks {
     /// Requeues an entry that could not be written. Until a write succeeds, each read needs its own entry and
     /// fails without one.
     pub fn put_back(&mut self, SharedLook { place, record }: SharedLook, now: Instant) {
-        let key = (Looker::of(&record.caller), place);
-        let looked = self.0.entry(key).or_insert_with(|| Looked::new(now));
+        let key = (ReaderIdentity::of(&record.caller), place);
+        let looked = self.0.entry(key).or_insert_with(|| ReadCounter::new(now));
         looked.shared.give_back();
         looked.recorded = None;
         match &mut looked.pending {
@@ -137,7 +137,7 @@ impl SharedLooks {
     }
 }
 
-impl Looker {
+impl ReaderIdentity {
     fn of(caller: &Caller) -> Self {
         Self {
             principal: caller.principal.clone(),
@@ -148,7 +148,7 @@ impl Looker {
     }
 }
 
-impl Looked {
+impl ReadCounter {
     fn new(now: Instant) -> Self {
         Self {
             own: Budget::full(SharedLooks::OWN, now),
@@ -177,7 +177,7 @@ impl Looked {
     }
 
     /// Whether this state equals a new one, so that it can be dropped.
-    fn rests(&mut self, now: Instant) -> bool {
+    fn is_idle(&mut self, now: Instant) -> bool {
         !self.is_recorded(now) && self.pending.is_none() && self.own.is_full(now) && self.shared.is_full(now)
     }
 }

@@ -110,7 +110,7 @@ impl SharedRecords {
         let mut taken = Vec::new();
         self.callers.retain(|_, counted| {
             taken.extend(counted.take_ended(now));
-            !counted.rests(now)
+            !counted.is_idle(now)
         });
         taken
     }
@@ -182,7 +182,7 @@ impl Counted {
     }
 
     /// Whether this state equals a new one, so that it can be dropped.
-    fn rests(&mut self, now: Instant) -> bool {
+    fn is_idle(&mut self, now: Instant) -> bool {
         self.pending.is_none() && self.own.is_full(now) && self.shared.is_full(now)
     }
 }

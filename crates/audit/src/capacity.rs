@@ -27,14 +27,14 @@ pub struct AuditRoom {
 }
 
 /// The archive keeps up while the unarchived bytes are below the size limit divided by this.
-const PART_ON_ITS_WAY: u64 = 8;
+const ARCHIVE_BACKLOG_DIVISOR: u64 = 8;
 
 /// The recent write rate is measured over the newest 1/16 of the entries, and at least `RECENT_ENTRIES_MIN`.
 /// So a surge shows before it has pushed out much of the log.
-const LATELY: u64 = 16;
-const LATELY_RECORDS_MIN: u64 = 1000;
+const RECENT_DIVISOR: u64 = 16;
+const RECENT_ENTRIES_MIN: u64 = 1000;
 /// The rate is averaged over at least this long, so that a short burst does not distort the forecast.
-const LATELY_MS_MIN: u64 = 60 * 60 * 1000;
+const RECENT_MS_MIN: u64 = 60 * 60 * 1000;
 
 impl AuditRoom {
     /// Computes the forecast from the state.
@@ -67,7 +67,7 @@ impl AuditRoom {
                 .keep_ms
                 .is_some_and(|keep_ms| bytes_per_ms * (keep_ms as f64) < retention.limit_bytes as f64),
             // The archive keeps up.
-            AtAuditLimit::PruneArchived => staying_bytes < retention.limit_bytes / PART_ON_ITS_WAY,
+            AtAuditLimit::PruneArchived => staying_bytes < retention.limit_bytes / ARCHIVE_BACKLOG_DIVISOR,
         };
         let full_in_ms = full_in_ms.filter(|_| !is_never_full);
         let unarchived_bytes = {
@@ -75,9 +75,10 @@ impl AuditRoom {
             unarchived as f64 / audit.records.max(1) as f64 * audit.bytes as f64
         };
         let goes_unarchived = retention.at_limit == AtAuditLimit::PruneOldest
-            && (archived == 0 || unarchived_bytes >= (retention.limit_bytes / PART_ON_ITS_WAY) as f64);
+            && (archived == 0
+                || unarchived_bytes >= (retention.limit_bytes / ARCHIVE_BACKLOG_DIVISOR) as f64);
         let kept_ms = if goes_unarchived {
-            let kept_ms = (retention.limit_bytes as f64 / bytes_per_ms_lately(view)?) as u64;
+            let kept_ms = (retention.limit_bytes as f64 / recent_bytes_per_ms(view)?) as u64;
             Some(kept_ms).filter(|kept_ms| keeping.keep_ms.is_none_or(|keep_ms| *kept_ms < keep_ms))
         } else {
             None
@@ -94,10 +95,10 @@ impl AuditRoom {
 
 /// Returns the recent write rate in bytes per millisecond. It uses the wall clock too, because state time
 /// does not advance while nothing is written.
-fn bytes_per_ms_lately(view: &StateView) -> io::Result<f64> {
+fn recent_bytes_per_ms(view: &StateView) -> io::Result<f64> {
     let (audit, tree) = (view.meta().audit, view.audit_tree()?);
-    let lately = (audit.records / LATELY)
-        .max(LATELY_RECORDS_MIN)
+    let lately = (audit.records / RECENT_DIVISOR)
+        .max(RECENT_ENTRIES_MIN)
         .min(audit.records.min(tree.size()));
     let first = match tree.record_of(tree.size() - lately)? {
         Some(first) => view.audit_record(first)?,
@@ -108,7 +109,7 @@ fn bytes_per_ms_lately(view: &StateView) -> io::Result<f64> {
         .wall_ms()
         .max(view.time_ms())
         .saturating_sub(began_ms)
-        .max(LATELY_MS_MIN);
+        .max(RECENT_MS_MIN);
     let bytes = audit.bytes as f64 / audit.records.max(1) as f64 * lately as f64;
     Ok(bytes.max(1.0) / span_ms as f64)
 }

@@ -7,12 +7,12 @@ use tlog_tiles::{Hash, node_hash};
 
 /// An append-only Merkle tree that stores no leaves.
 #[derive(Default)]
-pub(super) struct GrowingTree {
+pub(super) struct IncrementalTree {
     size: u64,
     subtrees: Vec<Hash>,
 }
 
-impl GrowingTree {
+impl IncrementalTree {
     /// Returns the number of leaves.
     pub(super) fn size(&self) -> u64 {
         self.size
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn its_root_is_that_of_the_definition_at_every_size() {
-        let mut tree = GrowingTree::default();
+        let mut tree = IncrementalTree::default();
         assert_eq!(tree.root(), None);
         let leaves: Vec<Hash> = (0..70).map(|leaf| Hash([leaf; HASH_BYTES])).collect();
         for size in 1..=leaves.len() {

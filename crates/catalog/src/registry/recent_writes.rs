@@ -11,9 +11,9 @@ use std::{
 use tokio::sync::broadcast::{Receiver, error::TryRecvError};
 
 /// A bounded history of this node's change notifications.
-pub(super) struct Written(Mutex<Lately>);
+pub(super) struct RecentWrites(Mutex<WriteHistory>);
 
-struct Lately {
+struct WriteHistory {
     changes: Receiver<Change>,
     /// The written secrets with the Raft index of each write, oldest first.
     secrets: VecDeque<(u64, SecretId)>,
@@ -21,14 +21,14 @@ struct Lately {
     complete_after: u64,
 }
 
-impl Written {
+impl RecentWrites {
     /// The maximum length of the history.
     const KEPT: usize = 16_384;
 
     /// Starts an empty history at the current applied index.
     pub(super) fn new(cluster: &Cluster) -> Self {
         let changes = cluster.changes();
-        Self(Mutex::new(Lately {
+        Self(Mutex::new(WriteHistory {
             changes,
             secrets: VecDeque::new(),
             complete_after: cluster.view().applied_index().unwrap_or(0),
@@ -56,10 +56,10 @@ impl Written {
     }
 }
 
-impl Lately {
+impl WriteHistory {
     fn note(&mut self, index: u64, secret: SecretId) {
         self.secrets.push_back((index, secret));
-        if self.secrets.len() > Written::KEPT
+        if self.secrets.len() > RecentWrites::KEPT
             && let Some((index, _)) = self.secrets.pop_front()
         {
             self.complete_after = self.complete_after.max(index);

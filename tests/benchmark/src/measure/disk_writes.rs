@@ -12,7 +12,7 @@ const SECTOR_BYTES: u64 = 512;
 ///
 /// # Errors
 /// Fails if the kernel's statistics cannot be read.
-pub fn sent_to_disks() -> Result<Option<u64>, Failure> {
+pub fn host_bytes_written() -> Result<Option<u64>, Failure> {
     let Ok(blocks) = fs::read_dir("/sys/block") else {
         return Ok(None);
     };

@@ -20,14 +20,14 @@ const WRITTEN_WITHIN_NS: u64 = 60 * 1_000_000_000;
 const SHARED_RECORDS: usize = 30;
 
 /// What makes reads identical: the principal, the secret (`None` for a listing) and the node's index.
-type Equal<'a> = (&'a str, Option<&'a str>, usize);
+type ReadGroup<'a> = (&'a str, Option<&'a str>, usize);
 
 /// The metadata reads of a history, grouped and in order of invocation.
-pub struct Looks<'a>(BTreeMap<Equal<'a>, Vec<&'a Operation>>);
+pub struct MetadataReads<'a>(BTreeMap<ReadGroup<'a>, Vec<&'a Operation>>);
 
-impl<'a> Looks<'a> {
+impl<'a> MetadataReads<'a> {
     pub fn of(history: &'a [Operation]) -> Self {
-        let mut looks: BTreeMap<Equal<'a>, Vec<&Operation>> = BTreeMap::new();
+        let mut looks: BTreeMap<ReadGroup<'a>, Vec<&Operation>> = BTreeMap::new();
         for operation in history.iter().filter(|operation| operation.call.is_look()) {
             looks.entry(equal(operation)).or_default().push(operation);
         }
@@ -92,7 +92,7 @@ impl<'a> Looks<'a> {
     }
 }
 
-fn equal(operation: &Operation) -> Equal<'_> {
+fn equal(operation: &Operation) -> ReadGroup<'_> {
     let secret = operation.secret.as_deref();
     (&operation.principal, secret, operation.node)
 }
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn equal_looks_are_of_one_caller_at_one_thing_through_one_node() {
         let history = lists(24);
-        let is_shared = |history: &[Operation]| Looks::of(history).may_share(&history[23]);
+        let is_shared = |history: &[Operation]| MetadataReads::of(history).may_share(&history[23]);
         assert!(is_shared(&history));
         let spread = |change: fn(&mut Operation, usize)| {
             let mut history = history.clone();

@@ -11,14 +11,14 @@ use conclave_load::Secrets;
 
 /// Write totals over the rounds of one workload.
 #[derive(Default)]
-pub(super) struct Accounts {
+pub(super) struct WriteBreakdown {
     operations: f64,
     /// The bytes written to disk; 0 if the host exposes no disks.
     bytes: f64,
     tables: TablesWritten,
 }
 
-impl Accounts {
+impl WriteBreakdown {
     /// Runs a round and adds its writes.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 /// Either the undeleted or the soft-deleted secrets of a store.
 #[derive(Default)]
-pub struct Shelf {
+pub struct StoreIndex {
     /// All secrets, sorted by name.
     pub by_name: Sorted<ByName>,
     /// Built on first use. Most stores never need these indexes, which take a quarter of the name index's
@@ -17,7 +17,7 @@ pub struct Shelf {
     paths: OnceLock<Paths>,
 }
 
-impl Shelf {
+impl StoreIndex {
     /// Builds the index from these entries.
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
         Self {
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
     use crate::index::{
         OrderBy,
-        entry::{LOOKS, Said},
+        entry::{ACCESSES, ListingMetadata},
     };
     use conclave_cluster::model::SecretId;
     use conclave_types::name::{SecretName, StorePath};
@@ -71,16 +71,16 @@ mod tests {
 
     fn entry(number: u16, name: &str) -> Arc<Entry> {
         let secret = SecretId(u128::from(number).to_be_bytes());
-        let said = Said {
+        let said = ListingMetadata {
             tags: vec![Box::from(["even", "odd"][usize::from(number % 2)])].into(),
             changed_ms: u64::from(number % 5),
-            ..Said::default()
+            ..ListingMetadata::default()
         };
         let (store, name) = (StorePath::setec().into(), SecretName::new(name).unwrap());
         Arc::new(Entry::new(secret, store, name, u64::from(number % 3), said))
     }
 
-    fn all_orders(shelf: &Shelf) -> Vec<Vec<SecretId>> {
+    fn all_orders(shelf: &StoreIndex) -> Vec<Vec<SecretId>> {
         let paths = shelf.paths();
         let id = |entry: &Arc<Entry>| entry.secret;
         let orders = [OrderBy::Name, OrderBy::Made, OrderBy::Updated];
@@ -96,7 +96,7 @@ mod tests {
             steps in prop::collection::vec(("[ab]{1,2}(/[ab]{0,1}){0,2}", any::<bool>()), 1..40),
             asked_at in any::<prop::sample::Index>(),
         ) {
-            let (mut early, mut late) = (Shelf::default(), Shelf::default());
+            let (mut early, mut late) = (StoreIndex::default(), StoreIndex::default());
             let mut there = Vec::new();
             for (number, (name, takes_one_out)) in (0_u16..).zip(&steps) {
                 if usize::from(number) == asked_at.index(steps.len()) {
@@ -129,11 +129,11 @@ mod tests {
         let entries: Vec<_> = (0..SECRETS)
             .map(|number| entry(number, &scattered(number)))
             .collect();
-        let before = LOOKS.get();
-        let shelf = Shelf::of(&entries);
-        assert_eq!(LOOKS.get(), before);
+        let before = ACCESSES.get();
+        let shelf = StoreIndex::of(&entries);
+        assert_eq!(ACCESSES.get(), before);
         shelf.paths();
-        let each = (LOOKS.get() - before) / usize::from(SECRETS);
+        let each = (ACCESSES.get() - before) / usize::from(SECRETS);
         assert!(each <= 32, "{each} looks at each");
     }
 }

@@ -1,12 +1,12 @@
 //! Measures the name index's memory per secret and time per page.
 //!
-//! Run it with `cargo test --release --workspace --lib index::figures -- --ignored --nocapture`.
+//! Run it with `cargo test --release --workspace --lib index::benchmark -- --ignored --nocapture`.
 
 use super::{
     OrderBy, Part, Selection,
-    entry::{Entry, Said},
+    entry::{Entry, ListingMetadata},
     names::Names,
-    selection::Sight,
+    selection::Visibility,
 };
 use conclave_cluster::model::SecretId;
 use conclave_types::{
@@ -32,10 +32,10 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
             number % 7,
             number % 1_000
         ));
-        let said = Said {
+        let said = ListingMetadata {
             tags: vec![Box::<str>::from(if number % 2 == 0 { "even" } else { "odd" })].into(),
             changed_ms: number * 104_729 % SECRETS,
-            ..Said::default()
+            ..ListingMetadata::default()
         };
         let secret = SecretId(u128::from(number).to_be_bytes());
         let made_ms = number * 7_919 % SECRETS;
@@ -50,7 +50,7 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
         let mut took: Vec<Duration> = (0..100)
             .map(|_| {
                 let begun = Instant::now();
-                let mut sight = Sight {
+                let mut sight = Visibility {
                     reach: Reach::All,
                     is_shown: &mut |_| true,
                 };

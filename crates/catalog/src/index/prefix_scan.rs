@@ -1,8 +1,8 @@
 //! A resumable scan over the secret names of a store that have a given prefix.
 
 use super::{
-    shelf::Shelf,
-    sorted::{behind, behind_all_below},
+    sorted::{behind, folder_upper_bound},
+    store_index::StoreIndex,
 };
 use conclave_types::name::SecretName;
 
@@ -19,7 +19,7 @@ pub enum Depth {
 /// The state of a scan over names, in byte order.
 ///
 /// Its cost is proportional to the entries returned plus the names filtered out.
-pub struct Below<'f> {
+pub struct PrefixScan<'f> {
     /// The prefix of all scanned names.
     prefix: &'f str,
     /// The part that is stripped from each result.
@@ -33,7 +33,7 @@ pub struct Below<'f> {
     pub entries: Vec<String>,
 }
 
-impl<'f> Below<'f> {
+impl<'f> PrefixScan<'f> {
     /// Starts a scan of `folder`, which is empty or ends in `/`, after the entry `after`.
     pub fn new(folder: &'f str, depth: Depth, after: &str) -> Self {
         let from = match after.split_once('/') {
@@ -76,7 +76,7 @@ impl<'f> Below<'f> {
     /// more may remain.
     pub fn look(
         &mut self,
-        shelf: &Shelf,
+        shelf: &StoreIndex,
         entries_max: usize,
         mut names_max: usize,
         mut is_shown: impl FnMut(&SecretName) -> bool,
@@ -128,13 +128,13 @@ impl<'f> Below<'f> {
 }
 
 fn behind_folder(folder: &str) -> String {
-    behind_all_below(folder).expect("it ends in a slash")
+    folder_upper_bound(folder).expect("it ends in a slash")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::index::entry::{Entry, Said};
+    use crate::index::entry::{Entry, ListingMetadata};
     use conclave_cluster::model::SecretId;
     use conclave_types::name::StorePath;
     use proptest::prelude::*;
@@ -168,7 +168,7 @@ mod tests {
     fn names_are_found_by_how_they_begin() {
         let names = shelf(&["a", "a/b", "ab", "b", "é/a"]);
         let beginning = |prefix, after| {
-            let mut below = Below::beginning(prefix, after);
+            let mut below = PrefixScan::beginning(prefix, after);
             while below.look(&names, 1 + below.entries.len(), 2, |_| true) {}
             below.entries
         };
@@ -183,7 +183,7 @@ mod tests {
     fn subfolders_can_be_skipped() {
         let names = shelf(&["a", "a/b", "a/b/c", "a/b/d", "a/b0", "a/c/d", "a/e", "b"]);
         let direct = |prefix, after| {
-            let mut below = Below::beginning(prefix, after).without_subfolders();
+            let mut below = PrefixScan::beginning(prefix, after).without_subfolders();
             while below.look(&names, usize::MAX, 2, |_| true) {}
             below.entries
         };
@@ -192,7 +192,7 @@ mod tests {
         assert_eq!(direct("a/", "a/b/c"), ["a/b0", "a/e"]);
     }
 
-    fn shelf(names: &[&str]) -> Shelf {
+    fn shelf(names: &[&str]) -> StoreIndex {
         let entries = (0_u8..).zip(names).map(|(number, name)| {
             let name = SecretName::new(*name).expect("it is one");
             let secret = SecretId([number; 16]);
@@ -201,22 +201,22 @@ mod tests {
                 StorePath::setec().into(),
                 name,
                 0,
-                Said::default(),
+                ListingMetadata::default(),
             ))
         });
-        Shelf::of(&entries.collect::<Vec<_>>())
+        StoreIndex::of(&entries.collect::<Vec<_>>())
     }
 
     /// Scans to the end in steps of a limited number of names.
     fn all_below(
-        names: &Shelf,
+        names: &StoreIndex,
         folder: &str,
         depth: Depth,
         after: &str,
         is_shown: impl Fn(&str) -> bool,
     ) -> Vec<String> {
         let mut found = (1..4).map(|at_once| {
-            let mut below = Below::new(folder, depth, after);
+            let mut below = PrefixScan::new(folder, depth, after);
             let is_shown = |name: &SecretName| is_shown(name.as_str());
             while below.look(names, usize::MAX, at_once, is_shown) {}
             below.entries
