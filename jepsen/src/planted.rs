@@ -162,7 +162,7 @@ mod tests {
     use crate::schedule::Fault;
 
     #[test]
-    fn every_planted_fault_is_met_by_real_ones() {
+    fn every_planted_fault_names_existing_injected_faults() {
         let names: Vec<String> = Fault::all().iter().map(Fault::name).collect();
         for planted in PLANTED_FAULTS {
             for prefix in planted.faults {

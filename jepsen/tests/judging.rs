@@ -7,7 +7,7 @@ use std::{
 };
 
 #[test]
-fn a_version_that_two_read_is_found_again() {
+fn check_finds_a_single_access_version_that_was_read_twice() {
     let asked = |id: usize, outcome| Operation {
         id,
         process: 0,

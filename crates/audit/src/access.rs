@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_own_words_say_that_a_deletion_can_be_undone() {
+    fn user_text_cannot_mark_a_delete_as_soft() {
         let nothing = Value::Null;
         for (action, name, detail, purpose) in [
             (Action::Delete, json!("app"), json!(RECOVERABLY), "delete"),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_named_by_where_their_store_is_mounted_or_as_they_were_asked_for() {
+    fn resource_uri_uses_the_current_mount_or_the_requested_uri() {
         let mounts = |store: &StorePath| {
             let is_there = store.namespace.as_str().is_empty();
             let mount = match store.store.as_str() {

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_word_is_its_own() {
+    fn action_and_outcome_names_are_unique() {
         for action in Action::ALL {
             assert_eq!(action_named(action_word(action)), Some(action));
         }

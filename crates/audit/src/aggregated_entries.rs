@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_days_writes_little_more_and_a_pause_gives_little_back() {
+    fn a_flood_of_days_stays_within_the_budget_even_with_pauses() {
         const DAYS: u64 = 2;
         let mallory = caller("cn:mallory");
         // Twenty attempts per ten-second window: first in every window, then in every second one.
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_have_a_record_of_its_own_shares_one_from_the_first_on() {
+    fn share_aggregates_from_the_first_request() {
         let mut looks = SharedRecords::new(10);
         let (now, alice) = (Instant::now(), caller("cn:alice"));
         for _ in 0..3 {

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_is_counted_only_where_an_equal_one_was_recorded() {
+    fn a_read_is_aggregated_only_after_an_identical_one_was_logged() {
         let mut alice = Alice::new();
         let alone = (0..100).filter(|_| alice.look() == Verdict::Record).count();
         assert_eq!((alone as u32, alice.looks.attempts()), (SharedLooks::OWN, 90));
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn each_look_is_recorded_that_somebody_else_decided_about() {
+    fn externally_decided_reads_are_never_aggregated() {
         let mut alice = Alice::new();
         let mut decided_by = |who: &str| {
             alice.caller.decision = Some(Arc::new(Decision {
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn who_looks_from_elsewhere_under_the_same_name_has_records_of_his_own() {
+    fn the_same_principal_from_another_source_gets_separate_entries() {
         let mut alice = Alice::new();
         while alice.look() == Verdict::Record {}
         let hers = alice.caller.clone();
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn who_looks_seldom_has_a_record_of_each() {
+    fn infrequent_reads_get_an_entry_each() {
         let mut alice = Alice::new();
         for _ in 0..100 {
             assert_eq!(alice.look(), Verdict::Record);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn who_looks_all_day_writes_few_records_with_the_right_count() {
+    fn a_day_of_reads_writes_few_entries_with_the_right_count() {
         const SECONDS: u64 = 24 * 60 * 60;
         let mut alice = Alice::new();
         let (mut records, mut looks) = (0, 0);
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_rests_is_forgotten() {
+    fn idle_counters_are_dropped() {
         let mut alice = Alice::new();
         alice.look();
         alice.now += Duration::from_secs(600);

@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_believed_with_its_key_only() {
+    fn a_checkpoint_verifies_only_with_its_own_key() {
         let (keyring, other) = (Keyring::generate(), Keyring::generate());
         let (key, other) = (of_log(&keyring), of_log(&other));
         let checkpoint = Checkpoint::new(&Log::first(&keyring), 12, ROOTS);
@@ -358,7 +358,7 @@ mod tests {
     /// If a node could name another node as the origin, the log's key, which it also has, would count as that
     /// node's signature.
     #[test]
-    fn nobody_else_passes_for_the_log() {
+    fn a_node_cannot_pose_as_the_log() {
         let keyring = Keyring::generate();
         let log = of_log(&keyring);
         let of_node = |node| of_node(&keyring, node);
@@ -386,7 +386,7 @@ mod tests {
 
     /// A node that forges a history cannot reuse the other nodes' signatures of the real one.
     #[test]
-    fn another_history_gathers_no_majority() {
+    fn a_forged_history_gets_no_majority() {
         let keyring = Keyring::generate();
         let log = of_log(&keyring);
         let of_node = |node| of_node(&keyring, node);

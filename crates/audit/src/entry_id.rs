@@ -25,13 +25,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cursors_come_back(index: u64, position: u32, step: u16) {
+        fn cursors_round_trip(index: u64, position: u32, step: u16) {
             let key = AuditKey { index, position, step };
             prop_assert_eq!(read(&written(&key)), Some(key));
         }
 
         #[test]
-        fn garbage_is_no_cursor(text in "[^0-9]*") {
+        fn garbage_is_rejected_as_a_cursor(text in "[^0-9]*") {
             prop_assert_eq!(read(&text), None);
         }
     }

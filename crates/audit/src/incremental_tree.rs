@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn its_root_is_that_of_the_definition_at_every_size() {
+    fn the_root_matches_the_definition_at_every_size() {
         let mut tree = IncrementalTree::default();
         assert_eq!(tree.root(), None);
         let leaves: Vec<Hash> = (0..70).map(|leaf| Hash([leaf; HASH_BYTES])).collect();

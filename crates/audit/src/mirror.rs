@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_grows_with_the_log() {
+    async fn the_mirror_grows_with_the_log() {
         let (mut log, folder) = (Log::new(1), folder());
         for size in [1, 2, 256, 257, 300, 768, 65_536, 66_000] {
             log.grow(size, "record");
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_what_is_new_is_fetched() {
+    async fn only_new_tiles_are_fetched() {
         let (mut log, folder) = (Log::new(700), folder());
         log.mirror(folder.path()).await.expect("it is made");
         log.grow(701, "record");
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_wrong_tile_is_found_and_a_run_that_was_cut_off_is_finished() {
+    async fn a_wrong_tile_is_detected_and_an_interrupted_run_resumes() {
         let (mut log, folder) = (Log::new(300), folder());
         log.mirror(folder.path()).await.expect("it is made");
         let before = fs::read(folder.path().join(CHECKPOINT)).expect("a checkpoint");
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_run_at_a_time_fills_it() {
+    async fn concurrent_updates_are_rejected() {
         let (log, folder) = (Log::new(1), folder());
         let _running = Mirror::new(folder.path().to_owned()).lock().expect("it is free");
         let refused = log.mirror(folder.path()).await;

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_made_once_and_signs_one_history_only() {
+    fn the_key_is_generated_once_and_signs_only_one_history() {
         let (folder, keyring) = (tempfile::tempdir().unwrap(), Keyring::generate());
         let open = || NodeKey::open(folder.path(), &super::Log::first(&keyring), "n1", &keyring).unwrap();
         let verifier_key = open().verifier_key();
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn it_does_not_open_without_its_keyring_nor_with_other_bytes() {
+    fn the_key_file_needs_its_keyring_and_intact_bytes() {
         let (folder, keyring) = (tempfile::tempdir().unwrap(), Keyring::generate());
         let open = |keyring: &Keyring| {
             NodeKey::open(folder.path(), &super::Log::first(keyring), "n1", keyring)

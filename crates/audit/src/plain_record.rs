@@ -339,7 +339,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_written_in_canonical_form(text: String, other: Option<String>, attempts: Option<u32>) {
+        fn details_serialize_as_canonical_json(text: String, other: Option<String>, attempts: Option<u32>) {
             let decision = Decision {
                 decided_by: text.clone(),
                 decision_id: text.clone(),
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sealed_bytes_show_nothing_in_clear() {
+    fn the_ciphertext_contains_no_plaintext() {
         let keyring = Keyring::generate();
         let stub =
             PlainRecord::new(&caller(), "n1", Subject::Several).seal(&keyring, Action::Get, Token::NONE);

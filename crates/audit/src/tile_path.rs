@@ -39,7 +39,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn paths_are_those_of_the_specification() {
+    fn paths_match_the_specification() {
         let tile = |level, number, width| Tile::new(TILE_HEIGHT, level, number, width, false);
         assert_eq!(tile_path(&tile(0, 1_234_067, 256)), "tile/0/x001/x234/067");
         assert_eq!(tile_path(&tile(63, 5, 17)), "tile/63/005.p/17");
@@ -67,7 +67,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn tiles_are_found_again(level in 0_u8..64, number: u64, width in 1..=FULL_WIDTH) {
+        fn tile_paths_round_trip(level in 0_u8..64, number: u64, width in 1..=FULL_WIDTH) {
             let tile = Tile::new(TILE_HEIGHT, level, number, width, false);
             prop_assert_eq!(tile_at(&tile_path(&tile)), Some(tile));
         }

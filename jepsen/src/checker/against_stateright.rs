@@ -42,7 +42,7 @@ enum Thread {
 }
 
 #[test]
-fn both_say_the_same_of_random_histories() {
+fn both_checkers_agree_on_random_histories() {
     let (mut accepted, mut refused) = (0, 0);
     for seed in 0..1_500 {
         let mut random = StdRng::seed_from_u64(seed);

@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recorded_304_and_an_answer_to_somebody_without_rights_are_caught() {
+    fn an_audited_304_and_an_unauthorized_success_are_caught() {
         let poll = [answered(0, Call::Poll { version: 1 }, 4, 5, Answer::NotModified)];
         let recorded = [record(&poll[0], "get", "done", Some(1))];
         assert_eq!(check(&poll, &recorded, &[]).verdict, Verdict::Invalid);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_may_share_records_but_are_neither_forgotten_nor_made_up() {
+    fn denials_may_be_aggregated_but_not_dropped_or_invented() {
         let history: Vec<Operation> = (0..5)
             .map(|id| answered(id, Call::Get, 2, 3, Answer::Denied))
             .collect();

@@ -43,7 +43,7 @@ mod tests {
     };
 
     #[test]
-    fn two_that_follow_the_same_version_are_caught() {
+    fn two_successes_on_the_same_version_are_caught() {
         let write = |version, value| Call::CheckAndSet { version, value };
         let mut history = vec![
             answered(0, write(0, 7), 0, 5, version(1)),

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_copy_would_answer_is_accepted() {
+    fn a_linearizable_history_is_accepted() {
         let history = [
             entry(0, put(7), 0, version(10, 1)),
             entry(1, put(8), 2, version(8, 2)),
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_a_look_at_each_secret() {
+    fn a_listing_counts_as_an_info_on_each_secret() {
         let operation = |id, secret: Option<&str>, call: Call, at, answer| Operation {
             id,
             process: 0,

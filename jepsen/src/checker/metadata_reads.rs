@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn looks_may_share_records_beyond_the_first_ten() {
+    fn reads_may_be_aggregated_after_the_first_ten() {
         for count in [1, 10, 11, 25, 200] {
             let history = lists(count);
             assert_eq!(
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_product_that_records_no_looks_is_caught() {
+    fn a_server_that_logs_no_reads_is_caught() {
         assert_eq!(findings(&lists(1), &[]).len(), 1);
         let info = [answered(0, Call::Info, 0, 1, Answer::NotFound)];
         assert_eq!(findings(&info, &[]).len(), 1);
@@ -191,14 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn one_that_counts_looks_and_never_writes_them_is_caught() {
+    fn a_server_that_never_writes_its_counts_is_caught() {
         let history = lists(100);
         let only_own = &records(&history)[..OWN_RECORDS];
         assert_eq!(findings(&history, only_own).len(), 1);
     }
 
     #[test]
-    fn more_looks_in_records_than_were_made_are_caught() {
+    fn overcounted_reads_are_caught() {
         let history = lists(25);
         let mut audit = records(&history);
         audit.last_mut().expect("there are some").attempts += 1;
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_looks_are_of_one_caller_at_one_thing_through_one_node() {
+    fn identical_reads_have_the_same_caller_target_and_node() {
         let history = lists(24);
         let is_shared = |history: &[Operation]| MetadataReads::of(history).may_share(&history[23]);
         assert!(is_shared(&history));

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_with_a_record_of_its_own_is_compared_and_one_that_may_share_is_not() {
+    fn only_reads_that_cannot_be_aggregated_are_compared() {
         let look = |id: usize| {
             let from_ms = 10 * u64::try_from(id).expect("a small number");
             answered(id, Call::Info, from_ms, from_ms + 5, Answer::NotFound)
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_without_a_place_is_caught() {
+    fn an_entry_with_a_malformed_id_is_caught() {
         let history = [answered(0, put(7), 0, 10, version(1))];
         let audit = [AuditEntry {
             id: "elsewhere".to_owned(),

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revoked_token_that_is_let_through_is_caught() {
+    fn an_accepted_revoked_token_is_caught() {
         let revoked = answered(1, REVOKE, 10, 20, Answer::Done);
         let used = |from_ms| answered(2, USE, from_ms, 30, Answer::Done);
         assert_eq!(verdict(&[revoked.clone(), used(15)]), Verdict::Valid);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_made_with_a_revoked_token_ends_with_it() {
+    fn child_tokens_are_revoked_with_their_parent() {
         let (made, revoked) = (
             answered(3, Call::MakeTokenBelow { token: 2, above: 1 }, 2, 3, Answer::Done),
             answered(1, REVOKE, 10, 20, Answer::Done),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_ends_by_itself_is_caught() {
+    fn a_token_denied_without_a_revocation_is_caught() {
         let refused = answered(1, USE, 2, 3, Answer::Denied);
         assert_eq!(verdict(std::slice::from_ref(&refused)), Verdict::Invalid);
         let later = answered(2, REVOKE, 4, 5, Answer::Done);

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_may_say_more_of_an_access_only_where_nobody_decided() {
+    fn listings_may_add_access_fields_only_without_a_decision() {
         let streamed = &mut audit()[0];
         let mut listed = streamed.clone();
         listed.access.effect = Some("permit".into());
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_audit_does_not_hold_and_what_never_comes_are_caught() {
+    fn uncommitted_and_undelivered_entries_are_caught() {
         let other = |told: &mut ToldRecord| told.checksum ^= u32::from(told.number == 2);
         assert_eq!(
             findings(&[&[1, 2, 3]], other, true),

@@ -82,7 +82,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn records_are_known_by_their_numbers_and_all_that_is_said_of_them() {
+    fn entries_are_identified_by_number_and_content() {
         let record = json!({
             "id": "7-0-0", "time_ms": 5, "action": "audit-read", "outcome": "done", "node_id": 1, "attempts": 1,
             "request_id": "own",

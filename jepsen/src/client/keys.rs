@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_surely_was_not_done_is_a_failure() {
+    fn only_definite_failures_are_classified_as_fail() {
         let read = |call: &KeyCall, status: u16, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
             read(call, status, body.as_bytes())

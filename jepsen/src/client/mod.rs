@@ -430,7 +430,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_known_by_every_byte() {
+    fn every_byte_of_a_value_is_checked() {
         for value in 0..40 {
             assert_eq!(number_of(&text_of(value)), Some(value));
         }
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_surely_was_not_done_is_a_failure() {
+    fn only_definite_failures_are_classified_as_fail() {
         let is = |status: u16, asks_to_try_again, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
             read(

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_surely_was_not_done_is_a_failure() {
+    fn only_definite_failures_are_classified_as_fail() {
         let tokens = Tokens {
             root: "r".to_owned(),
             principal: "token:root/a".to_owned(),

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_bit_of_a_file_of_that_region_is_turned() {
+    fn one_bit_is_flipped_in_a_file_of_the_region() {
         let folder = tempfile::tempdir().expect("a folder");
         let files = [
             ("log/0000000004.segment", Region::Log),

@@ -394,7 +394,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_say_what_is_lost_and_what_is_slow() {
+    fn rules_drop_and_redirect_the_right_packets() {
         let mut links = Links::open(3);
         links.lose(0, 1, 0.25);
         links.lose(2, 1, 0.5);

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_is_read_as_it_was_said() {
+    fn a_slow_link_round_trips_as_text() {
         for kib_per_s in [None, Some(64)] {
             let link = SlowLink {
                 port: port(1),

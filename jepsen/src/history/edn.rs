@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_stand_in_order_of_time() {
+    fn events_are_in_time_order() {
         let operation = |id, call: Call, invoked_ns, completed_ns, outcome| Operation {
             id,
             process: 3,

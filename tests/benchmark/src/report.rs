@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_lies_between_the_markers_is_replaced() {
+    fn only_text_between_the_markers_is_replaced() {
         let document = "by hand\n<!-- begin put -->\nold\n<!-- end put -->\nby hand\n<!-- begin get -->\nold\n<!-- end get -->\n";
         let expected = document.replacen("old", "new", 1);
         assert_eq!(replaced(document, "put", "new\n"), Some(expected));

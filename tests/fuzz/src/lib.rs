@@ -184,7 +184,7 @@ mod tests {
     use std::hint::black_box;
 
     #[test]
-    fn memory_for_what_is_only_claimed_is_seen() {
+    fn excessive_allocation_is_detected() {
         // `black_box` keeps the compiler from removing the allocation.
         let take = |bytes| black_box(vec![1_u8; bytes]).len();
         assert_eq!(in_bounded_memory(1, || take(1024)), 1024);

@@ -59,7 +59,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn folders_are_those_in_which_a_wanted_secret_lies(
+        fn only_folders_with_a_matching_secret_are_listed(
             names in prop::collection::btree_set("[ab]{1,2}(/[ab-]{1,2}){0,3}", 0..60),
             folder in prop::sample::select(vec!["", "a/", "a/b/", "b/"]),
             unwanted in "[ab]",

@@ -141,7 +141,7 @@ mod tests {
     use std::{collections::BTreeSet, sync::Arc};
 
     #[test]
-    fn a_folder_shows_what_lies_directly_below_it() {
+    fn a_folder_lists_its_direct_children() {
         let names = shelf(&["a", "a-b", "a/", "a/b", "a/b/c", "a//d", "a0", "b/c/d", "/x"]);
         let below = |folder, after| all_below(&names, folder, Depth::Folder, after, |_| true);
         assert_eq!(below("", ""), ["/", "a", "a-b", "a/", "a0", "b/"]);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_found_by_how_they_begin() {
+    fn names_are_found_by_prefix() {
         let names = shelf(&["a", "a/b", "ab", "b", "é/a"]);
         let beginning = |prefix, after| {
             let mut below = PrefixScan::beginning(prefix, after);

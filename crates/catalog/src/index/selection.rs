@@ -427,7 +427,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(1_000))]
 
         #[test]
-        fn pages_and_totals_are_those_of_a_look_at_everything(
+        fn pages_and_totals_match_a_full_scan(
             all in prop::collection::vec(known(), 0..16),
             later in prop::collection::vec((0_usize..16, prop::option::of(known())), 0..8),
             asked in prop::collection::vec(selection(), 1..6),
@@ -504,7 +504,7 @@ mod tests {
 
     /// A listing's cost is the number of entries that it examines. Every query examines few.
     #[test]
-    fn a_page_of_many_looks_at_few() {
+    fn a_page_examines_few_entries_of_a_large_store() {
         const SECRETS: usize = 20_000;
         let entries = (0..SECRETS).map(|number| {
             let known = Known {

@@ -92,7 +92,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn paths_are_the_same_whenever_they_were_first_asked_for(
+        fn secondary_indexes_do_not_depend_on_when_they_were_built(
             steps in prop::collection::vec(("[ab]{1,2}(/[ab]{0,1}){0,2}", any::<bool>()), 1..40),
             asked_at in any::<prop::sample::Index>(),
         ) {
@@ -117,7 +117,7 @@ mod tests {
 
     /// With a million secrets, each access to an entry is a CPU cache miss.
     #[test]
-    fn ordering_looks_at_each_secret_a_few_times_and_only_when_asked() {
+    fn secondary_indexes_are_built_lazily_with_few_accesses() {
         const SECRETS: u16 = 10_007;
         let scattered = |number| {
             format!(

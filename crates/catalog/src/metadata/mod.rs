@@ -159,7 +159,7 @@ mod tests {
     const SECRET: SecretId = SecretId([1; 16]);
 
     #[test]
-    fn what_a_later_build_wrote_is_kept_as_it_came() {
+    fn unknown_fields_are_preserved() {
         let later =
             r#"{"custom":{"a":"b"},"format":1,"owner":{"since":12345678901234567890.50},"tags":["x"]}"#;
         let mut metadata = SecretMetadata::read(later.as_bytes()).expect("it is read");
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn it_has_a_limit_that_the_cluster_takes() {
+    fn the_size_limit_fits_the_state_machines_limit() {
         let keyring = Keyring::generate();
         let of = |bytes: usize| SecretMetadata {
             description: "d".repeat(bytes),
@@ -198,7 +198,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_read_as_it_was_written(
+        fn metadata_round_trips(
             description: String,
             tags: Vec<String>,
             kind: String,
@@ -231,7 +231,7 @@ mod tests {
         }
     }
     #[test]
-    fn that_of_a_version_is_bound_to_its_secret_and_no_secrets_own() {
+    fn version_metadata_is_bound_to_its_secret_and_its_kind() {
         let keyring = Keyring::generate();
         let metadata = VersionMetadata {
             description: "d".to_owned(),

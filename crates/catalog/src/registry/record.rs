@@ -108,7 +108,7 @@ mod tests {
 
     /// Stored records must stay readable, so these bytes can never change.
     #[test]
-    fn a_record_is_written_as_it_always_was() {
+    fn the_stored_bytes_are_fixed() {
         let written = DecryptedRecord::write("one", &Number(7));
         assert_eq!(written.as_slice(), b"\x01\x06number\x03one\x07");
         let opened = DecryptedRecord::read(written).unwrap();
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_something_else_is_damaged() {
+    fn a_record_that_does_not_parse_is_corrupt() {
         let opened = |bytes: &[u8]| DecryptedRecord::read(Zeroizing::new(bytes.to_vec()));
         for bytes in [&b""[..], b"\x02\x06number\x03one\x07", b"\x01\x06numb"] {
             assert!(opened(bytes).is_err(), "{bytes:?}");

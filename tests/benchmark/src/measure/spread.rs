@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_stands_before_the_spread() {
+    fn the_median_is_printed_before_the_range() {
         assert_eq!(Spread::of([3.0, 1234.5, 20.0]).to_string(), "20.0 (3.00–1,234)");
         assert_eq!(Spread::of([1.0, 2.0]).median(), 1.5);
         assert_eq!(thousands(1_234_567.0), "1,234,567");

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_pause_may_lie_at_either_end() {
+    async fn a_pause_can_be_at_either_end() {
         let moments = Timeline::default();
         let from = Instant::now();
         for pause_ms in [30, 10, 20] {

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_stands_in_a_frame() {
+    fn a_message_is_length_prefixed() {
         let framed = framed(b"etcd").expect("a message");
         assert_eq!(&framed[..], b"\0\0\0\0\x04etcd");
         assert_eq!(unframed(framed), Ok(Bytes::from_static(b"etcd")));

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_found() {
+    fn fields_round_trip() {
         let value = [7; 300];
         let message = message(&[(1, b"key"), (2, &value)]);
         assert_eq!(&message[..8], b"\x0a\x03key\x12\xac\x02");
